@@ -16,8 +16,8 @@ impl Node {
             let edit = Command::EditAccess(EditAccess { edit: Some(edit) });
             return Ok(self.propose_metadata(command(edit)).await?.removed_rules);
         }
-        // Older state machines only store results. Until the upgrade is complete, edits are safe
-        // from each other only if they go through one node or do not overlap.
+        // Below this level the state machine stores a precomputed change, not the edit. Concurrent
+        // edits are then safe only if they go through the same node.
         let _one_at_a_time = self.inner.metadata.access_edit.lock().await;
         self.confirm_metadata().await?;
         let (_, change) = self.shared_view().access.edited(&edit)?;

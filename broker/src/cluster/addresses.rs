@@ -3,7 +3,7 @@
 //! Streams, proposals, registration, repair and joining all use it. The local metadata may be
 //! stale: a new node's snapshot can predate its peers, and after a restart with new addresses every
 //! copy is wrong. So addresses reported by other nodes are used too. An address changes only at
-//! startup, so the one with the higher boot counter wins. `search` queries the other nodes.
+//! startup, so the report with the higher boot counter wins. `search` queries the other nodes.
 
 use std::collections::HashMap;
 
@@ -18,7 +18,7 @@ use super::{NodeId, ReplicaId};
 /// A node as reported by a peer.
 #[derive(Clone, Debug)]
 struct ReportedNode {
-    /// Metadata index at which it was a member; 0 if not reported.
+    /// Metadata index at which the node was a member; 0 if not reported.
     index: u64,
     image: NodeImage,
 }
@@ -64,7 +64,8 @@ impl AddressBook {
     }
 
     /// Records a node's own report of its address. Returns its id and address if the address
-    /// changed. Unknown incarnations are ignored. Older versions send no `boot_counter` (0).
+    /// changed. Ignores unknown incarnations (data directory ids). Older versions send 0 as
+    /// `boot_counter`.
     pub(super) fn introduce(
         &self,
         metadata: &Metadata,
@@ -159,7 +160,7 @@ mod tests {
         book.merge_reports(vec![node(4, 14, 1, "h4"), node(5, 15, 1, "h5")], 900);
         let old = metadata(100, &[node(1, 1, 1, "h1"), node(4, 14, 1, "h4")]);
         assert_eq!(addresses(&book, &old), listed(&[(1, "h1"), (4, "h4"), (5, "h5")]));
-        // Newer metadata without a node mean that it has left.
+        // A node that is absent from newer metadata has left.
         let new = metadata(900, &[node(4, 14, 2, "h4-new")]);
         assert_eq!(addresses(&book, &new), listed(&[(4, "h4-new")]));
     }
@@ -200,7 +201,7 @@ mod tests {
         assert_eq!(book.introduce(&known, &moved, 6), Some((1, "new".to_owned())));
         assert_eq!(book.introduce(&known, &moved, 6), None, "the address is unchanged");
         assert_eq!(addresses(&book, &known), listed(&[(1, "new"), (2, "h2")]));
-        // Once it registers its next start, the metadata wins again.
+        // Once the node registers its next start, the metadata takes precedence again.
         let later = metadata(950, &[node(1, 1, 7, "newest")]);
         assert_eq!(addresses(&book, &later), listed(&[(1, "newest")]));
     }

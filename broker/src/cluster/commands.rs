@@ -24,7 +24,7 @@ use crate::error::{Argument, BrokerError, CapacityLimit};
 
 /// Timeout for a request to the metadata group.
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for a new topic's leader elections. The topic exists even if it expires.
+/// Timeout for a new topic's leader elections. The topic is created even if they time out.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Backoff between attempts to reach the metadata leader.
 pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(50);
@@ -51,7 +51,8 @@ impl Node {
             let (topics_max, partitions_max) = (config.topics_max, config.partitions_max);
             command.limits = Some(TopicLimits { topics_max, partitions_max });
         }
-        // Other commands are idempotent, but a retry could still fail authorization.
+        // These commands need a request id to be applied only once. The others are idempotent, but
+        // need one if they carry an authorization, which could be revoked before a retry.
         let needs_id = matches!(
             command.command,
             Some(
@@ -275,7 +276,8 @@ impl Node {
     /// Allocates a producer id that is unique in the cluster.
     pub async fn allocate_producer_id(&self) -> Result<i64, BrokerError> {
         let mut left = self.inner.metadata.producer_ids.lock().await;
-        // Ids leased before a deletion or recovery would make a new producer look like a lost one.
+        // Discard ids leased before a topic deletion or recovery: a new producer with such an id
+        // would be mistaken for one whose state was lost.
         if left.0 >= left.1 || left.0 < self.metadata().log_history.highest_floor() {
             let count = PRODUCER_IDS_PER_LEASE;
             let lease = internal::LeaseProducerIds { node_id: self.id(), count };
@@ -286,7 +288,7 @@ impl Node {
         Ok(left.0 - 1)
     }
 
-    /// Whether a producer may have written to `topic` in a log that is gone.
+    /// Whether a producer may have written to a log of `topic` that was since deleted or truncated.
     pub(crate) fn may_have_lost_producer(&self, topic: &str, producer_id: i64) -> bool {
         self.metadata().may_have_lost_producer(topic, producer_id)
     }

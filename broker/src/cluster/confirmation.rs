@@ -1,8 +1,9 @@
-//! Bounds the age of the metadata from which a node authenticates and authorizes (ADR 29).
+//! Bounds the staleness of the metadata that a node uses to authenticate and authorize (ADR 29).
 //!
-//! A node *confirms* its metadata by applying everything that the metadata leader had applied when
-//! it proved its leadership. The confirmation dates from before the request, by this node's clock,
-//! so a slow response only shortens its validity.
+//! A node *confirms* its metadata with a read-index request: the metadata leader proves its
+//! leadership and returns its applied index, and the node catches up to that index. The validity
+//! period starts when the request is sent, on this node's clock, so a slow response only shortens
+//! it.
 
 use std::time::Duration;
 
@@ -15,16 +16,16 @@ use super::majority::GET_MEMBERS_LEVEL;
 use super::node::Node;
 use crate::error::BrokerError;
 
-/// Confirmations within one `age_max`.
+/// Number of renewals per `age_max`.
 const RENEWALS: u32 = 10;
-/// Longest wait for one leader. Another may have been elected by then.
+/// Timeout for one request to the leader. Another leader may have been elected by then.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest interval between background attempts while they fail.
 const BACKOFF_MAX: Duration = Duration::from_millis(400);
 
 impl Node {
-    /// Fails, retriably, if this node's users and permissions may be too old to serve clients.
-    /// Call it before reading them.
+    /// Returns a retriable error if this node's users and permissions may be too stale to serve
+    /// clients. Call it before reading them.
     pub(crate) fn check_confirmed(&self) -> Result<(), BrokerError> {
         match self.unconfirmed() {
             None => Ok(()),
@@ -32,7 +33,7 @@ impl Node {
         }
     }
 
-    /// Why [`Self::check_confirmed`] fails, if it does.
+    /// Returns the reason why [`Self::check_confirmed`] fails, if it does.
     pub(super) fn unconfirmed(&self) -> Option<String> {
         let confirmation = &self.inner.confirmation;
         let expires_at = confirmation.expires_at();
@@ -58,7 +59,8 @@ impl Node {
         if view.access.state() == AuthState::On {
             true
         } else if confirmation.expires_at().is_zero() {
-            // Anything may have happened while it was down, or be in the log that it still replays.
+            // Not confirmed since startup: authorization may have been enabled while the node was
+            // down, or in the part of the log that it has not replayed yet.
             view.nodes.len() == 1 || (has_internal_tls && self.inner.membership.is_member())
         } else {
             has_internal_tls && view.access.rights.has_administrator()
@@ -89,7 +91,8 @@ impl Node {
     async fn try_confirm(&self) -> Option<()> {
         let requested_at = self.inner.deps.clock.monotonic();
         let index = tokio::time::timeout(ATTEMPT_TIMEOUT, self.read_index()).await.ok()??;
-        // Publishing a view wakes all of its watchers, which an idle node must not do.
+        // Skip this if already up to date: `wait_applied` publishes a view, which wakes all
+        // watchers.
         if self.shared_view().metadata_index < index {
             self.wait_applied(index).await.ok()?;
         }
@@ -97,7 +100,7 @@ impl Node {
         (!self.has_abandoned_metadata()).then_some(())
     }
 
-    /// The index that the metadata leader has applied, after it has proved that it still leads.
+    /// Returns the metadata leader's applied index, after the leader has proved its leadership.
     async fn read_index(&self) -> Option<u64> {
         let request = GetMembersRequest { group_ids: vec![METADATA_GROUP], wants_proof: true };
         let (leader, view) = (self.metadata_leader(), self.shared_view());
@@ -106,7 +109,7 @@ impl Node {
         } else {
             let leader = view.nodes.get(&leader).filter(|node| self.is_alive(node.id))?;
             if self.inner.peers.level(leader.id).max(view.feature_level) < GET_MEMBERS_LEVEL {
-                // Such a leader lacks this request, and no cluster with it has users.
+                // This leader is too old to support the request, so its cluster cannot have users.
                 return Some(0);
             }
             self.inner.deps.calls.get_members(&leader.internal_address, request).await.ok()?

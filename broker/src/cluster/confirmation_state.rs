@@ -1,19 +1,19 @@
-//! How long a node's latest confirmation of its metadata is valid (ADR 29).
+//! Tracks when a node's latest confirmation of its metadata expires (ADR 29).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// When a node must stop serving clients.
+/// Settings that determine when a node with stale metadata must stop serving clients.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ConfirmationPolicy {
-    /// `auth.metadata_age_ms_max`.
+    /// Validity period of a confirmation (`auth.metadata_age_ms_max`).
     pub(crate) age_max: Duration,
-    /// Without it, a cluster of several nodes rejects `auth on`.
+    /// Whether nodes use TLS among themselves. Without it, a multi-node cluster rejects `auth on`.
     pub(crate) has_internal_tls: bool,
 }
 
 impl ConfirmationPolicy {
-    /// The default: far longer than an election or the restart of a node.
+    /// Default validity period, far longer than an election or a node restart.
     pub(crate) const AGE_MS_MAX: u64 = 60_000;
 }
 
@@ -26,7 +26,7 @@ impl Default for ConfirmationPolicy {
 /// A node's latest confirmation.
 pub(super) struct Confirmation {
     pub(super) policy: ConfirmationPolicy,
-    /// By the monotonic clock; 0 until the first confirmation since the start.
+    /// Expiry time on the monotonic clock; 0 until the first confirmation after startup.
     expires_at_ms: AtomicU64,
 }
 

@@ -35,7 +35,8 @@ impl Node {
         // Only the first subscriber takes the channel's lock: a later one may hold a borrow through
         // another receiver.
         if copied_view.receiver_count() == 1 {
-            // This borrow blocks new views, and later ones will see the receiver.
+            // This borrow blocks publication of a new view. Any later publication sees the
+            // receiver.
             let current = view.borrow();
             copied_view.send_replace(current.copied());
             views.mark_unchanged();
@@ -43,8 +44,8 @@ impl Node {
         views
     }
 
-    /// Publishes a copy to subscribers, if any. Called under the shared view's lock, so that they
-    /// never lag it.
+    /// Publishes a copy to subscribers, if any. Called under the shared view's lock, so that the
+    /// copy never lags behind the shared view.
     pub(super) fn publish_copy(&self, view: &SharedView) {
         let copied_view = &self.inner.metadata.copied_view;
         if !copied_view.is_closed() {

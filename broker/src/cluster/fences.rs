@@ -1,8 +1,8 @@
-//! The recoveries that this node knows of. Each one fences the replicas that predate it.
+//! Stores fences, which exclude the replicas that predate a forced recovery of their Raft group.
 //!
-//! Replica ids only grow, so a fence is one threshold per Raft group, and two sets of fences merge
-//! by taking the higher one. They are kept outside the metadata because a node needs them before
-//! it can trust its copy of that. `fencing` spreads and enforces them.
+//! Replica ids only grow, so a fence is one minimum id per Raft group, and two fences merge by
+//! taking the higher one. Fences are kept outside the metadata, because a node needs them to decide
+//! whether its metadata is still valid. `fencing` spreads and enforces them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -25,7 +25,7 @@ const FILE_NAME: &str = "fences";
 struct FenceSet(BTreeMap<GroupId, Fence>);
 
 impl FenceSet {
-    /// Returns whether any of `fences` was new.
+    /// Merges `fences` into the set, and returns whether it changed.
     fn merge(&mut self, fences: &[Fence]) -> bool {
         let mut has_changed = false;
         for fence in fences {
@@ -63,14 +63,15 @@ impl FenceSet {
 /// This node's fences, in memory and in the file `fences`.
 pub(super) struct Fences {
     set: RwLock<FenceSet>,
-    /// Counts changes of `set`; 0 while it is empty, which keeps the lock off the hot paths.
+    /// Number of changes to `set`. It is 0 while the set is empty, so hot paths can skip the lock.
     version: AtomicU64,
-    /// Replicas that abandoned metadata had removed. The recovered metadata may still assign them.
+    /// Replicas whose removal was recorded in metadata that a recovery discarded. The recovered
+    /// metadata may still assign them.
     removed_replicas: Mutex<BTreeSet<ReplicaId>>,
     /// Whether the other nodes have been queried for their fences since startup.
     is_checked: AtomicBool,
     file: SavedMessage<SavedFences>,
-    /// Keeps an older state from overwriting a newer one.
+    /// Serializes saves, so that an older state cannot overwrite a newer one.
     saving: Mutex<()>,
     pub(super) changed: Notify,
 }
@@ -97,7 +98,7 @@ impl Fences {
         })
     }
 
-    /// Adds fences, in memory. They are in force when this returns. Returns whether any was new.
+    /// Adds fences in memory, effective immediately. Returns whether any was new.
     pub(super) fn merge(&self, fences: &[Fence]) -> bool {
         let has_changed = !fences.is_empty() && self.set.write().merge(fences);
         if has_changed {
@@ -122,7 +123,7 @@ impl Fences {
         self.set.read().0.values().copied().collect()
     }
 
-    /// The fence of a Raft group; all zero if it was never recovered.
+    /// Returns the fence of a Raft group; all zero if the group was never recovered.
     pub(super) fn get(&self, group_id: GroupId) -> Fence {
         match self.version() {
             0 => Fence { group_id, ..Fence::default() },
@@ -134,7 +135,8 @@ impl Fences {
         replica < self.get(raft_group).first_replica_id
     }
 
-    /// Whether metadata with this index predates a recovery, which skips indexes like all ids.
+    /// Whether metadata at this index predates a recovery. The fence's replica id serves as the
+    /// threshold, because a recovery raises the metadata index and all ids to the same floor.
     pub(super) fn is_abandoned(&self, metadata_index: u64) -> bool {
         metadata_index < self.get(METADATA_GROUP).first_replica_id
     }
@@ -157,8 +159,8 @@ impl Fences {
         self.is_checked.store(true, Ordering::Release);
     }
 
-    /// Removes the Raft traffic that must not be delivered: that of fenced replicas, and all of it
-    /// while any replica might still turn out to be fenced. Raft treats it as lost.
+    /// Drops Raft traffic from or to fenced replicas, and all Raft traffic until the startup check
+    /// for fences has finished. Raft treats these messages as lost.
     pub(super) fn filter(&self, batch: &mut PeerBatch) {
         if !self.is_checked() {
             batch.messages.clear();
@@ -186,7 +188,7 @@ mod tests {
         Fences::open(Arc::new(disk.clone()), Path::new("data"), is_member).unwrap()
     }
 
-    /// How many of the three kinds of traffic between two replicas are delivered.
+    /// Returns how many of the three kinds of traffic between two replicas are delivered.
     fn delivered(fences: &Fences, group_id: GroupId, from: ReplicaId, to: ReplicaId) -> usize {
         let message = Some(RaftMessage { from, to, ..RaftMessage::default() });
         let (from_replica, to_replica) = (from, to);

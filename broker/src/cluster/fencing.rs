@@ -1,8 +1,8 @@
 //! Spreads fences between nodes, and sets aside the replicas that they exclude (ADR 26).
 //!
-//! Fences travel in every stream handshake, and in a batch when they change. A node also polls for
-//! them: all nodes at startup, before it takes part in Raft, and afterwards the silent ones, which
-//! may be rejecting its streams.
+//! Fences are sent in every stream handshake, and in a batch when they change. A node also polls
+//! for them. At startup it polls all nodes before it takes part in Raft. Afterwards it polls the
+//! unresponsive ones, which may be rejecting its streams.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -15,9 +15,9 @@ use super::node::Node;
 use super::{GroupId, METADATA_GROUP, NodeId};
 use crate::join::join_all;
 
-/// How long a node has to respond. One that drops packets delays the start of another by this.
+/// Timeout for a state request. A peer that drops packets delays this node's startup by this long.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Interval at which silent nodes are polled, and failed sends and saves are retried.
+/// Interval at which unresponsive nodes are polled, and failed sends and saves are retried.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Node {
@@ -29,7 +29,7 @@ impl Node {
         }
     }
 
-    /// Puts a new fence in force, durably, and queues it for every connected node.
+    /// Applies and persists a new fence, and queues it for every connected node.
     pub(super) async fn raise_fence(&self, fence: Fence) -> Result<(), StorageError> {
         self.learn_fences(&[fence]);
         self.save_fences().await?;
@@ -50,13 +50,13 @@ impl Node {
 
     /// Queries every node for its fences after a restart, then admits Raft traffic.
     pub(super) async fn check_fences_at_start(&self) {
-        // The end of the metadata log may name nodes that its checkpoint does not.
+        // The tail of the metadata log may add nodes that are missing from its checkpoint.
         if let Some(replica) = self.replica(METADATA_GROUP) {
             let _ = tokio::time::timeout(RESPONSE_TIMEOUT, replica.replayed()).await;
         }
         let mut queried = BTreeSet::new();
         loop {
-            // Responses name further nodes and newer addresses.
+            // Responses may reveal more nodes and newer addresses.
             let known = self.other_nodes().into_values().chain(self.inner.config.seeds.clone());
             let new: Vec<String> =
                 known.filter(|address| queried.insert(address.clone())).collect();
@@ -141,8 +141,8 @@ impl Node {
         first > 0 && matches!(self.engine().replica_of(raft_group), Ok(Some(id)) if id < first)
     }
 
-    /// Sets aside fenced partition replicas, and those of topics that the recovered metadata never
-    /// knew. Returns whether all of them are out of the way.
+    /// Sets aside partition replicas that are fenced, or whose topics are unknown to the recovered
+    /// metadata. Returns whether none is left.
     pub(super) async fn set_aside_abandoned(&self, metadata: &Metadata) -> bool {
         if self.inner.fences.version() == 0 && metadata.id_floor == 0 {
             return true;
@@ -157,7 +157,8 @@ impl Node {
         };
         let mut is_done = true;
         for raft_group in on_disk.into_iter().filter(is_abandoned) {
-            // A running repair will now abort, and a running recovery installs its own replica.
+            // The directory is locked, so retry later. A running repair will abort because of the
+            // fence, and a running recovery installs its own replica.
             if !self.inner.replicas.begin_repair(raft_group) {
                 is_done = false;
                 continue;
@@ -181,7 +182,8 @@ impl Node {
         Ok(())
     }
 
-    /// Whether only abandoned metadata knew this Raft group. Its id will never be issued again.
+    /// Whether this Raft group existed only in metadata that a recovery discarded. Its id will
+    /// never be issued again.
     pub(super) fn holds_orphan(&self, metadata: &Metadata, raft_group: GroupId) -> bool {
         let is_deleted = |topic_id: String| metadata.deleted_topic_ids.contains_key(&topic_id);
         raft_group < metadata.id_floor

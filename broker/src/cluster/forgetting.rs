@@ -15,7 +15,7 @@ use super::metadata::Metadata;
 use super::node::Node;
 use crate::join::join_all;
 
-/// Minimum age of an expired tombstone. No `CreateTopic` is retried for this long.
+/// Minimum age at which a tombstone may expire. No `CreateTopic` is retried for this long.
 const TOMBSTONE_AGE_MIN: Duration = Duration::from_secs(3_600);
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of ids in one command.

@@ -1,8 +1,9 @@
 //! Bootstraps ("founds") a cluster, once, from seeds that are all reachable, all empty and all
 //! configured with the same seed list.
 //!
-//! The first seed coordinates. Every seed persists a promise before any of them becomes a member,
-//! so one seed list can never produce two clusters. `joining` adds nodes to an existing cluster.
+//! The first seed coordinates. Every seed persists a *promise* to join the proposed cluster before
+//! any of them becomes a member, so one seed list can never produce two clusters. `joining` adds
+//! nodes to an existing cluster.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -56,8 +57,8 @@ pub(crate) enum BootstrapOutcome {
     },
 }
 
-/// The nodes that a seed list resolves to. A node is identified by the incarnation that responds at
-/// an address, not by the spelling of the address.
+/// The nodes that a seed list resolves to. A node is identified by its incarnation (data directory
+/// id), not by the spelling of its address.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ResolvedSeeds {
     /// Each distinct node, in list order, with the seed address at which it responded.
@@ -285,7 +286,7 @@ impl Founder {
         if let Some(earlier) = earlier.as_ref().filter(|_| !resolved.is_plain)
             && let Some(other) = earlier.members.iter().find(|it| !is_in(&members, it))
         {
-            // Names may resolve differently on other nodes, so the earlier bootstrap may have
+            // Host names may resolve differently on other nodes, so the earlier bootstrap may have
             // completed without this node's knowledge.
             return Err(format!(
                 "this node has promised to bootstrap cluster {} with the node at {}, which is no longer among its seeds. List each node by an \

@@ -1,20 +1,20 @@
-//! Decides for how long a disk counts as full after a write failed for lack of space.
+//! Decides how long a disk is treated as full after a write fails for lack of space.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// How long a disk counts as full after a write failed, whatever it reports as free: a quota does
-/// not show there.
+/// Minimum time for which a disk is treated as full after a failed write. Reported free space is
+/// ignored meanwhile, because it does not reflect quotas.
 const FULL_DISK_HOLD: Duration = Duration::from_secs(5);
-/// Free space at which a disk that was full has room again: the largest batch, and the largest
-/// step by which a segment grows.
+/// Free space at which a full disk is usable again: enough for the largest batch, and for the
+/// largest step by which a segment grows.
 const ROOM_BYTES_MIN: u64 = 8 << 20;
 
-/// Whether the disk has had room since a write last failed for lack of it.
+/// Tracks whether space has become available since a write last failed on a full disk.
 ///
-/// The reserve is no indicator: it reclaims its space moments after releasing it, although the next
-/// write would fail again.
+/// The state of the disk reserve does not show this: the reserve reclaims its space moments after
+/// releasing it, although the next write would fail again.
 #[derive(Default)]
 pub(super) struct FullDisk(Mutex<FullDiskState>);
 
@@ -26,7 +26,7 @@ struct FullDiskState {
 }
 
 impl FullDisk {
-    /// Takes the number of failed writes so far, and returns whether the disk counts as full.
+    /// Records the total number of failed writes so far, and returns whether the disk is full.
     pub(super) fn update(
         &self,
         failed_writes: u64,

@@ -14,8 +14,8 @@ use crate::replica::{NewReplica, PartitionSettings};
 const MAGIC: [u8; 8] = *b"HWJOINED";
 const FILE_NAME: &str = "joined";
 
-/// The response from when this node joined, or when its metadata replica was last replaced. A
-/// bootstrap node initially has none.
+/// The response received when this node joined, or when its metadata replica was last replaced. A
+/// node that bootstrapped the cluster initially has none.
 pub(super) struct JoinRecord(SavedMessage<JoinClusterResponse>);
 
 impl JoinRecord {

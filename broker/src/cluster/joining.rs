@@ -115,8 +115,8 @@ impl Node {
         })
     }
 
-    /// Returns when the metadata leader, after losing contact with this node, rejects it as a
-    /// member.
+    /// Runs until the metadata leader rejects this node as a member, then fails the node.
+    /// Membership is checked only while there is no contact with the leader.
     pub(super) async fn watch_membership(&self) {
         loop {
             let _ =

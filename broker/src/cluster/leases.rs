@@ -28,7 +28,7 @@ pub(super) struct Leases {
 
 impl Leases {
     /// Advances lease time. A new epoch clears the deadlines, because another leader may have
-    /// received renewals.
+    /// received renewals in between.
     fn advance(&mut self, epoch: u64, clock: Duration) {
         let aged = clock.saturating_sub(self.clock);
         self.now += aged.min(AGED_MAX);

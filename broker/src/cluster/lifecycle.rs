@@ -68,7 +68,8 @@ impl Node {
         Self::start_with(config, deps, ConfirmationPolicy::default())
     }
 
-    /// Like [`Node::start`], with the settings that the public [`NodeConfig`] cannot gain.
+    /// Starts a node like [`Node::start`], with settings that cannot be added to the public
+    /// [`NodeConfig`] without breaking its API.
     pub(crate) fn start_with(
         config: NodeConfig,
         deps: NodeDeps,
@@ -178,8 +179,8 @@ impl Node {
         tasks.spawn(self.clone().leader_balance_loop());
     }
 
-    /// Seeds the address book with the nodes known at bootstrap or join, which is all there is
-    /// without metadata.
+    /// Fills the address book with the nodes known at bootstrap or join. These are the only
+    /// addresses available until the metadata is loaded.
     fn open_addresses(&self) {
         let cluster_id = self.inner.membership.cluster_id();
         let founding = self.inner.membership.founder.promises.held();
@@ -402,7 +403,8 @@ impl Node {
                     self.inner.membership.set_registered(true);
                     // Missing replicas may be created from now on.
                     self.inner.replicas.reopened.notify_one();
-                    // This wakes the view's watchers, which can now trust it.
+                    // `caught_up` wakes the view's watchers, for which the view is now
+                    // authoritative.
                     let metadata = self.metadata();
                     self.inner.addresses.caught_up(&metadata);
                     return;
@@ -467,9 +469,9 @@ impl Node {
         self.fail_directory(&format!("the cluster refuses it: {}", outcome.message));
     }
 
-    /// Resets the boot counter on disk. Rejected starts increment it too, so under a restarting
-    /// supervisor a stale copy would eventually catch up with the original, and vote despite its
-    /// missing data.
+    /// Resets the boot counter on disk. Rejected starts increment it too, so if a supervisor keeps
+    /// restarting a stale copy of the data directory, its counter would eventually reach the
+    /// original's. The node would then vote despite its missing data.
     async fn forget_starts(&self) {
         let node = self.clone();
         let stored =
@@ -711,7 +713,7 @@ fn engine_config(
     }
 }
 
-/// Why the node's identity could not be opened.
+/// An error while loading or storing the node's identity.
 enum IdentityError {
     Storage(StorageError),
     Config(String),

@@ -1,7 +1,8 @@
-//! What the metadata remembers of logs that lost events: deleted topics and recovered partitions.
+//! The metadata's record of logs that lost events: deleted topics and recovered partitions.
 //!
-//! Clients outlive both. A producer continues its sequence numbers in a log that has forgotten it,
-//! and a consumer group holds committed offsets that now belong to other events.
+//! Clients keep their state across a deletion or recovery. A producer continues its sequence
+//! numbers in a log that has no state for it, and a consumer group holds committed offsets that now
+//! refer to other events.
 
 use std::collections::BTreeMap;
 
@@ -12,16 +13,18 @@ use super::GroupId;
 /// The feature level from which the history is recorded.
 pub(super) const LOG_HISTORY_LEVEL: u32 = 6;
 
-/// Topic names with a floor of their own. The lowest one beyond that applies to every topic.
+/// Maximum number of per-topic producer id floors. On overflow, the lowest is removed and applied
+/// to all topics.
 const FLOORS_MAX: usize = 1_024;
-/// Recoveries kept for each partition. The two oldest ones beyond that are merged.
+/// Maximum number of recoveries kept per partition. On overflow, the two oldest are merged.
 const RECOVERIES_MAX: usize = 8;
 
 /// Deletions and recoveries, in bounded space. Part of the metadata state machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogHistory {
     recoveries: BTreeMap<GroupId, Vec<Recovery>>,
-    /// The next producer id at the time of a topic name's last deletion or recovery.
+    /// Producer id floors by topic name: the next producer id at the last deletion or recovery.
+    /// Producers with lower ids may have lost their state.
     floors: BTreeMap<String, i64>,
     floor_of_all: i64,
 }
@@ -39,24 +42,25 @@ impl LogHistory {
             || self.floors.get(topic).is_some_and(|floor| producer_id < *floor)
     }
 
-    /// The lowest producer id that no log has lost.
+    /// Returns the lowest producer id from which no producer has lost its state in any topic.
     pub(super) fn highest_floor(&self) -> i64 {
         self.floors.values().copied().fold(self.floor_of_all, i64::max)
     }
 
-    /// The leader epoch of a partition's last recovery; 0 if it had none.
+    /// Returns the leader epoch of a partition's last recovery; 0 if it had none.
     pub(crate) fn recovery_epoch(&self, raft_group: GroupId) -> u64 {
         let last = self.recoveries.get(&raft_group).and_then(|all| all.last());
         last.map_or(0, |recovery| recovery.leader_epoch)
     }
 
-    /// The lowest offset to which a partition was truncated after the recovery in `recovery_epoch`.
+    /// Returns the lowest offset to which any recovery after `recovery_epoch` truncated a
+    /// partition.
     pub(crate) fn truncated_since(&self, raft_group: GroupId, recovery_epoch: u64) -> Option<u64> {
         let all = self.recoveries.get(&raft_group)?.iter();
         all.filter(|it| it.leader_epoch > recovery_epoch).map(|it| it.end_offset).min()
     }
 
-    /// Whether both know of the same recoveries.
+    /// Whether both histories contain the same recoveries.
     pub(crate) fn has_same_recoveries(&self, other: &Self) -> bool {
         self.recoveries == other.recoveries
     }
@@ -86,11 +90,11 @@ impl LogHistory {
     ) {
         let RecordRecovery { group_id, leader_epoch, end_offset } = *record;
         let all = self.recoveries.entry(group_id).or_default();
-        // The same command may be proposed again.
+        // Ignore a retried command.
         if all.iter().any(|it| it.leader_epoch >= leader_epoch && it.end_offset <= end_offset) {
             return;
         }
-        // Two operators may recover from different copies at once, and choose the same epoch.
+        // Two operators may recover concurrently from different copies, and choose the same epoch.
         let after_last = all.last().map_or(0, |last| last.leader_epoch.saturating_add(1));
         all.push(Recovery { leader_epoch: leader_epoch.max(after_last), end_offset });
         if all.len() > RECOVERIES_MAX {
@@ -109,7 +113,7 @@ impl LogHistory {
         }
     }
 
-    /// The snapshot form; `None` while empty, so that older nodes write the same bytes.
+    /// Returns the snapshot form; `None` while empty, so that snapshots match those of older nodes.
     pub(super) fn to_image(&self) -> Option<LogHistoryImage> {
         let recoveries = self.recoveries.iter().flat_map(|(group_id, all)| {
             all.iter().map(|&Recovery { leader_epoch, end_offset }| RecordRecovery {

@@ -27,9 +27,9 @@ const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of partitions listed as depending on a node. The rest are only counted.
 const NEEDS_LISTED_MAX: usize = 10;
 
-/// What the leaders of some groups reported.
+/// The Raft group memberships reported by leaders.
 pub(super) struct MemberReports {
-    /// A group is missing if it has no leader, or if that is one of the silent nodes.
+    /// Members by Raft group. A group is missing if it has no leader, or its leader is in `silent`.
     pub(super) groups: HashMap<GroupId, GroupMembers>,
     /// Nodes that are considered alive but did not respond.
     pub(super) silent: Vec<NodeId>,
@@ -187,7 +187,7 @@ impl Node {
         self.needs_of_naming(node, str::to_owned).await
     }
 
-    /// [`Node::needs_of`], with each topic's name replaced by the result of `name`.
+    /// Returns the result of [`Node::needs_of`], with each topic name mapped through `name`.
     pub(crate) async fn needs_of_naming(
         &self,
         node: NodeId,

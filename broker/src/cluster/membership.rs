@@ -21,7 +21,7 @@ pub(super) struct Membership {
     pub(super) joined: JoinRecord,
     disk: Arc<dyn Disk>,
     data_dir: PathBuf,
-    /// 0 until the node has one.
+    /// The node id; 0 until one is assigned.
     id: AtomicU64,
     identity: Mutex<Identity>,
     /// Why the node does not belong to a cluster yet.

@@ -45,7 +45,7 @@ impl Node {
             if self.metadata_leader() != 0 {
                 last_led = now;
             }
-            // Recoveries by older versions raise no fence.
+            // Also check when leaderless, because a recovery by an older version creates no fence.
             let is_leaderless = now.saturating_sub(last_led) > LEADERLESS_MAX;
             if is_leaderless || self.has_abandoned_metadata() {
                 last_led = now;
@@ -132,8 +132,8 @@ impl Node {
         }
     }
 
-    /// Cancels the drain of a draining node. Allows any other node to rejoin once with an empty
-    /// data directory, unless it is running with its current one.
+    /// Cancels the drain of a draining node. For a node that is not draining, allows it to rejoin
+    /// once with an empty data directory, unless it is running with its current one.
     pub async fn add_node(&self, node_id: NodeId) -> Result<(), BrokerError> {
         self.shared_member_view()?;
         let known = self.metadata().nodes.get(&node_id).cloned();
@@ -185,7 +185,7 @@ impl Node {
         self.in_progress_naming(str::to_owned)
     }
 
-    /// [`Node::in_progress`], with each topic's name replaced by the result of `name`.
+    /// Returns the result of [`Node::in_progress`], with each topic name mapped through `name`.
     pub(crate) fn in_progress_naming(&self, name: impl Fn(&str) -> String) -> Vec<String> {
         let metadata = self.metadata();
         let mut lines = Vec::new();

@@ -226,7 +226,8 @@ impl Metadata {
     }
 
     fn update_topic(&mut self, update: &internal::UpdateTopic) -> MetadataOutcome {
-        // The change was validated, and its deletions confirmed, for the topic with this id.
+        // Reject the update if the topic was recreated: it was validated, and any data deletion
+        // that it causes was confirmed, only for the topic with this id.
         let has_id = self.feature_level >= CHECKED_COMMANDS_LEVEL && !update.id.is_empty();
         if has_id && self.topics.get(&update.name).is_some_and(|topic| topic.id != update.id) {
             let message = format!("topic '{}' was deleted and created again", update.name);
@@ -265,8 +266,8 @@ impl Metadata {
         MetadataOutcome::default()
     }
 
-    /// Whether a producer may have written to `topic` in a log that is gone: one that was deleted
-    /// or truncated, or one in another cluster, which issued its id.
+    /// Whether a producer may have written to a log of `topic` that no longer exists: the log was
+    /// deleted or truncated, or belongs to another cluster that issued the producer id.
     pub(super) fn may_have_lost_producer(&self, topic: &str, producer_id: i64) -> bool {
         self.feature_level < LOG_HISTORY_LEVEL
             || producer_id >= self.next_producer_id

@@ -1,8 +1,8 @@
 //! A node's part in the cluster: bootstrap, the metadata group, leader tracking, and creating and
 //! removing local replicas.
 //!
-//! [`Node`] is the entry point. This module knows neither records nor gRPC: it reaches peers
-//! through the traits in [`peer`].
+//! [`Node`] is the entry point. This module depends on neither the record format nor gRPC: it
+//! reaches peers through the traits in [`peer`].
 
 mod access_edits;
 mod addresses;

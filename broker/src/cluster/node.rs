@@ -45,7 +45,7 @@ pub(super) struct Inner {
     /// Ids of foreign clusters found at former addresses of this cluster's nodes, by address.
     pub(super) foreign_clusters: Mutex<BTreeMap<String, String>>,
     pub(super) fences: Fences,
-    /// Written by `startup_sync`.
+    /// Number of replicas still catching up after startup. Written by `startup_sync`.
     pub(super) replicas_behind: Mutex<Option<usize>>,
     pub(super) reserve: Arc<DiskReserve>,
     pub(super) full_disk: FullDisk,
@@ -222,7 +222,7 @@ impl Node {
         let view = self.shared_view();
         let known = view.topics.get(topic).filter(|known| known.id == topic_id);
         let fences = &self.inner.fences;
-        // A recovery may have abandoned the topic, or this node's replicas of it.
+        // Trust an id match only if no recovery can have discarded the topic or its local replicas.
         if let Some(known) = known
             && fences.is_checked()
             && !fences.is_abandoned(view.metadata_index)
@@ -366,8 +366,8 @@ impl Node {
         self.inner.misconfigured.load(std::sync::atomic::Ordering::Acquire)
     }
 
-    /// Waits for a fault that the node must not survive, such as a failed fsync, and returns the
-    /// reason. The process then exits with code 1.
+    /// Waits for a fatal fault, such as a failed fsync, and returns the reason. The process then
+    /// exits with code 1.
     pub async fn fatal_fault(&self) -> String {
         let mut fault = self.inner.fault.subscribe();
         match fault.wait_for(Option::is_some).await {

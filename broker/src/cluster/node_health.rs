@@ -1,7 +1,7 @@
-//! Problems of nodes themselves, as opposed to those of their replicas.
+//! Node-level health checks, as opposed to those of replicas.
 //!
-//! A node that has just died still counts as alive for two election timeouts, so health checks
-//! send every node a request instead of relying on that.
+//! A node that has just died is still considered alive for two election timeouts, so health checks
+//! send every node a request instead of relying on liveness.
 
 use std::time::Duration;
 
@@ -15,19 +15,19 @@ use crate::join::join_all;
 /// How long a node has to respond to a health check.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the nodes reported about themselves.
+/// The nodes' responses to a health check.
 #[derive(Debug, Default)]
 pub(crate) struct NodeReports {
-    /// Sorted by node.
+    /// Human-readable problems, sorted by node.
     pub(crate) problems: Vec<(NodeId, String)>,
-    /// Nodes that do not count as alive, or did not respond.
+    /// Nodes that are considered dead, or did not respond.
     pub(crate) unreachable: Vec<NodeId>,
     /// Nodes that are shutting down.
     pub(crate) stopping: Vec<NodeId>,
 }
 
 impl Node {
-    /// Whether writes fail for lack of space. Also called periodically, to date each failure.
+    /// Whether writes fail for lack of space. Also called periodically, to timestamp each failure.
     pub(super) fn check_disk_full(&self) -> bool {
         let now = self.inner.deps.clock.monotonic();
         let free_bytes = || self.disk().0.map(|space| space.free_bytes);
@@ -86,7 +86,7 @@ impl Node {
         } else if !self.is_alive(node) {
             None
         } else if self.inner.peers.level(node) < GET_MEMBERS_LEVEL {
-            // Such a node reports no problems, but any response shows that it runs.
+            // This node is too old to report problems, but any response shows that it is running.
             let response = calls.get_founding_state(address, GetFoundingStateRequest::default());
             response.await.ok().map(|_| GetMembersResponse::default())
         } else {

@@ -8,7 +8,7 @@ use crate::replica::{Quarantine, ReplicaError};
 #[derive(Clone, Debug)]
 pub(super) struct OutOfService {
     pub(super) quarantine: Quarantine,
-    /// It could not be opened because the disk was full.
+    /// Whether opening the replica failed because the disk was full.
     pub(super) lacks_room: bool,
     /// Human-readable repair status; empty until a repair starts.
     pub(super) repair: String,

@@ -126,19 +126,21 @@ pub trait PeerCalls: Send + Sync + 'static {
         address: &str,
         request: v1::FetchOffsetsRequest,
     ) -> Result<v1::FetchOffsetsResponse, PeerError>;
-    /// NodeService.ForwardAsk. The deadline is the requester's timeout plus the call's own.
+    /// NodeService.ForwardAsk. The deadline is the requester's timeout plus the usual call timeout.
     async fn forward_ask(
         &self,
         address: &str,
         request: internal::ForwardAskRequest,
     ) -> Result<v1::AskResponse, PeerError>;
-    /// NodeService.ForwardFetch. The deadline is the request's wait time plus the call's own.
+    /// NodeService.ForwardFetch. The deadline is the request's wait time plus the usual call
+    /// timeout.
     async fn forward_fetch(
         &self,
         address: &str,
         request: v1::FetchRequest,
     ) -> Result<v1::FetchResponse, PeerError>;
-    /// NodeService.ForwardFindEpoch. The default is for implementations that predate it.
+    /// NodeService.ForwardFindEpoch. The default implementation, for transports that predate this
+    /// call, fails.
     async fn forward_find_epoch(
         &self,
         address: &str,

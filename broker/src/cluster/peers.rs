@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use super::NodeId;
 use crate::env::Clock;
 
-/// What this process has observed of the other nodes.
+/// The state of the other nodes, as observed by this process.
 pub(super) struct Peers {
     clock: Arc<dyn Clock>,
     /// Monotonic time of each peer's last message.
@@ -50,7 +50,7 @@ impl Peers {
         let mut starts = self.starts.lock();
         let (directory, seen) = starts.entry(known.id).or_default();
         if *directory != known.incarnation {
-            // A new directory replaced a lost one, and counts from 1.
+            // A new data directory replaced a lost one, so its boot counter restarts at 1.
             directory.clone_from(&known.incarnation);
             *seen = 0;
         }

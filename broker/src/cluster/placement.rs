@@ -25,7 +25,7 @@ pub(crate) struct Nodes {
     pub(crate) alive: BTreeSet<NodeId>,
 }
 
-/// How loaded a node is.
+/// A node's counts of preferred leaders and replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Load {
     leaders: usize,

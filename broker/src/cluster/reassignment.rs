@@ -69,8 +69,8 @@ impl Node {
         }
     }
 
-    /// Takes one step. Returns false to free the slot: there is nothing left to do here, or the
-    /// move must wait for a dead node.
+    /// Takes one step of a reassignment. Returns false to free its concurrency slot, if this node
+    /// has nothing left to do or the move must wait for a dead node.
     async fn move_one_step(&self, group: GroupId) -> Result<bool, BrokerError> {
         if self.has_abandoned_metadata() {
             return Ok(false);
@@ -267,7 +267,7 @@ enum MoveAction {
     Take(Step),
     /// Wait for the new replicas to catch up.
     Wait,
-    /// Free the slot until a dead node returns.
+    /// Free the concurrency slot until a dead node returns.
     Yield,
     /// The target configuration has been reached.
     Finish,

@@ -25,12 +25,12 @@ const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Default)]
 struct LastPass {
     metadata: Option<Arc<Metadata>>,
-    /// The engine's count of replicas ever taken out of service, if the pass left all assigned
-    /// replicas in service and no other in doubt.
+    /// The engine's total count of replicas taken out of service, as of this pass. `None` if an
+    /// assigned replica was left out of service, or the check for a removed replica failed.
     complete_at: Option<u64>,
     /// Some data that should be deleted is still on disk.
     is_unfinished: bool,
-    /// The id floor of the metadata with which all abandoned replicas were set aside.
+    /// The metadata's id floor when the replicas abandoned by a recovery were last all set aside.
     set_aside_at: Option<u64>,
 }
 
@@ -45,7 +45,7 @@ impl LastPass {
         }
     }
 
-    /// Whether there may be data of deleted topics.
+    /// Whether data of deleted topics may still be on disk.
     fn has_deletions(&self, metadata: &Metadata) -> bool {
         let Some(before) = &self.metadata else { return true };
         let ids = metadata.deleted_topic_ids.difference(&before.deleted_topic_ids, |(), ()| true);
@@ -108,7 +108,7 @@ impl Node {
                 last.is_unfinished = true;
             }
             self.inner.replicas.clear_out_of_service(group);
-            // This raised the engine's count, but an intended removal needs no full pass.
+            // The removal raised `taken_out`. It was intended, so it must not trigger a full pass.
             last.complete_at = last.complete_at.map(|taken_out| taken_out + 1);
         }
         if !last.is_unfinished {
@@ -135,8 +135,9 @@ impl Node {
                 }
             }
         }
-        // A lagging node may see topics whose tombstones have already expired. It would never learn
-        // to delete replicas created for them.
+        // Create replicas only when caught up. A lagging node may see deleted topics whose
+        // tombstones have already expired, and would never delete the replicas that it created for
+        // them.
         if self.is_caught_up() {
             self.create(missing);
         }
@@ -151,7 +152,7 @@ impl Node {
     /// Moves aside local replicas that newer ones supersede. Returns whether none is left.
     async fn clear_superseded(&self, topics: &[Arc<TopicView>]) -> bool {
         let mut is_clear = true;
-        // Only a partition that has been reassigned can have one.
+        // Only a partition that has been reassigned can have a superseded replica.
         let partitions = topics.iter().flat_map(|topic| &topic.partitions);
         for partition in partitions.filter(|partition| partition.joined_from != 0) {
             let group = partition.group;
@@ -183,12 +184,12 @@ impl Node {
             return true;
         }
         if self.holds_fenced(group) {
-            // The next pass sets it aside; it must not be deleted.
+            // A fenced replica must not be deleted. The next pass sets it aside.
             return false;
         }
         let older = self.engine().replica_of(group).ok().flatten();
         let was_removed = older.is_some_and(|older| partition.removed.contains(&older));
-        // This held when the replacement was accepted, but another node may have died since.
+        // Check the quorum again: another node may have died since the replacement was accepted.
         if !was_removed && let Err(why) = self.check_quorum_without(group, &[]).await {
             tracing::debug!(group, %why, "keeping the superseded replica until the group has a quorum without it");
             return false;
@@ -303,8 +304,8 @@ impl Node {
         }
     }
 
-    /// Opens every replica that is on disk, before any metadata is known: partitions serve without
-    /// the metadata group.
+    /// Opens every replica on disk before any metadata is known, so that partitions are available
+    /// even without the metadata group.
     pub(super) fn open_all(&self) -> Result<(), highwater_storage::StorageError> {
         let groups = self.engine().groups_on_disk()?;
         open_files::check(groups.len());
@@ -362,7 +363,7 @@ impl Node {
                 }
             };
         let removed = touched.filter(is_removed).map(|partition| partition.group);
-        // A fenced replica may hold acknowledged events that the recovery gave up.
+        // Keep fenced replicas: they may hold acknowledged events that the recovery discarded.
         removed.filter(|group| !self.holds_fenced(*group)).collect()
     }
 }

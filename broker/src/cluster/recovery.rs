@@ -181,7 +181,7 @@ impl Node {
                 (metadata.metadata_target().voters.into_values().collect(), Vec::new())
             }
         };
-        // An empty copy has just been created, and one from before a recovery is fenced.
+        // Ignore empty copies, which were just created, and fenced ones from before a recovery.
         let recovered_at = self.inner.fences.get(lost.group).leader_epoch;
         let holds = |node: &NodeId| {
             copies.iter().any(|copy| {
@@ -204,8 +204,8 @@ impl Node {
     }
 
     /// Assigns new replica ids on live nodes, `from` first, and returns the id on `from`. If
-    /// recovery stops here, the old replicas resume once they form a majority: none is replaced
-    /// until its group can spare it.
+    /// recovery is interrupted here, the old replicas resume once they form a majority, because a
+    /// replica is replaced only when its group has a quorum without it.
     async fn assign_new_replicas(
         &self,
         partition: &PartitionView,
@@ -238,7 +238,8 @@ impl Node {
 
     /// Handles `NodeService.RecoverGroup`.
     pub async fn recover_here(&self, request: &RecoverGroupRequest) -> Result<(), BrokerError> {
-        // A caller that times out must not leave the replica locked and half replaced.
+        // Spawn a task, so that a caller's timeout cannot leave the replica locked and half
+        // replaced.
         let (node, request) = (self.clone(), *request);
         let recovery = self.inner.deps.tasks.spawn(async move {
             let stopping = || BrokerError::NotReady { why: "the node is stopping".into() };
@@ -252,7 +253,7 @@ impl Node {
         let group = request.group_id;
         let first_replica_id = match group {
             METADATA_GROUP => {
-                // The coordinating node may run an older version, which has not checked.
+                // Check again, because a coordinating node on an older version skips this check.
                 self.check_versions_for_recovery()?;
                 self.next_id_floor()
             }
@@ -280,8 +281,9 @@ impl Node {
         Ok(())
     }
 
-    /// Makes the local copy the group's only member. The fence is persisted first: a crash in
-    /// between leaves no leader, and the command can be repeated. The other order could leave two.
+    /// Makes the local copy the group's only member. The fence is persisted first, so a crash
+    /// between the two steps leaves no leader, and the command can be repeated. The reverse order
+    /// could leave two leaders.
     async fn continue_alone(&self, fence: Fence) -> Result<(), ReplicaError> {
         let Fence { group_id, first_replica_id, leader_epoch } = fence;
         self.raise_fence(fence).await?;

@@ -193,7 +193,7 @@ impl Node {
     }
 
     /// Fills as much of the gap as possible from the first replica with matching entries. Returns
-    /// their number.
+    /// the number of entries fetched.
     async fn fill(&self, group: GroupId, mut repair: Repair) -> (Repair, Result<u64, RepairError>) {
         let addresses = match self.holders(group) {
             Ok(addresses) => addresses,
@@ -201,7 +201,7 @@ impl Node {
         };
         let mut misses = Vec::new();
         for (node, address) in addresses {
-            // After rejected entries the gap restarts, possibly at an earlier index.
+            // Read the gap again: after rejected entries it may start at an earlier index.
             let Some(gap) = repair.gap() else { break };
             let (first, last) = (gap.first_index, gap.end_index - 1);
             self.inner

@@ -11,7 +11,8 @@ use super::repair::RepairError;
 use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 
 impl Node {
-    /// Requests a replacement for the local replica. The error describes what it is waiting for.
+    /// Requests a replacement for the local replica. The error describes what blocks the
+    /// replacement.
     pub(super) async fn replace_here(&self, group: GroupId) -> Result<(), String> {
         if !self.inner.config.replace_damaged {
             return Err(
@@ -37,7 +38,7 @@ impl Node {
         Ok(())
     }
 
-    /// Replaces this node's metadata replica. The error describes what it is waiting for.
+    /// Replaces this node's metadata replica. The error describes what blocks the replacement.
     ///
     /// This is safe because the other nodes commit the replacement: a majority without the lost
     /// replica holds every committed entry, and the new replica has neither voted nor acknowledged
@@ -105,7 +106,7 @@ impl Node {
     /// Sets the old metadata replica aside, and opens the one most recently assigned to this node.
     pub(super) async fn install_new_metadata_replica(&self) -> Result<(), RepairError> {
         let failed = |why: String| RepairError::Transient(why);
-        // The new replica is behind the old one until it catches up.
+        // The new replica starts behind the old one, so the node is no longer caught up.
         self.inner.membership.set_registered(false);
         if !self.engine().lacks_directory(METADATA_GROUP) {
             let to = self.engine().set_aside(METADATA_GROUP).await;

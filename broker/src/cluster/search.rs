@@ -21,7 +21,7 @@ const QUERIED_MAX: usize = 16;
 pub(super) type SearchResult = (String, Result<GetFoundingStateResponse, PeerError>);
 
 impl Node {
-    /// Searches whenever the node is out of contact, until it stops.
+    /// Searches whenever the node is not caught up or has lost the metadata leader, until it stops.
     pub(super) async fn search_loop(self) {
         let mut backoff = BACKOFF.0;
         let mut round = 0;
@@ -144,7 +144,8 @@ impl Node {
         let known = metadata.nodes.get(&self.id());
         if known.is_some_and(|node| node.internal_address == config.internal_advertise) {
             // This node's address is unchanged, so the seeds are at fault: removed machines may
-            // have bootstrapped another cluster. Keep running until this cluster returns.
+            // have bootstrapped another cluster. Keep running until this node's cluster is
+            // reachable again.
             return None;
         }
         let (seed, response) = responses()

@@ -1,7 +1,7 @@
 //! The view of the cluster that the layers above read.
 //!
 //! Each view is derived from the previous one without visiting unchanged topics and leaders.
-//! `lifecycle` decides when.
+//! `lifecycle` triggers the updates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};

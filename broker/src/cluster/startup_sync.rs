@@ -15,13 +15,13 @@ use super::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 
 /// Interval between two requests to the leaders.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Election timeouts for which a group may lack a leader while a majority of its nodes is up.
+/// Number of election timeouts to wait for a leader while a majority of the group's nodes is up.
 const ELECTION_TIMEOUTS_MAX: u32 = 10;
-/// Election timeouts to wait while a majority appears to be down. Running nodes may not have
-/// connected yet.
+/// Number of election timeouts to wait for a leader while a majority appears to be down. Running
+/// nodes may not have connected yet.
 const CONNECT_TIMEOUTS_MAX: u32 = 2;
 
-/// What is known about a local replica.
+/// The catch-up state of a local replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
     /// It is in sync, or no leader will ever bring it in sync.
@@ -32,7 +32,7 @@ enum Progress {
     Leaderless { timeouts_max: u32 },
 }
 
-/// The replica that this node should hold of a Raft group.
+/// This node's assigned replica of a Raft group.
 struct Assignment {
     replica: ReplicaId,
     /// The nodes that vote in the group.
@@ -42,7 +42,8 @@ struct Assignment {
 }
 
 impl Assignment {
-    /// `None` if the group can do without `node`: it is gone, or only being moved there.
+    /// Returns the assignment of `node`; `None` if the group no longer exists or the node is not
+    /// one of its voters, for example because the partition is still being moved there.
     fn find(metadata: &Metadata, raft_group: GroupId, node: NodeId) -> Option<Self> {
         let (replica, voters, is_moving) = if raft_group == METADATA_GROUP {
             let voters: Vec<NodeId> = metadata.metadata_target().voters.into_values().collect();
@@ -82,7 +83,8 @@ impl Assignment {
 }
 
 impl Node {
-    /// How many replicas the node still waits for; `None` until it knows which ones it has.
+    /// Returns how many replicas are still catching up; `None` until the node knows its
+    /// assignments.
     pub(super) fn replicas_behind(&self) -> Option<usize> {
         *self.inner.replicas_behind.lock()
     }
@@ -114,7 +116,8 @@ impl Node {
         }
     }
 
-    /// Drops the groups that are done. Leaderless ones stay, since a leader may still appear.
+    /// Removes finished groups from `pending`, and returns how many still block readiness.
+    /// Leaderless groups stay in `pending`, since a leader may still appear.
     fn count_behind(
         &self,
         pending: &mut BTreeMap<GroupId, Option<Duration>>,
@@ -125,7 +128,8 @@ impl Node {
         let now = self.inner.deps.clock.monotonic();
         let mut behind = 0;
         pending.retain(|raft_group, leaderless_since| {
-            // A repair may wait for an operator; `cluster health` reports it.
+            // Skip replicas that are out of service: a repair may need an operator, and `cluster
+            // health` reports it.
             let assignment = Assignment::find(&metadata, *raft_group, self.id())
                 .filter(|_| !self.inner.replicas.is_out_of_service(*raft_group))
                 .filter(|it| !self.inner.fences.is_retired(*raft_group, it.replica));
@@ -168,7 +172,7 @@ mod tests {
         for (report, is_moving, expected) in [
             (report(7, true), false, Progress::Done),
             (report(7, false), false, Progress::Behind),
-            // Its predecessor on this node does not count.
+            // An older replica on this node does not count.
             (report(6, true), true, Progress::Behind),
             // Not a member, and nothing will add it.
             (report(6, true), false, Progress::Done),

@@ -22,7 +22,7 @@ pub struct TopicKey {
     pub default_value: &'static str,
     /// Human-readable description of the accepted values.
     pub bounds: &'static str,
-    /// What it does, in a sentence.
+    /// A one-sentence description of the key.
     pub description: &'static str,
     kind: Kind,
 }
@@ -309,7 +309,7 @@ pub fn check_names(names: &[String]) -> Result<(), BrokerError> {
     ours.into_iter().try_for_each(|name| known(name).map(|_| ()))
 }
 
-/// Every key that a topic can set, including those that only Kafka has.
+/// Returns every key that a topic can set, including the Kafka-only ones.
 pub(crate) fn key_names() -> impl Iterator<Item = &'static str> {
     TOPIC_KEYS.iter().map(|key| key.name).chain(kafka::all().map(|(name, ..)| name))
 }
@@ -462,7 +462,7 @@ mod tests {
             ("cleanup.policy", "[delete, compact]", "compact,delete"),
             ("compression.type", "uncompressed", "none"),
             ("message.timestamp.type", "createtime", "CreateTime"),
-            // As release 6109f82 accepted and stored it.
+            // Release 6109f82 accepted leading zeros and stored them unchanged.
             ("retention.ms", "007", "007"),
         ] {
             assert_eq!(checked(one(name, value)).unwrap(), one(name, held), "{name}={value}");

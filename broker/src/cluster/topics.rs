@@ -28,7 +28,7 @@ pub(crate) struct PartitionCounts {
     pub(crate) replicas: usize,
     /// Partitions with a replica on the node once reassignments finish.
     pub(crate) destined: usize,
-    /// Partitions whose preferred leader it is once reassignments finish.
+    /// Partitions with the node as preferred leader once reassignments finish.
     pub(crate) preferred: usize,
 }
 

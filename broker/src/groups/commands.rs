@@ -112,7 +112,7 @@ pub(crate) struct DescribedMember {
 #[derive(Debug)]
 pub(crate) struct DescribedPartition {
     pub(crate) topic_partition: TopicPartition,
-    /// Empty while it is unassigned.
+    /// The owner's member id; empty while the partition is unassigned.
     pub(crate) member_id: String,
     pub(crate) epoch: u64,
     pub(crate) is_moving: bool,
@@ -161,7 +161,7 @@ pub(super) enum Command {
         request_id: u64,
         offsets: Vec<MemberOffset>,
     },
-    /// Retention has deleted the records before these offsets.
+    /// Reports that retention has deleted the records before these offsets.
     SkipDeleted(MemberSession, Vec<(OwnedPartition, i64)>),
     Leave(MemberSession),
     Disconnected(MemberSession),
@@ -235,7 +235,7 @@ pub(super) enum ClassicCall {
         members: Vec<MemberName>,
         reply_to: ResponseSender<Vec<Result<(), ClassicError>>>,
     },
-    /// Returns the offsets that were not stored.
+    /// Commits offsets. The response lists those that were not stored.
     Commit {
         member: MemberName,
         generation: i32,

@@ -15,7 +15,7 @@ pub(crate) fn returns_of(topic: &str) -> String {
     format!("{topic}{RETURNS}")
 }
 
-/// The inverse of [`returns_of`]; `None` for any other group.
+/// Returns the dead-letter topic of a group named by [`returns_of`]; `None` for any other group.
 pub(crate) fn dead_letter_topic_of(group: &str) -> Option<&str> {
     group.strip_suffix(RETURNS).filter(|topic| holds_dead_letters(topic))
 }

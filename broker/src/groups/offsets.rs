@@ -14,9 +14,9 @@ use super::engine::{Topic, TopicPartition};
 pub(crate) struct CommittedOffset {
     /// The next offset to read.
     pub(crate) offset: i64,
-    /// The id of the topic that the offset belongs to. Empty marks a deleted topic, whose successor
-    /// of the same name is read from the start; such a marker is not reported as a committed
-    /// offset.
+    /// The id of the topic that the offset belongs to. An empty id marks a deleted topic, so that a
+    /// new topic of the same name is read from the start. Such a marker is not reported as a
+    /// committed offset.
     pub(crate) topic_id: String,
     /// Opaque metadata from the client.
     pub(crate) metadata: String,

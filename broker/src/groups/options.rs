@@ -19,9 +19,9 @@ pub(super) const METADATA_BYTES_MAX: usize = 4 << 10;
 pub(super) const COMMIT_OFFSETS_MAX: usize = 20_000;
 /// Maximum size of a stored group, below the record size limit.
 pub(super) const GROUP_BYTES_MAX: usize = 768 << 10;
-/// Maximum age of a coordinator's last committed write, which proves its leadership, when it
-/// responds to members. A new coordinator extends their deadlines by this much, since the old one
-/// may have responded for that long.
+/// Maximum time for which a coordinator responds to members after its last committed write, which
+/// proved its leadership. A new coordinator extends the members' deadlines by this much, since the
+/// old one may still have responded for that long.
 pub(super) const PROOF_AGE_MAX: Duration = Duration::from_secs(2);
 /// Bounds of the session timeout.
 const SESSION_TIMEOUT_MIN: Duration = Duration::from_millis(500);
@@ -30,7 +30,7 @@ const SESSION_TIMEOUT_MAX: Duration = Duration::from_secs(1_800);
 const PROGRESS_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 pub(super) const PROGRESS_TIMEOUT_MAX: Duration = Duration::from_secs(86_400);
 
-/// `groups.*`, as the coordinator needs it.
+/// The `groups.*` settings that the coordinator uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GroupOptions {
     /// Partitions of the offsets topic, when it is created.

@@ -46,8 +46,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between checks for expired groups.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(30);
-/// How many times per retention period an empty group's age is stored. Each change of coordinator
-/// loses at most one step.
+/// Number of times per retention period that an empty group's age is stored. A change of
+/// coordinator loses at most one such interval.
 const AGE_STEPS: u32 = 16;
 
 /// Dependencies shared by all coordinators.
@@ -74,8 +74,8 @@ pub(super) struct Shard {
     pending_responses: Vec<PendingResponse>,
     /// The view for the current iteration, fixed so that all of its commands see the same topics.
     view: Arc<SharedView>,
-    /// The metadata index whose topics have been applied. `seen` is the latest such index in the
-    /// log.
+    /// The metadata index up to which topic changes have been applied. `seen` is the highest such
+    /// index stored in the offsets topic.
     applied_index: u64,
     seen: u64,
     expires_at: Duration,
@@ -144,7 +144,8 @@ impl Shard {
     fn until_due(&self) -> Duration {
         let due = self.groups.values().filter_map(GroupState::next_deadline).min();
         let wait = due.map_or(POLL_INTERVAL, |due| due.saturating_sub(self.now()));
-        // A timer may fire early. An idle iteration after a millisecond is better than a late one.
+        // A timer may fire early. Wait at least a millisecond, and accept an idle iteration rather
+        // than a late one.
         wait.clamp(Duration::from_millis(1), POLL_INTERVAL)
     }
 
@@ -441,8 +442,8 @@ impl Shard {
                 limit,
             });
         }
-        // Each record raises a group's epoch by at most one, so no earlier group of this name
-        // reached this epoch.
+        // Each record raises a group's epoch by at most one, so the log position is at least every
+        // epoch of an earlier group of this name.
         let epoch = self.handle.high_watermark() + self.outcome.records.len() as u64;
         let new = || GroupState::new(Group::new(epoch));
         Ok(self.groups.entry(name.to_owned()).or_insert_with(new))

@@ -1,8 +1,8 @@
 //! A coordinator's state for one group: the engine, the committed offsets and the connected
 //! members.
 //!
-//! Nothing here waits. Records and messages are returned as data, and `shard` sends the messages
-//! only after the records are committed.
+//! This module does no I/O. Records and messages are returned as data, and `shard` sends the
+//! messages only after the records are committed.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -60,8 +60,8 @@ pub(super) struct GroupState {
     pub(super) offsets: Offsets,
     /// When this coordinator first saw the group empty.
     empty_since: Option<Duration>,
-    /// How long it was empty under earlier coordinators. A duration, because comparing the clocks
-    /// of different nodes could expire every group.
+    /// How long it was empty under earlier coordinators. This is a duration, not a timestamp,
+    /// because clock skew between nodes could otherwise expire every group.
     empty_before: Duration,
     /// The empty duration last written to the log.
     empty_stored: Duration,
@@ -101,8 +101,8 @@ impl GroupState {
         outcome.records.push(records::group(name, &self.group, self.empty_stored));
     }
 
-    /// Stores how long it has been empty if that has grown by `step`, or if members have reset it,
-    /// so that the next coordinator continues from there.
+    /// Stores how long the group has been empty, if that has grown by `step` or was reset by a
+    /// join, so that the next coordinator continues from there.
     pub(super) fn age(&mut self, name: &str, now: Duration, step: Duration, outcome: &mut Outcome) {
         if !(self.empty_stored..self.empty_stored + step).contains(&self.empty_for(now)) {
             self.store(name, now, outcome);

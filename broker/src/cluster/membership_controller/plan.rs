@@ -30,7 +30,7 @@ pub(super) struct Facts<'a> {
 /// A step for the controller to execute.
 #[derive(Debug, PartialEq)]
 pub(super) enum Action {
-    /// All nodes support a higher level than the cluster uses.
+    /// Raises the cluster's feature level, because all nodes support a higher one.
     RaiseFeatureLevel(RaiseFeatureLevel),
     /// Moves a partition off a draining node.
     Move { group: GroupId, reassignments: u64, to: Vec<NodeId> },
@@ -52,7 +52,7 @@ pub(super) fn plan(facts: Facts<'_>) -> Vec<Action> {
     let leaving = leaving_nodes(facts.metadata);
     actions.extend(drain(&facts, &leaving));
     if !actions.is_empty() {
-        // These actions take time, after which the quorum check behind `next_step` would be stale.
+        // These actions take time, so the quorum check that produced `next_step` would be stale.
         return actions;
     }
     if facts.next_step != Step::Done {

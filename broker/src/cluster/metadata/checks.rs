@@ -1,5 +1,6 @@
-//! Checks that the proposing node cannot make, since its copy of the metadata may be outdated by
-//! the time its command is applied: permissions, limits, and edits of users (ADR 29).
+//! Checks of permissions, limits and user edits that run when a command is applied (ADR 29).
+//!
+//! The proposing node cannot make them, because its copy of the metadata may be stale by then.
 
 use std::sync::Arc;
 
@@ -115,7 +116,7 @@ mod tests {
         edit(Edit::RevokeKey(RevokeKey { user: "ada".into(), id: "k".into() }))
     }
 
-    /// Authorization is on, with the administrators ada and bob.
+    /// Builds a state machine with authorization on, and ada and bob as administrators.
     fn enforcing() -> MetadataMachine {
         let mut machine = machine();
         let admins = ["ada", "bob"].map(|user| Edit::AddRules(admin_rules(user)));

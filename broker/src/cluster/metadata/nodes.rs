@@ -1,7 +1,7 @@
 //! The metadata commands that add, update and remove nodes.
 //!
 //! Node ids are never reused. This module also derives the metadata group's target configuration.
-//! New homes for a draining node's replicas are chosen before a command is proposed.
+//! The destinations of a draining node's replicas are chosen before a command is proposed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,7 +57,8 @@ impl Metadata {
         self.nodes.values().filter(|node| !node.is_draining)
     }
 
-    /// The level never decreases, because commands that needed it stay in the log.
+    /// Raises the feature level. It never decreases, because commands that needed it stay in the
+    /// log.
     pub(super) fn raise_feature_level(&mut self, raise: &RaiseFeatureLevel) -> MetadataOutcome {
         if !self.nodes.keys().eq(&raise.node_ids) {
             return refused(
@@ -205,7 +206,7 @@ impl Metadata {
             let message = format!("node {} is registered with another data directory", node.id);
             return refused("FOREIGN_NODE", &message);
         }
-        // Otherwise this is a retry.
+        // If the ids differ, the replica was already replaced and this is a retry.
         if node.metadata_replica_id == lost.replica_id {
             node.metadata_replica_id = new;
             self.next_replica_id += 1;

@@ -1,7 +1,7 @@
-//! What a recovery of the metadata group does to its state: every counter skips ahead.
+//! Applies a recovery of the metadata group to its state by advancing every id counter.
 //!
-//! The recovered copy may lack commands that were committed, so it cannot know which ids they
-//! issued. All ids and the metadata index therefore continue from a common floor far above them.
+//! The recovered copy may lack committed commands, so the ids that those issued are unknown. All
+//! ids and the metadata index therefore continue from a common floor far above them.
 
 use std::sync::Arc;
 
@@ -14,9 +14,10 @@ use crate::cluster::{NodeId, ReplicaId};
 /// The feature level that a recovery raises the cluster to, since older nodes cannot apply it.
 pub(crate) const RECOVERY_LEVEL: u32 = 6;
 
-/// More ids of one kind than the lost commands can have issued.
+/// Number of ids skipped per counter. It exceeds what the lost commands can have issued.
 const IDS_SKIPPED: u64 = 1 << 32;
-/// More node ids than the lost commands can have issued. Kafka's protocol limits them to 31 bits.
+/// Number of node ids skipped. It exceeds what the lost commands can have issued, but is small
+/// because Kafka's protocol limits node ids to 31 bits.
 const NODE_IDS_SKIPPED: NodeId = 1_000;
 /// Ids by which the floor rises for each millisecond of wall-clock time.
 const IDS_PER_MS: u64 = 1 << 10;
@@ -24,8 +25,9 @@ const IDS_PER_MS: u64 = 1 << 10;
 const CLOCK_FLOOR_MAX: u64 = 1 << 52;
 
 impl Metadata {
-    /// The floor for a recovery from this state. `earlier` is that of the last known recovery; the
-    /// clock keeps it above those of which no running node knows.
+    /// Returns the id floor for a recovery from this state. `earlier` is the floor of the last
+    /// known recovery. The wall clock keeps the result above the floors of recoveries unknown to
+    /// all running nodes.
     pub(crate) fn next_id_floor(&self, earlier: u64, now_ms: i64) -> u64 {
         let producer_id = self.next_producer_id.unsigned_abs();
         let counters = [self.next_group_id, self.next_replica_id, producer_id, self.applied_index];
@@ -52,7 +54,7 @@ impl Metadata {
         self.node_id_floor =
             self.next_node_id().max(highest_node_id).saturating_add(NODE_IDS_SKIPPED);
         self.replace_metadata_replicas(node_id, id_floor);
-        // Commands that were planned on the lost state are stale from here on.
+        // Resetting `reassignments` invalidates commands that were planned on the lost state.
         let partitions: Vec<PartitionView> = self.topics.partitions().cloned().collect();
         for partition in partitions {
             self.topics.replace_partition(PartitionView { reassignments: id_floor, ..partition });
@@ -60,7 +62,7 @@ impl Metadata {
         MetadataOutcome::default()
     }
 
-    /// Gives every node a new replica id, starting with the one that `source` already uses.
+    /// Gives every node a new metadata replica id. `source` gets `first`, which it already uses.
     fn replace_metadata_replicas(&mut self, source: NodeId, first: ReplicaId) {
         self.next_replica_id = self.next_replica_id.max(first + 1);
         for (id, node) in self.nodes.iter_mut() {
@@ -115,7 +117,7 @@ mod tests {
 
     #[test]
     fn recovery_from_an_older_copy_reuses_no_id() {
-        // Also with a clock that is wrong.
+        // Includes wrong clock readings.
         for now_ms in [NOW_MS, 0, -1, i64::MAX] {
             let (mut lost, mut older) = (machine(), machine());
             let last = (0..50).map(|n| issue_ids(&mut lost, 6 + 3 * n, &n.to_string())).last();

@@ -1,7 +1,7 @@
 //! The outcomes of recent administrative commands, so that each is applied at most once.
 //!
-//! A node proposes a command again when the response is lost. Applying it twice would undo what
-//! came in between, such as the revocation of the key that it adds.
+//! A node proposes a command again when the response is lost. Applying it twice could undo a later
+//! command: a repeated `AddKey` would restore a key that was revoked in between.
 
 use std::sync::Arc;
 
@@ -15,16 +15,19 @@ const OUTCOMES_MAX: usize = if cfg!(test) { 16 } else { 2_048 };
 /// Reason code for a command so old that it is unknown whether it was applied.
 pub(crate) const REQUEST_EXPIRED: &str = "REQUEST_EXPIRED";
 
+/// A bounded cache of request outcomes.
+///
 /// Invariant: `outcomes` holds every applied request whose `after_index` is at least `floor`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Requests {
-    /// By `after_index` and nonce, so the oldest comes first.
+    /// Outcomes by `after_index` and nonce, so the oldest comes first.
     outcomes: SharedMap<(u64, u64), Arc<MetadataOutcome>>,
     floor: u64,
 }
 
 impl Requests {
-    /// The outcome of a request that must not be applied (again).
+    /// Returns the outcome of a request that was already applied or is too old; `None` for a new
+    /// one.
     pub(super) fn settled(&self, id: &RequestId) -> Option<MetadataOutcome> {
         match self.outcomes.get(&(id.after_index, id.nonce)) {
             Some(outcome) => Some(MetadataOutcome::clone(outcome)),

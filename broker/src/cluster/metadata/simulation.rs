@@ -25,7 +25,7 @@ use crate::replica::simulation::{Runs, Subject};
 /// Initial number of nodes. `NODES` is the maximum.
 const FOUNDERS: u64 = 5;
 const NODES: usize = 9;
-/// Small, so that commands conflict.
+/// Number of distinct topic names, kept small so that commands conflict.
 const TOPICS: u32 = 8;
 const INSTANCES: u32 = 6;
 /// Number of responses after which no client still retries an earlier command.
@@ -316,7 +316,7 @@ impl Subject for Clients {
         let outcome = MetadataOutcome::decode(outcome.clone()).expect("an outcome");
         let image = MetadataImage::decode(image.clone()).expect("an image");
         let state = Metadata::from_image(image);
-        // State derived from a snapshot also affects the next command.
+        // Compare derived state too: it is rebuilt from a snapshot, and affects the next command.
         self.state.apply(index, &command);
         let derived =
             |state: &Metadata| (state.topics.moving().collect::<Vec<_>>(), state.registry.len());
@@ -382,8 +382,8 @@ fn check_retry(state: &Metadata, index: u64, command: &MetadataCommand) {
     match &command.command {
         // A retry wastes a range of ids, which is harmless.
         Some(Command::LeaseProducerIds(_)) => again.next_producer_id = state.next_producer_id,
-        // Not idempotent: it cancels a drain, and a retry allows the node to rejoin without its
-        // directory. The operator can see that.
+        // Not idempotent: the first command cancels a drain, and a retry then allows the node to
+        // rejoin with an empty directory. That state is visible to the operator.
         Some(Command::AdmitNode(_)) => return,
         // May be rejected as stale, because the state does not show which command replaced a
         // replica.

@@ -117,7 +117,8 @@ fn even_leaders<K>(loads: &mut Loads, alive: &[NodeId], planned: &mut [Planned<K
     }
 }
 
-/// Finds a chain of leader swaps that shifts one leadership to a node with at least two fewer.
+/// Finds a chain of leader swaps that shifts one leadership to a node that leads at least two fewer
+/// partitions.
 fn path_to_fewer<K>(
     loads: &Loads,
     alive: &[NodeId],

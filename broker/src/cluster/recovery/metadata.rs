@@ -1,8 +1,8 @@
-//! The steps that only a recovery of the metadata group needs, on its source and on other nodes.
+//! The recovery steps that are specific to the metadata group.
 //!
-//! The source raises the fence, becomes the only member, and commits `RecoverMetadata` before any
-//! other command. It resumes the last step after a crash. Every other node then replaces its
-//! replica with the one that this command assigned to it.
+//! The source, the node whose copy was chosen, raises the fence, becomes the only member, and
+//! commits `RecoverMetadata` before any other command. It resumes the last step after a crash.
+//! Every other node then replaces its replica with the one that this command assigned to it.
 
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{GetFoundingStateResponse, JoinClusterResponse, RecoverMetadata};
@@ -18,7 +18,7 @@ use crate::cluster::{METADATA_GROUP, NodeId, ReplicaId};
 use crate::error::BrokerError;
 
 impl Node {
-    /// Fails if a running node would not understand the recovery.
+    /// Fails if any running node is too old to support the recovery.
     pub(super) fn check_versions_for_recovery(&self) -> Result<(), BrokerError> {
         let alive = self.other_nodes().into_keys().filter(|node| self.is_alive(*node));
         let levels = alive.map(|node| (node, self.inner.peers.level(node)));
@@ -35,7 +35,8 @@ impl Node {
         )))
     }
 
-    /// The id of this node's metadata replica after a recovery, and the floor of all new ids.
+    /// Returns the floor of all ids after a recovery, which is also this node's new metadata
+    /// replica id.
     pub(super) fn next_id_floor(&self) -> ReplicaId {
         let earlier = self.inner.fences.get(METADATA_GROUP).first_replica_id;
         self.metadata().next_id_floor(earlier, self.inner.deps.clock.wall_ms())
@@ -65,7 +66,8 @@ impl Node {
         let metadata = self.metadata();
         let nodes = self.inner.addresses.nodes(&metadata);
         let highest_node_id = nodes.keys().copied().max().unwrap_or(0);
-        // If this replica is ever corrupted, the node needs its id to request a replacement.
+        // Save the replica id: the node needs it to request a replacement if the replica is
+        // corrupted.
         let joined = JoinClusterResponse {
             cluster_id: self.inner.membership.cluster_id(),
             node_id: self.id(),
@@ -83,7 +85,7 @@ impl Node {
 
     /// Replaces this node's metadata replica if a recovery elsewhere has assigned it a newer one.
     async fn follow_recovered_metadata(&self) -> Result<(), String> {
-        // A replica that is too damaged to have an id is replaced by its repair.
+        // If the replica is too corrupt to read its id, `repair` replaces it.
         let Ok(Some(own)) = self.engine().replica_of(METADATA_GROUP) else { return Ok(()) };
         let id_floor = self.inner.fences.get(METADATA_GROUP).first_replica_id;
         if id_floor > 0 && own >= id_floor && self.metadata_leader() != 0 {
@@ -97,7 +99,7 @@ impl Node {
                 && !self.inner.fences.is_fenced(METADATA_GROUP, it.metadata_replica_id)
         };
         let Some(joined) = newest.filter(is_usable) else { return Ok(()) };
-        // A repair or a recovery is at work in the directory; the next round tries again.
+        // A repair or recovery has locked the directory. The next round retries.
         if !self.inner.replicas.begin_repair(METADATA_GROUP) {
             return Ok(());
         }
@@ -126,8 +128,8 @@ impl Node {
         joined: JoinClusterResponse,
         abandoned: ReplicaId,
     ) -> Result<(), String> {
-        // The recovered metadata may predate a move away from here. Creating such a replica again,
-        // empty, could give its partition a second leader.
+        // Remember removed replicas, because the recovered metadata may predate their removal.
+        // Recreating one empty could give its partition a second leader.
         let metadata = self.metadata();
         let removed = metadata.topics.partitions().flat_map(|partition| &partition.removed);
         self.inner.fences.note_removed(removed.copied());

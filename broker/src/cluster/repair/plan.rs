@@ -23,7 +23,8 @@ pub(super) struct Facts<'a> {
 /// A step for the repair loop to execute.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Action {
-    /// The replica is back in service or removed, so new corruption needs a new repair.
+    /// Stops tracking a replica that is back in service or removed, so that it can be repaired
+    /// again.
     Release(GroupId),
     /// Starts a repair.
     Repair(GroupId),
@@ -81,8 +82,8 @@ pub(super) fn repair_sources(
     Ok(addresses.into_iter().filter(|(node, _)| *node != own && holders.contains(node)).collect())
 }
 
-/// Classifies a round in which no node filled the gap. It is permanent only if all of them have
-/// dropped the entries.
+/// Classifies a round in which no node filled the gap. The error is permanent only if every node
+/// has already deleted the entries.
 pub(super) fn after_misses(misses: &[(NodeId, FetchFailure)]) -> RepairError {
     let describe = |(node, miss): &(NodeId, FetchFailure)| match miss {
         FetchFailure::RequestFailed(error) => error.clone(),

@@ -77,7 +77,7 @@ const fn anything(name: &'static str, kind: ValueKind, default_value: &'static s
     KafkaKey { name, kind, default_value: Some(default_value), accepted: AcceptedValues::Anything }
 }
 
-/// The first of the values is the default.
+/// Builds a setting that accepts only `values`. The first is the default.
 const fn only(
     name: &'static str,
     kind: ValueKind,

@@ -1,8 +1,9 @@
 //! Kafka's embedded consumer protocol: the subscriptions and assignments that classic members
 //! exchange.
 //!
-//! The broker decodes these to describe groups and to hide topics, and encodes them for members of
-//! other protocols. It never uses them to assign partitions. Undecodable bytes yield no topics.
+//! The broker decodes these to describe groups and to hide topics that a caller may not see, and
+//! encodes them to describe members of other protocols. It never uses them to assign partitions.
+//! Undecodable bytes yield no topics.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use litemap::LiteMap;
@@ -35,14 +36,14 @@ pub(crate) fn topics_mentioned(subscription: &Bytes) -> Vec<String> {
     topics.unwrap_or_default()
 }
 
-/// Encodes a subscription again, with only the topics that `keep` accepts and no other fields.
+/// Re-encodes a subscription with only the topics that `keep` accepts and no other fields.
 pub(crate) fn filter_subscription(encoded: &Bytes, mut keep: impl FnMut(&str) -> bool) -> Bytes {
     let Some(mut topics) = decode_topics(encoded) else { return Bytes::new() };
     topics.retain(|topic| keep(topic));
     subscription(topics.iter())
 }
 
-/// Encodes an assignment again, with only the topics that `keep` accepts and no user data.
+/// Re-encodes an assignment with only the topics that `keep` accepts and no user data.
 pub(crate) fn filter_assignment(encoded: &Bytes, mut keep: impl FnMut(&str) -> bool) -> Bytes {
     if encoded.is_empty() {
         // A member has no assignment during a rebalance.
@@ -89,7 +90,7 @@ pub(crate) fn assignment<'a>(assigned: impl Iterator<Item = &'a TopicPartition>)
     out.freeze()
 }
 
-/// Accepts any version, because later ones only append fields.
+/// Reads the version field. Any version is accepted, because later ones only append fields.
 fn read_version(rest: &mut Bytes) -> Option<()> {
     (rest.try_get_i16().ok()? >= 0).then_some(())
 }
@@ -121,7 +122,7 @@ fn list<T>(rest: &mut Bytes, item: impl Fn(&mut Bytes) -> Option<T>) -> Option<V
 }
 
 fn put_text(out: &mut BytesMut, text: &str) {
-    // Topic names are far shorter.
+    // Topic names are far shorter than `i16::MAX`.
     out.put_i16(i16::try_from(text.len()).unwrap_or(i16::MAX));
     out.put_slice(text.as_bytes());
 }

@@ -324,7 +324,8 @@ impl<W> ClassicGroup<W> {
             self.phase_ends = now + gather;
             self.gathers_until = Some(now + timeout.max(gather));
         } else if let Some(latest) = self.gathers_until {
-            // Services that start together should cause only one rebalance.
+            // Extend the initial delay, so that members that start together cause only one
+            // rebalance.
             self.phase_ends = (now + gather).min(latest);
         } else {
             self.rebalance(now);
@@ -365,8 +366,8 @@ impl<W> ClassicGroup<W> {
             self.rebalance(now);
             return self.complete(now);
         }
-        // It keeps its assignment, without a rebalance. A leader that cannot skip assignment is
-        // given the old leader id, so that it acts as a follower.
+        // The member keeps its assignment, without a rebalance. A leader that cannot skip
+        // assignment is sent the old leader id, so that it acts as a follower.
         let mut joined = self.joined(&id);
         joined.skips_assignment = did_lead && may_skip;
         if did_lead && !may_skip {
@@ -633,7 +634,7 @@ impl<W> ClassicGroup<W> {
         generation: i32,
     ) -> Result<(), ClassicError> {
         if generation < 0 && sender.member_id.is_empty() {
-            // An admin tool, or a consumer with manually assigned partitions.
+            // The sender is an admin tool, or a consumer with manually assigned partitions.
             return if self.members.is_empty() { Ok(()) } else { Err(ClassicError::UnknownMember) };
         }
         self.check(sender, Some(generation))?;

@@ -1,10 +1,10 @@
 //! Computes a group's target assignment: balanced, with the fewest moves.
 //!
-//! Each unowned partition goes to the least loaded subscriber. Then, while a member has at least
-//! two more partitions than another that could take one, a partition moves from the most to the
-//! least loaded. If all members subscribe to the same topics, the final counts differ by at most
-//! one. The number of moves is then minimal, because each move reduces a surplus or a deficit, and
-//! both if both exist.
+//! Each unowned partition goes to the least loaded subscriber. Then partitions move from the most
+//! to the least loaded member, as long as the difference is at least two and the recipient
+//! subscribes to the topic. If all members subscribe to the same topics, the final counts differ by
+//! at most one. The number of moves is then minimal, because each move reduces a surplus, a
+//! deficit, or both when both exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,8 +66,8 @@ fn next_move<'a, 'p>(
             if has_less.len() + 2 > has.len() {
                 break;
             }
-            // Move the last one, so that members keep contiguous ranges. This is only for
-            // readability.
+            // Move the last partition, so that members keep contiguous ranges, which are easier for
+            // operators to read.
             if let Some(partition) = has.iter().rev().find(|partition| reads(to, partition)) {
                 return Some((from, partition, to));
             }

@@ -221,8 +221,8 @@ impl Group {
         self.is_unbalanced |= self.owners.len() != before;
     }
 
-    /// Gives a partition to its owner again, at a new epoch. The owner restarts at the committed
-    /// offset, and its commits in flight are fenced.
+    /// Reassigns a partition to its current owner at a new epoch. The owner restarts at the
+    /// committed offset, and its commits in flight are fenced.
     pub(crate) fn renew_ownership(&mut self, topic_partition: &TopicPartition) {
         if !self.owners.contains_key(topic_partition) {
             return;
@@ -235,7 +235,7 @@ impl Group {
         }
     }
 
-    /// Whether a member owns a partition at this epoch. Otherwise its requests about it are fenced.
+    /// Whether a member owns a partition at this epoch. If not, its requests for it are fenced.
     pub(crate) fn owns(&self, member_id: &str, owned: &OwnedPartition) -> bool {
         let owner = self.owners.get(&(owned.topic.clone(), owned.partition));
         owner.is_some_and(|owner| owner.member_id == member_id && owner.epoch == owned.epoch)

@@ -24,7 +24,7 @@ struct Client {
     released: BTreeMap<TopicPartition, u64>,
     /// Assignments that it has not processed yet.
     inbox: VecDeque<Vec<(OwnedPartition, bool)>>,
-    /// When it stops reading without another response.
+    /// The time at which it stops reading unless it receives another response.
     lease_ends: Duration,
     is_frozen: bool,
 }
@@ -34,7 +34,7 @@ struct World {
     group: Group,
     clients: BTreeMap<String, Client>,
     partitions: u32,
-    /// How often the topic was deleted and created again.
+    /// Number of times that the topic was deleted and recreated.
     incarnation: u32,
     /// The group's epoch at each recreation of the topic.
     created_at: Vec<u64>,

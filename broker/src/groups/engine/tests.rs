@@ -196,7 +196,7 @@ fn recreated_topic_is_assigned_at_a_new_epoch() {
     assert!(effects.must_store && effects.notify.contains("a"));
     assert_eq!(owned(&mut group, "a"), [0, 1, 2, 3]);
     assert!(group.owned_by("a").all(|(_, owner)| owner.epoch > before), "another topic");
-    // Also if it was recreated while no coordinator was running.
+    // The same applies if the topic was recreated while no coordinator was running.
     let members =
         [(spec("a", ""), vec![OwnedPartition { topic: "orders".into(), partition: 0, epoch: 9 }])];
     let known = topic("2", 4).map(|topic| ("orders".to_owned(), topic));

@@ -1,7 +1,8 @@
 //! Rewinds committed offsets after `cluster recover` has truncated a partition.
 //!
-//! New events take the truncated offsets, and a group that continued at its old committed offset
-//! would skip them. Each committed offset therefore names the last recovery that it accounts for.
+//! New events reuse the truncated offsets, so a group that continued at its old committed offset
+//! would skip them. Each committed offset therefore stores the epoch of the last recovery that it
+//! accounts for.
 
 use super::super::engine::TopicPartition;
 use super::super::offsets::{CommittedOffset, NewOffset};
@@ -69,7 +70,8 @@ pub(super) fn committed(
     (topic_partition, progress)
 }
 
-/// The committed offset after the recoveries that it does not account for; `None` without any.
+/// Returns the committed offset, capped by the recoveries that it does not account for yet; `None`
+/// if there are none.
 fn rewound(
     view: &SharedView,
     topic_partition: &TopicPartition,

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn fences_only_rise() {
+    fn merging_never_lowers_a_fence() {
         let fences = open(&SimDisk::new(1), false);
         assert!(fences.merge(&[fence(7, 20, 1_005)]));
         assert!(!fences.merge(&[fence(7, 20, 1_005), fence(7, 10, 900), fence(8, 0, 0)]));

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn only_producers_older_than_a_deletion_may_be_lost_and_only_under_that_name() {
+    fn topic_deletion_affects_only_older_producers_of_that_topic() {
         let mut history = LogHistory::default();
         history.topic_deleted("orders", [7].into_iter(), 1_001);
         assert!(history.may_have_lost("orders", 1_000));
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_is_truncated_by_every_recovery_that_it_has_not_seen() {
+    fn truncation_point_is_lowest_end_offset_of_later_recoveries() {
         let mut history = LogHistory::default();
         recover(&mut history, 1_000, 30);
         recover(&mut history, 2_000, 80);

@@ -616,7 +616,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_with_another_directory_or_an_old_copy_is_refused() {
+    fn start_from_foreign_or_stale_directory_is_rejected() {
         let mut machine = machine();
         let started = |incarnation: &str, boot_counter| {
             Command::NodeStarted(internal::NodeStarted {

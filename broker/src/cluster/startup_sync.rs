@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn node_that_does_not_respond_may_be_the_leader() {
+    fn replica_is_behind_while_a_possible_leader_is_unresponsive() {
         assert_eq!(assignment(false).progress(None, &[2], |_| true), Progress::Behind);
     }
 

@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_members_have_no_room_for_partitions() {
+    fn partitions_max_is_none_if_members_alone_overflow_the_record() {
         let mut group = Group::new(0);
         for n in 0..1_000 {
             let spec = JoinSpec {

@@ -455,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_restarts_the_retention_period_and_writes_only_to_correct_the_stored_age() {
+    fn commits_restart_retention_and_rewrite_group_record_only_once() {
         let (mut state, mut outcome) = (GroupState::default(), Outcome::default());
         let topic = Topic { id: "a".into(), partitions: 1 };
         state.offsets.follow("orders", None, Some(&topic), 0);

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_stay_where_no_other_node_could_take_them() {
+    fn drain_moves_nothing_without_an_eligible_destination() {
         assert_eq!(plan(facts(&metadata(3, &[3], &[&[1, 2, 3]]))), []);
     }
 

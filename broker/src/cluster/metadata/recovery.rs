@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn move_of_the_lost_metadata_cannot_finish_a_later_one() {
+    fn finish_reassignment_from_before_recovery_is_rejected_as_stale() {
         let mut machine = machine();
         apply(&mut machine, 6, create("a", "a", &[1]));
         recover(&mut machine, 7, NOW_MS);

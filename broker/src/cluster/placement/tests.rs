@@ -46,7 +46,7 @@ fn leaders_and_replicas_are_spread_evenly() {
 }
 
 #[test]
-fn leaders_are_spread_evenly_also_where_partitions_share_few_nodes() {
+fn leaders_are_spread_evenly_with_two_replicas_per_partition() {
     for (count, partitions, factor) in [(3, 3, 2), (4, 8, 2)] {
         let placed = place(&nodes(1..=count), empty(&nodes(1..=count)), partitions, factor);
         for node in 1..=count {
@@ -69,7 +69,7 @@ fn a_dead_node_is_used_only_when_the_live_ones_are_too_few() {
 }
 
 #[test]
-fn a_second_topic_evens_out_the_first() {
+fn new_topic_is_placed_on_least_loaded_node() {
     let three = nodes(1..=3);
     let first = topic(&[&[1, 2]]);
     let placed = place(&three, Loads::new(&three, &Topics::from_iter([first])), 1, 1);

@@ -55,7 +55,7 @@ fn owned(group: &mut Group, id: &str) -> Vec<u32> {
 }
 
 #[test]
-fn a_newcomer_gets_a_partition_only_when_its_owner_has_released_it() {
+fn new_member_gets_partition_only_after_owner_releases_it() {
     let mut group = group(&["a"]);
     group.join(Duration::ZERO, spec("b", ""));
     assert_eq!(owned(&mut group, "b"), [0; 0]);
@@ -173,7 +173,7 @@ fn partitions_of_a_deleted_topic_are_unassigned() {
 }
 
 #[test]
-fn members_that_read_different_topics_get_only_those() {
+fn members_are_assigned_only_subscribed_topics() {
     let mut group = Group::new(0);
     group.join(Duration::ZERO, spec("a", ""));
     let topics = BTreeSet::from(["orders".to_owned(), "payments".to_owned()]);

@@ -228,7 +228,7 @@ fn raising_the_level_needs_all_nodes_and_then_rejects_older_versions() {
 }
 
 #[test]
-fn a_lost_replica_of_the_metadata_group_is_replaced_once_and_only_for_its_own_node() {
+fn metadata_replica_replacement_is_idempotent_and_checks_incarnation() {
     let mut machine = machine();
     let replace = |incarnation: &str, node_id, replica_id| {
         let incarnation = incarnation.into();

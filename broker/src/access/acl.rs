@@ -21,7 +21,7 @@ const ALL_USERS: &str = "User:*";
 /// number of other principals.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AclRules {
-    /// No list is empty.
+    /// Invariant: no list is empty.
     by_principal: SharedMap<Arc<str>, Arc<Vec<RightImage>>>,
     /// The principals with a rule that allows `ALTER` on the cluster.
     administrators: SharedMap<Arc<str>, ()>,
@@ -153,7 +153,7 @@ fn allows(rule: &RightImage, operation: Operation) -> bool {
     !rule.is_denied && Operation(rule.operation).implies(operation)
 }
 
-/// Unlike an allow rule, a deny rule implies no other operation.
+/// Whether `rule` denies `operation`. Unlike an allow rule, a deny rule implies no other operation.
 fn denies(rule: &RightImage, operation: Operation) -> bool {
     rule.is_denied && [operation.0, Operation::ALL.0].contains(&rule.operation)
 }
@@ -175,7 +175,8 @@ fn matches_name(rule: &RightImage, name: &str) -> bool {
     }
 }
 
-/// IPv6 addresses have several spellings, and Kafka's ACLs use Java's: `0:0:0:0:0:0:0:1`.
+/// Whether a rule's host matches the client's. IPv6 addresses are compared by value, because they
+/// have several spellings, and Kafka's ACLs use Java's: `0:0:0:0:0:0:0:1`.
 fn matches_host(pattern: &str, host: &str) -> bool {
     let parse = |text: &str| {
         let without_zone = text.split_once('%').map_or(text, |(address, _)| address);
@@ -304,7 +305,7 @@ mod tests {
             let mut rights = rights(added);
             removed.iter().for_each(|rule| rights.remove(rule));
             let may = |user, operation, resource| rights.decide(user, "::1", operation, resource).is_ok();
-            // One name for each region that the patterns above can separate.
+            // One name for each class of names that the patterns above can distinguish.
             let names = ["a", "ab", "ac", "abc", "bc", "c"];
             prop_assert_eq!(
                 rights.allows_some_topic("User:a", "::1", Operation::WRITE),

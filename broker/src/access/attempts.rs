@@ -19,20 +19,22 @@ use tokio::sync::OwnedMutexGuard;
 
 use crate::env::Clock;
 
-/// Wrong passwords for one user from one address, for each [`Method`].
+/// The limit on wrong passwords for one user from one address, for each [`Method`].
 const PER_CLIENT: Rate = Rate { burst: 5, interval: Duration::from_millis(500) };
-/// Wrong passwords for one user from all addresses that have failed before.
+/// The limit on wrong passwords for one user from all addresses that have failed before.
 const PER_USER: Rate = Rate { burst: 50, interval: Duration::from_millis(200) };
-/// Wrong passwords from one address for all users.
+/// The limit on wrong passwords from one address for all users.
 const PER_ADDRESS: Rate = Rate { burst: 100, interval: Duration::from_millis(100) };
-/// How long a failure subjects an address to the user's bucket.
+/// How long the user's bucket applies to an address after a failure from that address.
 const FAILURE_MEMORY: Duration = Duration::from_secs(600);
-/// Longest wait for a turn. With [`FAILURE_DELAY`] it stays below clients' usual timeout of 30 s.
+/// The longest time that a check waits in the queue. Even with [`FAILURE_DELAY`] added, it stays
+/// below clients' usual timeout of 30 s.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(15);
-/// Delay of the error for a check that had to wait. SCRAM hides that a client repeats one outdated
-/// password; this keeps such clients out of the queue for most of the time.
+/// The delay before a check that had to wait returns its error. With SCRAM, the broker cannot
+/// detect that a client repeats one outdated password; the delay keeps such clients out of the
+/// queue most of the time.
 const FAILURE_DELAY: Duration = Duration::from_secs(5);
-/// Buckets that are kept, besides those that a pending check uses.
+/// The maximum number of buckets, not counting those that a pending check uses.
 const BUCKETS_MAX: usize = 20_000;
 
 /// How a client proves its password. Separate queues keep clients that retry SCRAM from delaying
@@ -127,7 +129,8 @@ impl Attempts {
 }
 
 impl Buckets {
-    /// Removes the half of the idle buckets that is refilled first.
+    /// Evicts idle buckets until half of [`BUCKETS_MAX`] remain, starting with those that will be
+    /// full soonest.
     fn evict(&mut self) {
         let idle = self.by_key.iter().filter(|(_, bucket)| Arc::strong_count(bucket) == 1);
         let mut idle: Vec<_> = idle.map(|(key, it)| (it.level.lock().full_at, *key)).collect();
@@ -162,7 +165,7 @@ impl Attempt {
         turn
     }
 
-    /// Counts a wrong password. Returns the time by which the error is to be delayed.
+    /// Counts a wrong password, and returns how long to delay the error.
     #[must_use]
     pub(crate) fn fail(mut self, now: Duration) -> Duration {
         for bucket in self.taken_from.drain(..) {

@@ -143,7 +143,7 @@ pub(crate) enum Right {
     Admin,
 }
 
-/// What a permission applies to.
+/// A resource that a permission applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Resource<'a> {
     /// A topic.

@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 use ring::hmac;
 use ring::rand::SystemRandom;
 
-/// Entries of one generation. Two generations are kept of correct passwords, and two of wrong ones.
+/// The maximum number of entries per generation. The cache keeps two generations of correct
+/// passwords, and two of wrong ones.
 const GENERATION_MAX: usize = 10_000;
 
 /// A keyed hash of a user, a password and the user's stored credentials. A password change
@@ -18,7 +19,7 @@ const GENERATION_MAX: usize = 10_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Fingerprint([u8; 32]);
 
-/// Whether passwords were correct, by fingerprint.
+/// A cache of password check results, keyed by fingerprint.
 pub(crate) struct PasswordCache {
     key: hmac::Key,
     correct: Mutex<Recent>,

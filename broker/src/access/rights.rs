@@ -1,5 +1,5 @@
-//! The vocabulary of permissions: Kafka's operations and resource types, which ACL rules are stored
-//! in, and their translation to and from `see`, `publish`, `consume` and `admin`.
+//! Kafka's operations and resource types, in which ACL rules are stored, and their translation to
+//! and from the permissions `see`, `publish`, `consume` and `admin`.
 
 use std::fmt;
 

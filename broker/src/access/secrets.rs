@@ -108,7 +108,8 @@ fn stored(user: &UserImage, hash: Hash) -> Option<&ScramImage> {
 
 /// Verifies a user's password. This runs PBKDF2, so it is slow.
 pub(crate) fn verify_password(user: &UserImage, password: &str) -> bool {
-    // Kafka's tools set each hash on its own, and the one set last is the current password.
+    // Kafka's tools set each mechanism's credential separately. The one set last is the current
+    // password.
     let known = user.scram.last().and_then(|it| Some((Hash::of_bits(it.bits)?, it)));
     let Some((hash, stored)) = known else {
         // Hash anyway, so that this takes as long as for a user with a password.

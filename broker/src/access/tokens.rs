@@ -59,7 +59,8 @@ pub(crate) struct Identity {
     pub(crate) expires_at_ms: i64,
 }
 
-/// Why a token is not accepted. Texts from the token are shortened and free of control characters.
+/// Why a token is rejected. Values quoted from the token are truncated and free of control
+/// characters.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TokenError {
     #[error("the token has {0} bytes, and at most {TOKEN_BYTES_MAX} are accepted")]
@@ -70,7 +71,7 @@ pub(crate) enum TokenError {
     Extension,
     #[error("the token's algorithm is '{0}'; supported are {names}", names = algorithm_names())]
     Algorithm(String),
-    /// The provider may have a new key.
+    /// The provider may have rotated its keys.
     #[error("the token is signed with a key that the identity provider has not published")]
     UnknownKey,
     #[error("the token's signature is wrong")]
@@ -147,8 +148,8 @@ fn read<T: DeserializeOwned>(part: &str) -> Option<T> {
     serde_json::from_slice(&decoded(part)?).ok()
 }
 
-/// The claim at `path`, whose dots lead into nested objects. Keys may contain dots themselves:
-/// `kubernetes.io.namespace` finds `namespace` in `kubernetes.io`.
+/// Returns the claim at `path`, where dots separate nested objects. Keys may contain dots
+/// themselves: `kubernetes.io.namespace` finds `namespace` in `kubernetes.io`.
 fn find_claim<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
     claims.get(path).or_else(|| {
         path.rmatch_indices('.').find_map(|(dot, _)| {

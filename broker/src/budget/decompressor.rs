@@ -19,11 +19,12 @@ use crate::env::Tasks;
 use crate::error::BrokerError;
 use crate::metrics::Metrics;
 
-/// The most that is decompressed without a slot, on whichever thread needs it.
+/// The maximum decompressed size of a small batch, which needs no slot and is decompressed on the
+/// calling thread.
 const SMALL_BYTES_MAX: usize = 256 << 10;
-/// The most that is decompressed in a medium slot. Clients' default batch sizes stay below this.
+/// The maximum decompressed size in a medium slot. Clients' default batch sizes stay below this.
 const MEDIUM_BYTES_MAX: usize = 2 << 20;
-/// A batch that is larger than this while compressed is not tried as a small one.
+/// A batch whose compressed size exceeds this skips the attempt with the small limit.
 const SMALL_COMPRESSED_BYTES_MAX: usize = 16 << 10;
 
 /// The largest part of a split batch, unless it is a single record.
@@ -53,11 +54,11 @@ impl BatchKey {
     }
 }
 
-/// What is cached about a batch.
+/// An entry of the cache for medium batches.
 #[derive(Clone, Debug)]
 enum Cached {
     Parts(Parts),
-    /// It exceeds [`MEDIUM_BYTES_MAX`].
+    /// The batch decompresses to more than [`MEDIUM_BYTES_MAX`].
     Large,
 }
 
@@ -81,9 +82,10 @@ pub(crate) struct Decompressor {
     readers: Slots,
     publishers: Slots,
     restores: FairLimit,
-    /// Separate from `large_cache`, so that ordinary traffic does not evict what is costly to redo.
+    /// Separate from `large_cache`, so that ordinary traffic does not evict large batches, which
+    /// are costly to split again.
     medium_cache: Mutex<LruCache<BatchKey, Cached>>,
-    /// Holds parts compressed: a batch that expands the most takes the least room.
+    /// Holds its parts compressed, so the batches that expand the most take the least memory.
     large_cache: Mutex<LruCache<BatchKey, Parts>>,
     metrics: Arc<Metrics>,
 }
@@ -187,7 +189,8 @@ impl Decompressor {
         self.readers.large.run(tasks, topic, move || this.split_large(key, &batch)).await?
     }
 
-    /// Returns `None` for a large batch. The caller holds a medium slot.
+    /// Splits a medium batch, or returns `None` for a large one. The caller must hold a medium
+    /// slot.
     fn split_medium(&self, key: BatchKey, batch: &Bytes) -> Result<Option<Parts>, BrokerError> {
         // Another reader may have split the batch while this one waited.
         let cached = self.medium_cache.lock().get(&key);
@@ -212,7 +215,7 @@ impl Decompressor {
         })
     }
 
-    /// The caller holds a large slot.
+    /// Splits a large batch. The caller must hold a large slot.
     fn split_large(&self, key: BatchKey, batch: &Bytes) -> Result<Parts, BrokerError> {
         if let Some(parts) = self.large_cache.lock().get(&key) {
             return Ok(parts);

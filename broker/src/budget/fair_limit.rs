@@ -38,7 +38,7 @@ impl FairLimit {
         Self { node, node_max, topics: Mutex::default(), topic_max }
     }
 
-    /// The most that one topic can hold.
+    /// Returns the maximum number of units that one topic can hold.
     pub(super) fn topic_max(&self) -> u32 {
         self.topic_max
     }
@@ -52,7 +52,8 @@ impl FairLimit {
         Permit { _topic, _node }
     }
 
-    /// Takes `units` only if that leaves half of both limits to callers that have to wait.
+    /// Acquires `units` without waiting, but only if half of both limits stays free for callers of
+    /// [`Self::acquire`].
     pub(super) fn try_acquire_spare(&self, topic: &str, units: u32) -> Option<Permit> {
         let take = |semaphore: Arc<Semaphore>, max: u32| {
             let is_spare = semaphore.available_permits() >= units as usize + max as usize / 2;
@@ -66,7 +67,7 @@ impl FairLimit {
     /// Runs `work` on a blocking thread while holding one unit.
     ///
     /// The unit is held until the caller resumes, so that the threads cannot produce results faster
-    /// than the runtime consumes them, and until the work ends if the caller is cancelled.
+    /// than the runtime consumes them. If the caller is cancelled, it is held until the work ends.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         tasks: &Tasks,

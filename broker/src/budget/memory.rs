@@ -17,9 +17,10 @@ pub(crate) const UNRESERVED_BYTES_MAX: usize = 128 << 10;
 /// How long a read waits for memory before it fails with `OVERLOADED`.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// The limits on structured reads of one node.
+/// A node's limits on reads that decode records.
 ///
-/// A caller that holds memory of one budget may wait only for a budget listed after it.
+/// To avoid deadlocks, a caller that holds memory of one budget may wait only for a budget listed
+/// after it.
 #[derive(Debug)]
 pub(crate) struct ReadLimits {
     /// Records collected for pages.
@@ -102,7 +103,7 @@ fn units(bytes: usize) -> u32 {
 }
 
 impl Reservation {
-    /// The bytes that its holder may keep in memory, including those that need no reservation.
+    /// Returns how many bytes the holder may keep in memory, including the unreserved allowance.
     pub(crate) fn bytes_max(&self) -> usize {
         UNRESERVED_BYTES_MAX + self.bytes
     }

@@ -31,8 +31,8 @@ impl Drop for Taken {
 }
 
 impl ConnectionSlot {
-    /// Takes one of the `limit` slots of the user `user`, unless it holds one already. Returns
-    /// false if none is free.
+    /// Takes one of `user`'s `limit` slots, unless this connection already holds one. Returns false
+    /// if none is free.
     pub(crate) fn take(&self, user: &str, all: &Arc<ConnectionCounts>, limit: u64) -> bool {
         let mut taken = self.0.lock();
         if taken.as_ref().is_some_and(|taken| taken.user == user) {

@@ -23,9 +23,9 @@ use super::url::redacted;
 /// Timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const BYTES_MAX: usize = 256 << 10;
-/// Web application firewalls reject requests without one.
+/// The `User-Agent` header. Web application firewalls reject requests without one.
 pub(super) const USER_AGENT: &str = concat!("highwater/", env!("CARGO_PKG_VERSION"));
-/// Kubernetes serves its keys only as the second type (RFC 7517, 8.5).
+/// The `Accept` header. Kubernetes serves its keys only as `jwk-set+json` (RFC 7517, 8.5).
 const ACCEPT: &str = "application/json, application/jwk-set+json";
 
 /// An HTTP/1.1 client, for either `https://` or `http://` URLs.
@@ -57,7 +57,8 @@ trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 impl Fetcher {
-    /// A client that trusts the CAs in the file of configuration key `key`, or else the system's.
+    /// Creates a client that trusts the CAs in the file `authorities`, or else the system's. `key`
+    /// is that file's configuration key, for error messages.
     pub(crate) fn new(key: &'static str, authorities: Option<&Path>) -> Result<Self, TlsFileError> {
         Ok(Self { tls: Some(trusting(key, authorities)?), proxy: None })
     }
@@ -112,7 +113,7 @@ impl Fetcher {
             .map_err(|error| FetchError { why: format!("{}: {error}", redacted(address)), ..error })
     }
 
-    /// `host` is written as in a URL.
+    /// Opens a connection. `host` is written as in a URL, so an IPv6 address has brackets.
     async fn connect(&self, host: &str, port: u16) -> Result<Box<dyn Stream>, String> {
         let name = unbracketed(host);
         let stream = match self.proxy.as_ref().filter(|proxy| proxy.applies_to(name, port)) {

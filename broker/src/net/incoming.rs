@@ -40,7 +40,7 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct ProtocolStart {
     /// The ALPN protocol ID.
     pub(crate) protocol: &'static [u8],
-    /// The bytes that a client must send within [`GREETING_TIMEOUT`], or be disconnected.
+    /// The number of bytes that a client must send within [`GREETING_TIMEOUT`], or be disconnected.
     pub(crate) greeting_bytes: usize,
     /// Builds the message that a rejected plaintext client receives, so that it can report the
     /// cause.
@@ -120,8 +120,8 @@ impl Socket {
     }
 }
 
-/// The bytes that a new connection must still send, and the deadline. It keeps a silent client from
-/// holding a connection forever.
+/// The number of bytes that a new connection must still send, and the deadline for them. This keeps
+/// an idle client from holding a connection forever.
 #[derive(Debug)]
 struct Greeting {
     bytes_left: usize,

@@ -7,7 +7,8 @@ use parking_lot::Mutex;
 
 /// The shortest time between two log lines with the same key.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Keys that are tracked. Clients choose part of a key, so further ones share one entry.
+/// The maximum number of tracked keys. Clients control part of a key, so any further keys share one
+/// entry.
 const KEYS_MAX: usize = 1_024;
 
 /// Lets one log line a minute through for each key.

@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 
 use super::fetch::{USER_AGENT, unbracketed};
 
-/// Longest head of the response to CONNECT.
+/// The maximum size of the status line and headers in the response to CONNECT.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
 /// A proxy for outgoing HTTPS connections. Its URL may hold a password, so no message shows it.
@@ -51,7 +51,7 @@ impl Proxy {
         let exchange = async {
             let mut stream = TcpStream::connect((unbracketed(host), port)).await?;
             stream.write_all(request.as_bytes()).await?;
-            // Byte by byte, because what follows the head belongs to the tunnel.
+            // Read byte by byte, because the bytes after the headers belong to the tunnel.
             let mut head = Vec::new();
             while !head.ends_with(b"\r\n\r\n") && head.len() < HEAD_BYTES_MAX {
                 head.push(stream.read_u8().await?);

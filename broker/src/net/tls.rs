@@ -539,8 +539,8 @@ pub(super) fn node_of(certificate: &CertificateDer<'_>) -> Result<NodeId, String
 /// The prefix of the URI subject alternative name that identifies a user.
 const USER_URI: &str = "highwater://user/";
 
-/// Returns the user that a certificate identifies. A certificate with no user or several only
-/// admits the connection, and can be combined with any other credential.
+/// Returns the user that a certificate identifies. A certificate that names no user, or several,
+/// only authorizes the connection. The client may then authenticate with any other credential.
 pub(super) fn user_of(certificate: &CertificateDer<'_>) -> Option<String> {
     let parsed = EndEntityCert::try_from(certificate).ok()?;
     let mut names = parsed.valid_uri_names().filter_map(|uri| uri.strip_prefix(USER_URI));

@@ -5,11 +5,11 @@ use base64::prelude::BASE64_STANDARD;
 use http::HeaderValue;
 use percent_encoding::percent_decode_str;
 
-/// What messages show in place of a secret.
+/// The placeholder for a secret in messages.
 pub(crate) const REDACTED: &str = "***";
 
-/// `url` without user, password and query, which may hold a token. It need not be valid: a
-/// password with an unescaped `/` or `?` is still hidden.
+/// Returns `url` with its user, password and query hidden, since the query may hold a token. The
+/// URL need not be valid: a password with an unescaped `/` or `?` is still hidden.
 pub(crate) fn redacted(url: &str) -> String {
     let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + "://".len()));
     let rest = match rest.rsplit_once('@') {

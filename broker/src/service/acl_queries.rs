@@ -13,7 +13,7 @@ use crate::error::BrokerError;
 /// Maximum number of checks per request.
 const CHECKS_MAX: usize = 1_000;
 
-/// An operation of any principal to evaluate.
+/// A request to evaluate the rules for one principal, operation and resource.
 #[derive(Clone, Copy, Debug)]
 struct AclCheck<'a> {
     principal: &'a str,
@@ -76,7 +76,8 @@ impl Service {
         checks.iter().map(|check| Ok(evaluate(&access.rights, &check.try_into()?))).collect()
     }
 
-    /// Waits for every acknowledged change: an export from stale metadata could lack a deny rule.
+    /// Returns the users and rules once this node has applied every acknowledged change. An export
+    /// from stale metadata could lack a deny rule.
     async fn current_access(&self, principal: &Principal) -> Result<Arc<Access>, BrokerError> {
         self.node.confirm_metadata().await?;
         self.check_credential(principal)?;
@@ -85,7 +86,8 @@ impl Service {
     }
 }
 
-/// Sets aside one deny rule after the other, so that the result cannot differ from enforcement.
+/// Finds the rules that apply to a check. It repeats the real decision, removing one matching deny
+/// rule each time, so that the result cannot differ from enforcement.
 fn evaluate(rights: &AclRules, check: &AclCheck<'_>) -> AclDecision {
     let mut remaining = rights.clone();
     let mut denied_by = Vec::new();

@@ -1,7 +1,7 @@
 //! Decides whether a call from another node's admin socket is accepted here.
 //!
-//! Such a call has every permission, so the sender must be a node of this cluster. That gives it
-//! nothing new: a node can already change users and permissions through the internal port.
+//! Such a call has every permission, so the sender must be a node of this cluster. The sender gains
+//! no privileges: a node can already change users and permissions through the internal port.
 
 use highwater_proto::v1::AuthState;
 

@@ -25,7 +25,7 @@ use crate::traces;
 /// The produce timeout if the client sets none.
 pub(crate) const TIMEOUT_MS_DEFAULT: u32 = 30_000;
 
-/// The bytes that Kafka's batch size limit adds to ours: 1,048,588 there is 1 MiB here.
+/// The difference between Kafka's batch size limit and ours: Kafka's 1,048,588 is our 1 MiB.
 const KAFKA_OVERHEAD_BYTES: usize = 12;
 
 /// The largest record in a batch from a Kafka client. Kafka limits only whole, compressed batches;
@@ -93,7 +93,8 @@ impl Service {
         self.enqueue(in_flight, produce, origin, may_create).await
     }
 
-    /// Whether the topic is missing and may be created implicitly, by Kafka's rule.
+    /// Whether the topic is missing and `principal` may create it implicitly. As in Kafka, that
+    /// requires CREATE on the cluster or on the topic.
     fn may_create(&self, principal: &Principal, topic: &str) -> bool {
         if self.node.shared_view().topics.contains_key(topic) {
             return false;

@@ -100,8 +100,8 @@ impl AskPermit<'_> {
     ) -> Result<impl Stream<Item = AskAllMessage> + Send + use<>, BrokerError> {
         let (service, principal) = (Arc::clone(self.service), self.principal.clone());
         service.settle(self.deposit, || question.encoded_len() as u64);
-        // Replies cannot be throttled while their timeout runs. They delay the next request
-        // instead.
+        // Replies cannot be throttled while the request's timeout runs, so they are charged
+        // afterwards and delay the next request.
         service.pay(&principal, Limit::ConsumeBytes, 0).await?;
         service.reauthorize(&principal, Right::Consume, Resource::Group(&question.service))?;
         let (meter, reader) = (Arc::clone(&service), principal.clone());

@@ -17,7 +17,7 @@ use crate::net::{ByteBudget, LogThrottle, turned_on};
 
 /// The audit topic. Clients cannot write to it.
 pub(crate) const AUDIT_TOPIC: &str = "__audit";
-/// 90 days.
+/// The retention of the audit topic: 90 days.
 const RETENTION_MS: &str = "7776000000";
 const REPLICAS_MAX: u32 = 3;
 /// How long repeats of an event are counted before they are written.
@@ -99,7 +99,8 @@ impl Service {
         self.write_audit_queue_and_counts().await
     }
 
-    /// Writes what is pending while the node can still reach the topic, within a time limit.
+    /// Writes the pending records at shutdown, while the node can still reach the topic. Gives up
+    /// after [`STOP_FLUSH_MAX`].
     pub(crate) async fn flush_audit_before_stopping(&self) {
         let flushed = tokio::time::timeout(STOP_FLUSH_MAX, self.write_audit_queue_and_counts());
         if !matches!(flushed.await, Ok(Ok(()))) {

@@ -18,7 +18,7 @@ use crate::error::BrokerError;
 const EVENTS_MAX: usize = 4_096;
 /// Text from clients is cut to this length. Valid names are shorter.
 const TEXT_BYTES_MAX: usize = 512;
-/// Records in one batch, which keeps it far below the batch size limit.
+/// The maximum number of records per batch, which keeps a batch far below its size limit.
 const BATCH_MAX: usize = 500;
 
 /// Events that share a limit. A flood in one category cannot displace the events of another.
@@ -64,7 +64,7 @@ pub(crate) struct AuditEvent {
     filtered: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     why: String,
-    /// What changed, unless the call and the resource imply it.
+    /// A description of the change, or empty if the call and the resource imply it.
     #[serde(skip_serializing_if = "String::is_empty")]
     change: String,
 }
@@ -134,7 +134,7 @@ impl AuditEvent {
         }
     }
 
-    /// A resource that a response would omit if authorization were on.
+    /// Creates an event for a resource that a response would omit if authorization were on.
     pub(super) fn filtered(
         principal: &Principal,
         operation: Operation,
@@ -144,7 +144,7 @@ impl AuditEvent {
         Self { category: Category::Filtered, allowed: false, filtered: true, ..event }
     }
 
-    /// Adds what an administrative request changed.
+    /// Adds the target and description of an administrative change.
     pub(super) fn with_change(self, on: String, change: String) -> Self {
         Self { on: cut(on), change: cut(change), ..self }
     }
@@ -175,7 +175,7 @@ impl AuditEvent {
         }
     }
 
-    /// Stands for the events of `category` that were dropped.
+    /// Creates the event that stands for the dropped events of `category`.
     fn overflow(category: Category) -> Self {
         let why = format!("dropped: more than {EVENTS_MAX} distinct events in a minute, or queued");
         Self {
@@ -221,8 +221,9 @@ impl AuditQueue {
         true
     }
 
-    /// Queues the counts of repeated and dropped events. Call it only after the queue has been
-    /// written, which bounds the queue. With `ends_interval`, every event counts as new afterwards.
+    /// Queues the counts of repeated and dropped events. To keep the queue bounded, call this only
+    /// after the queue has been written. With `ends_interval`, every event counts as new
+    /// afterwards.
     pub(super) fn queue_counts(&self, ends_interval: bool) {
         let State { queue, by_category } = &mut *self.state.lock();
         for (category, tally) in Category::ALL.into_iter().zip(by_category) {

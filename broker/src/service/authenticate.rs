@@ -74,7 +74,8 @@ impl Service {
         connection.is_private || self.config.auth.takes_plain_secrets
     }
 
-    /// Counts and audits a rejected or throttled login. An outage is not the client's failure.
+    /// Counts and audits a rejected or throttled login. Other errors, such as an outage, are not
+    /// the client's fault and are ignored.
     pub(crate) fn audit_failed_login(
         &self,
         user: &str,

@@ -17,9 +17,10 @@ use crate::access::{Access, AuthMethod, Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::internal_topics::is_internal;
 
-/// Topics that one stream's cache holds.
+/// The maximum number of topics in one stream's cache.
 const CACHED_TOPICS_MAX: usize = 64;
-/// Clients choose names of any length; a log line and its throttle key are cut to this.
+/// The length to which a log line and its throttle key are truncated. Clients can send names of any
+/// length.
 const LOGGED_BYTES_MAX: usize = 1_024;
 
 const CREDENTIALS_REQUIRED: &str = "credentials are required: an API key, a user name and password, a token, or a client certificate";
@@ -122,8 +123,8 @@ impl Service {
         }
     }
 
-    /// Whether `principal` has a permission. Unlike [`Self::authorize`] it records nothing, so it
-    /// suits filters and the first of two permissions of which either suffices.
+    /// Whether `principal` has a permission. Unlike [`Self::authorize`], it records nothing. Use it
+    /// for filters, and to try the first of two alternative permissions.
     pub(super) fn is_allowed(
         &self,
         principal: &Principal,
@@ -134,8 +135,8 @@ impl Service {
         access.state() != AuthState::On || decide(access, principal, operation, resource).is_ok()
     }
 
-    /// Like [`Self::is_allowed`], but decides under `auth observe` as under `auth on`. For a
-    /// shortcut that skips other checks, which would then record nothing.
+    /// Like [`Self::is_allowed`], but treats `auth observe` as `auth on`. Use it where a positive
+    /// result skips other checks; otherwise `auth observe` would never record their denials.
     pub(super) fn has_permission(
         &self,
         principal: &Principal,
@@ -160,7 +161,7 @@ impl Service {
             Resource::Group(_) => true,
             Resource::Cluster => false,
         };
-        // A caller without credentials would get no response at all, which is recorded already.
+        // An anonymous caller's whole request would be denied, and that is already recorded.
         if state == AuthState::Observe
             && is_user_data
             && *principal.auth_method() != AuthMethod::Anonymous
@@ -198,7 +199,7 @@ impl Service {
             && (self.access().state() == AuthState::On || self.node.check_confirmed().is_err())
     }
 
-    /// Audits a caller without credentials, and fails for it while authorization is enforced.
+    /// Audits a caller without credentials, and rejects it while authorization is enforced.
     pub(crate) fn check_authenticated(&self, principal: &Principal) -> Result<(), BrokerError> {
         self.check_confirmed(principal)?;
         if *principal.auth_method() != AuthMethod::Anonymous

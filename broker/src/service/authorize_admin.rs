@@ -7,10 +7,10 @@ use crate::cluster::Node;
 use crate::error::BrokerError;
 
 impl Service {
-    /// Authorizes an administrative change, and returns the node handle to make it through.
+    /// Authorizes an administrative change, and returns the node handle through which to make it.
     ///
-    /// The check sees every revocation that returned before this call. The state machine repeats
-    /// it for each metadata command that the handle proposes. Where either of two permissions
+    /// The check sees every revocation that completed before this call. The state machine repeats
+    /// the check for each metadata command that the handle proposes. If either of two permissions
     /// suffices, pick one with [`Self::is_allowed`] and pass it.
     pub(super) async fn authorize_admin(
         &self,

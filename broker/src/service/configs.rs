@@ -20,7 +20,7 @@ const BROKER_CONFIG: &[(&str, &str, ValueKind)] = &[
     ("unclean.leader.election.enable", "false", ValueKind::Boolean),
 ];
 
-/// Something that has a configuration in Kafka.
+/// A resource that has a configuration in Kafka.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ConfigResource<'a> {
     Topic(&'a str),

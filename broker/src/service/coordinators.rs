@@ -1,7 +1,8 @@
-//! Which group coordinators are available, so that a list of groups can be marked as incomplete.
+//! Tracks which group coordinators are available, so that a list of groups can be marked as
+//! incomplete.
 //!
-//! The leader of each partition of the offsets topic coordinates that partition's groups. While it
-//! has no leader, its groups appear in no node's list.
+//! The leader of each partition of the offsets topic coordinates that partition's groups. While a
+//! partition has no leader, no node lists its groups.
 
 use std::collections::BTreeSet;
 

@@ -43,7 +43,7 @@ pub(crate) struct Cursor {
     pub(crate) next: BTreeMap<u32, i64>,
     /// For each partition where it is known, a leader epoch in which the offset was valid.
     pub(crate) epochs: BTreeMap<u32, u64>,
-    /// Whether it covers all partitions, including those that are added later.
+    /// Whether the cursor covers all partitions, including those that are added later.
     pub(crate) is_whole: bool,
 }
 
@@ -82,7 +82,8 @@ pub(crate) struct Piece {
     pub(crate) partition: u32,
     pub(crate) from: i64,
     pub(crate) records: Vec<v1::FetchedRecord>,
-    /// Where to continue. Its epoch also holds for the position after each record.
+    /// The position at which to continue. Its epoch is also valid for the position after each
+    /// record.
     pub(crate) next: LogPosition,
     /// The records between `from` and `next` are gone: deleted by retention if `next` is higher,
     /// truncated by a recovery if it is lower.
@@ -157,8 +158,8 @@ impl Service {
         let mut committed = self.fetch_offsets_anywhere(group).await?.offsets;
         // Offsets in an earlier topic of this name do not apply.
         committed.retain(|it| it.topic == topic && it.topic_id == cursor.topic_id);
-        // A commit of a whole cursor covers partitions 0 to n - 1. Any others were added later, so
-        // starting them at the end would skip events that the group is waiting for.
+        // A commit of a cursor over all partitions covers partitions 0 to n - 1. Any others were
+        // added later, so starting them at the end would skip events that the group has not read.
         let is_prefix = committed.iter().all(|it| (it.partition as usize) < committed.len());
         let is_end = matches!(position.at, Some(v1::position::At::End(_)));
         if cursor.is_whole && is_end && is_prefix && !committed.is_empty() {
@@ -172,8 +173,8 @@ impl Service {
         Ok(cursor)
     }
 
-    /// Extends a whole cursor by the partitions that were added since, from their first offset.
-    /// Returns their numbers.
+    /// Adds the topic's new partitions to a cursor that covers all partitions, starting at
+    /// offset 0. Returns their numbers.
     pub(super) fn add_new_partitions(
         &self,
         cursor: &mut Cursor,
@@ -241,12 +242,14 @@ impl Service {
         Ok(LogPosition { offset, epoch: self.cursor_epoch(epoch) })
     }
 
-    /// The epoch to put into a cursor; none while an older node may receive the cursor.
+    /// Returns the epoch to put into a cursor, or `None` while a node that does not support epochs
+    /// may receive the cursor.
     fn cursor_epoch(&self, leader_epoch: u64) -> Option<u64> {
         (self.node.feature_level() >= CURSOR_EPOCHS_LEVEL).then_some(leader_epoch)
     }
 
-    /// Where to continue if a recovery has truncated the partition before `position`.
+    /// Returns the position at which to continue if a recovery has truncated the partition before
+    /// `position`.
     async fn divergence(
         &self,
         cursor: &Cursor,
@@ -259,7 +262,8 @@ impl Service {
         Ok(end.map(|offset| LogPosition { offset, ..position }))
     }
 
-    /// The cursor, with each position that a recovery has truncated moved back to the truncation.
+    /// Returns a copy of the cursor in which each position that a recovery has truncated is moved
+    /// back to the truncation point.
     pub(super) async fn rewind_truncated(&self, cursor: &Cursor) -> Result<Cursor, CallError> {
         let partitions: Vec<u32> = cursor.epochs.keys().copied().collect();
         let mut lookups = stream::iter(partitions)
@@ -277,7 +281,7 @@ impl Service {
         Ok(rewound)
     }
 
-    /// Reads what follows a position, without waiting for new records or for a leader.
+    /// Reads the records or the gap at a position, without waiting for new records or for a leader.
     pub(super) async fn piece(
         &self,
         cursor: &Cursor,

@@ -17,8 +17,9 @@ use crate::cluster::GroupId;
 use crate::cluster::topic_config::TopicConfig;
 use crate::join::join_all;
 
-/// Records that expire this soon count as deleted. Otherwise a retention of a few seconds would
-/// look harmless on a topic that was just written, and so would the time that a prompt stays open.
+/// Records that expire within this time count as deleted. Otherwise a retention of a few seconds
+/// would look harmless on a topic that was just written. It also covers the time that the user
+/// takes to confirm the change.
 const LOOKAHEAD_MS: u64 = 60_000;
 /// Timeout for a leader to confirm its leadership.
 const LEADERSHIP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -91,7 +92,8 @@ impl Service {
         tokio::time::timeout(RESPONSE_MAX, response).await.ok()?.ok()
     }
 
-    /// Counts the records beyond the limits in those of the partitions that this node leads.
+    /// Counts the records beyond the retention limits in each requested partition that this node
+    /// leads.
     pub(crate) async fn preview_retention_here(
         &self,
         request: &PreviewRetentionRequest,

@@ -32,7 +32,7 @@ pub(crate) enum DescribeFor {
     Health,
 }
 
-/// What the nodes reported about one Raft group.
+/// The nodes' reports on one Raft group.
 #[derive(Debug, Default)]
 struct GroupState {
     /// The leader's report.
@@ -53,7 +53,8 @@ impl Service {
         Ok(self.describe_permitted(principal, &topic, DescribeFor::Ends).await)
     }
 
-    /// The partitions of those of `topics` that `principal` may see, each with its topic's name.
+    /// Returns the partitions of each topic in `topics` that `principal` may see, with the topic's
+    /// name.
     pub(crate) async fn partition_states(
         &self,
         principal: &Principal,
@@ -281,8 +282,8 @@ impl Service {
     }
 }
 
-/// The offsets that a described partition holds; `None` if no leader responded. Its offset and size
-/// fields are then zero only because the wire format cannot leave them out.
+/// Returns the offset range of a described partition, or `None` if no leader responded. In that
+/// case the offset and size fields are zero only because the wire format cannot omit them.
 pub(crate) fn offsets_of(partition: &v1::Partition) -> Option<Range<i64>> {
     use v1::PartitionState::{Healthy, Leaderless, Quarantined, UnderReplicated, Unspecified};
     match partition.state() {

@@ -1,7 +1,8 @@
-//! Leader epoch lookups, by which readers detect that a recovery truncated the log under them.
+//! Leader epoch lookups, by which readers detect that a recovery has truncated the log.
 //!
-//! [`highwater_proto::epochs`] has the rule. Nodes below feature level 6 cannot respond, so look
-//! up an epoch only when [`may_span_recovery`](highwater_proto::epochs::may_span_recovery) holds.
+//! [`highwater_proto::epochs`] defines the rule. Nodes below feature level 6 do not support the
+//! lookup, so look up an epoch only when
+//! [`may_span_recovery`](highwater_proto::epochs::may_span_recovery) holds.
 
 use highwater_proto::epochs::{last_before_recovery, truncated_to};
 use highwater_proto::v1;
@@ -16,7 +17,8 @@ use crate::error::BrokerError;
 use crate::replica::{EpochEnd, PartitionHandle};
 
 impl Service {
-    /// Where a reader must continue if a recovery has truncated the log before its `position`.
+    /// Returns the offset at which a reader must continue if a recovery has truncated the log
+    /// before its `position`.
     ///
     /// `leader_epoch` is an epoch in which the position was valid: that of the last batch read, or
     /// that of the leader that served it.
@@ -33,7 +35,7 @@ impl Service {
         Ok(truncated_to(&found, position, leader_epoch))
     }
 
-    /// The latest epoch that is not above `leader_epoch`, and where it ends.
+    /// Returns the latest epoch that is not above `leader_epoch`, and its end offset.
     async fn epoch_end(
         &self,
         topic: &str,
@@ -100,8 +102,8 @@ impl Service {
         Ok(v1::FindEpochResponse { leader_epoch, end_offset, current_leader_epoch })
     }
 
-    /// Where an epoch ends in a partition that this node leads; `None` if the partition has not
-    /// reached it. `known_epoch` is the current epoch as far as the client knows.
+    /// Returns the end of an epoch in a partition that this node leads, or `None` if the partition
+    /// has not reached that epoch. `known_epoch` is the current epoch as far as the client knows.
     pub(crate) async fn leader_epoch_end(
         &self,
         principal: &Principal,

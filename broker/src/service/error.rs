@@ -20,7 +20,8 @@ pub(crate) enum CallError {
 }
 
 impl CallError {
-    /// Whether the request missed the leader. It then had no effect and can be retried.
+    /// Whether the request went to a node that is not the leader. It then had no effect and can be
+    /// retried.
     pub(crate) fn is_not_leader(&self) -> bool {
         match self {
             Self::Local(error) => matches!(error, BrokerError::NotLeader { .. }),

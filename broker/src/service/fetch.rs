@@ -77,7 +77,8 @@ impl Chunk {
     }
 }
 
-/// A response, and the reservation that covers its records. Keep that until they are sent.
+/// A response, and the reservation that covers its records. Keep the reservation until they are
+/// sent.
 pub(crate) type Fetched = (v1::FetchResponse, Reservation);
 
 /// Parses the requested format.
@@ -106,7 +107,7 @@ pub(super) struct Read {
 
 impl Read {
     /// Reads on this thread. The chunk is empty if nothing is readable yet. Stored batches are
-    /// slices of the mapping.
+    /// slices of the memory-mapped segment.
     pub(super) fn attempt(&self, acquired: Acquired) -> Result<Attempt, BrokerError> {
         let Self { from, bounds, .. } = *self;
         let Stored { entries, next_offset } =
@@ -229,8 +230,8 @@ impl Service {
         self.while_authorized(principal, Right::Consume, topic, fetching).await?
     }
 
-    /// Fetches within the principal's quota. It waits for records without holding a credit, and for
-    /// a credit without holding records.
+    /// Fetches within the principal's quota. It holds no credit while it waits for records, and no
+    /// records while it waits for a credit.
     async fn fetch_metered(
         &self,
         principal: &Principal,
@@ -284,7 +285,7 @@ impl Service {
         Ok(self.fetch_anywhere(&request).await?.0)
     }
 
-    /// Counts what is sent to a consumer.
+    /// Updates the metrics for records that are sent to a consumer.
     pub(super) fn count_fetched(
         &self,
         topic: &str,
@@ -314,7 +315,8 @@ impl Service {
         self.fetch_forwarded(&address, request).await
     }
 
-    /// Fetches from another node. Its records wait for the client here, so they count here too.
+    /// Fetches from another node. The records stay in this node's memory until they are sent, so
+    /// they count against its budget too.
     async fn fetch_forwarded(
         &self,
         address: &str,

@@ -36,8 +36,9 @@ impl Service {
         Ok((listed, coverage))
     }
 
-    /// Lists this node's groups for Kafka's ListGroups, where DESCRIBE on the cluster shows them
-    /// all. The other lists do not, because their callers then read each group.
+    /// Lists this node's groups for Kafka's ListGroups, where DESCRIBE on the cluster makes all
+    /// groups visible. The other listings do not apply that rule, because their callers then
+    /// describe each group.
     pub(crate) async fn list_kafka_groups(
         &self,
         principal: &Principal,
@@ -101,7 +102,7 @@ impl Service {
         })
     }
 
-    /// Describes those of `groups` that exist and are visible, with their lag.
+    /// Describes each group in `groups` that exists and is visible, with its lag.
     pub(crate) async fn group_reports(
         &self,
         principal: &Principal,

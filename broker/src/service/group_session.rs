@@ -1,7 +1,8 @@
 //! A member of a consumer group that is connected through a stream.
 //!
-//! A member that joins with the ID or static ID of another inherits that one's partitions until it
-//! releases them, so a session must not assume that it owns only topics checked at the join.
+//! A member that joins with another member's ID or static ID inherits that member's partitions
+//! until it releases them. A session may therefore own partitions of topics that were not
+//! authorized at the join.
 
 use std::collections::BTreeSet;
 
@@ -72,7 +73,7 @@ impl GroupSession<'_> {
     }
 
     /// Prepares a message for the member: withholds inherited partitions of hidden topics, and
-    /// moves offsets that retention has passed.
+    /// advances offsets whose records retention has deleted.
     pub(crate) async fn open(&self, SealedMessage(mut message): SealedMessage) -> ToMember {
         let ToMember::Assignment { partitions, .. } = &mut message else { return message };
         let mut is_visible = self.service.topic_filter(self.principal);
@@ -80,7 +81,8 @@ impl GroupSession<'_> {
         let hidden = partitions.extract_if(.., |it| is_hidden(&it.owned.topic));
         let hidden: Vec<OwnedPartition> = hidden.map(|it| it.owned).collect();
         if !hidden.is_empty() {
-            // The member cannot release what it does not know of, and their last reader is fenced.
+            // The member cannot release partitions that it never receives, so release them here.
+            // Their previous reader is already fenced.
             self.line.release(hidden).await;
         }
         let passed = self.service.pass_retention(partitions).await;
@@ -112,7 +114,7 @@ impl GroupSession<'_> {
         self.line.heartbeat(heartbeat).await;
     }
 
-    /// Returns partitions that the member has stopped reading.
+    /// Releases partitions that the member has stopped reading.
     pub(crate) async fn release(&self, partitions: Vec<OwnedPartition>) {
         self.line.release(partitions).await;
     }

@@ -56,9 +56,9 @@ pub(super) fn hide_topics(
 /// Removes hidden topics from a coordinator's description, including the encoded subscriptions and
 /// assignments of classic consumers.
 ///
-/// Assignors put topic names into their user data, in formats of their own: the sticky assignor its
-/// previous assignment, Kafka Streams the partitions of every host. So one hidden topic anywhere in
-/// the group drops the user data of all members.
+/// Assignors put topic names into their user data, in their own formats: the sticky assignor stores
+/// its previous assignment, and Kafka Streams the partitions of every host. If any topic in the
+/// group is hidden, the user data of all members is therefore dropped.
 pub(super) fn hide_topics_of_members(
     group: &mut DescribedGroup,
     mut is_visible: impl FnMut(&str) -> bool,

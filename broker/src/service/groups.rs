@@ -14,7 +14,7 @@ use crate::cluster::peer::PeerError;
 use crate::error::BrokerError;
 use crate::groups::{CommittedOffset, NewOffset};
 
-/// Positions that a reset resolves concurrently.
+/// The number of positions that a reset resolves concurrently.
 const LOOKUPS_AT_ONCE: usize = 16;
 
 impl Service {
@@ -60,7 +60,7 @@ impl Service {
     }
 
     /// Like [`Self::reset_offsets`], wherever the coordinator is. A dry run requires only `see` on
-    /// both, which shows the same offsets.
+    /// the group and the topic, since that permission already reveals the same offsets.
     pub(crate) async fn reset_offsets_anywhere(
         &self,
         principal: &Principal,
@@ -79,8 +79,8 @@ impl Service {
         .await
     }
 
-    /// Fails unless `principal` may return dead letters to all of `origins`. Callers check this
-    /// before they publish the first one: a page that is only partly returned is not committed, so
+    /// Fails unless `principal` may requeue dead letters to all of `origins`. Callers check this
+    /// before they publish the first one: a page that is only partly requeued is not committed, so
     /// the next attempt would duplicate events.
     pub(crate) fn check_dead_letter_origins<'a>(
         &self,
@@ -99,7 +99,7 @@ impl Service {
         self.authorize(principal, Right::See, Resource::Topic(&request.topic))
     }
 
-    /// Where a reset would put each partition.
+    /// Returns the offset to which a reset would move each partition.
     async fn reset_positions(
         &self,
         request: &v1::ResetOffsetsRequest,

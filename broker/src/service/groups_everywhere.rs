@@ -109,7 +109,8 @@ impl Service {
         Ok(self.gather(&view, here, ask, |described| &described.group).await)
     }
 
-    /// Adds the results of the other live nodes. `view` must be older than `here`.
+    /// Adds the results of the other live nodes to this node's results, `here`. `view` must have
+    /// been taken before `here`.
     async fn gather<T, F>(
         &self,
         view: &SharedView,

@@ -14,14 +14,15 @@ use crate::groups::{HeartbeatRequest, HeartbeatResponse, MemberError, MemberName
 
 /// The longest session and rebalance timeouts of a classic member.
 const TIMEOUT_MAX: Duration = Duration::from_secs(1_800);
-/// The server-side assignors that clients may name. Both select ours: even, with few moves.
+/// The server-side assignors that clients may specify. Both select the broker's only assignor,
+/// which balances evenly and moves few partitions.
 pub(crate) const ASSIGNORS: [&str; 2] = ["uniform", "range"];
 
 /// Why a classic member did not join.
 #[derive(Debug)]
 pub(crate) enum JoinError {
     InvalidSessionTimeout,
-    /// It became the leader, and would have to assign a topic that it may not see.
+    /// The member became the group leader, and would have to assign a topic that it may not see.
     HiddenTopic,
     Group(BrokerError),
 }
@@ -79,16 +80,16 @@ impl Service {
         if let Reply::Joined(joined) = &reply
             && !self.may_assign(principal, joined)
         {
-            // With filtered subscriptions it would silently leave the hidden topics unassigned.
-            // Without it, the other members elect another leader.
+            // Given filtered subscriptions, this leader would silently leave the hidden topics
+            // unassigned. Remove it, so that the other members elect another leader.
             self.groups.leave_classic(group, vec![(joined.member_id.clone(), None)]).await?;
             return Err(JoinError::HiddenTopic);
         }
         Ok(reply)
     }
 
-    /// Whether `principal` may see the topics that only other members' subscriptions mention.
-    /// Only the leader receives those.
+    /// Whether `principal` may see the topics that only other members subscribe to. Only the group
+    /// leader receives other members' subscriptions.
     fn may_assign(&self, principal: &Principal, joined: &Joined) -> bool {
         if joined.protocol_type != CONSUMER {
             return true;
@@ -104,7 +105,8 @@ impl Service {
             .all(|topic| self.authorize(principal, Right::See, Resource::Topic(topic)).is_ok())
     }
 
-    /// Returns a classic member's assignment without hidden topics. The leader passes everyone's.
+    /// Returns a classic member's assignment without hidden topics. The group leader passes the
+    /// assignments of all members in `assignments`.
     pub(crate) async fn sync_classic(
         &self,
         principal: &Principal,

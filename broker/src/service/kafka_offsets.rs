@@ -58,8 +58,9 @@ pub(crate) struct VisibleOffsets {
 }
 
 impl Service {
-    /// Commits for a member of either Kafka protocol, or for a client outside an empty group.
-    /// Requires `consume` on the group, and stores the topics with `consume`.
+    /// Commits offsets for a member of either Kafka protocol, or for a non-member if the group is
+    /// empty. Requires `consume` on the group, and rejects the partitions of topics without
+    /// `consume`.
     pub(crate) async fn commit_partitions(
         &self,
         principal: &Principal,
@@ -112,8 +113,8 @@ impl Service {
         Ok(VisibleOffsets { offsets, denied })
     }
 
-    /// Deletes committed offsets, and returns the partitions where it did not. Requires DELETE on
-    /// the group, and deletes in the topics with `consume`.
+    /// Deletes committed offsets, and returns the partitions that were rejected. Requires DELETE on
+    /// the group, and rejects the partitions of topics without `consume`.
     pub(crate) async fn delete_offsets(
         &self,
         principal: &Principal,

@@ -94,7 +94,8 @@ fn positions(view: &SharedView, observed: Vec<GroupOffsets>) -> Vec<Position<'_>
 }
 
 impl LagCache {
-    /// Sums up each group and topic. A sum that lacks a partition is left out: it would be too low.
+    /// Sums the lag per group and topic. A sum that lacks a partition is omitted, because it would
+    /// be too low.
     fn sum_up(&mut self, positions: &[Position<'_>]) {
         self.found.clear();
         let mut incomplete = Vec::new();

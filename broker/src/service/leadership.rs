@@ -15,8 +15,8 @@ use crate::error::BrokerError;
 pub(crate) enum Election {
     Elected,
     NotNeeded,
-    /// An unclean election was requested, but a replica that lacks acknowledged records never
-    /// leads.
+    /// An unclean election was requested, but a replica that lacks acknowledged records is never
+    /// elected.
     NoEligibleLeader,
 }
 

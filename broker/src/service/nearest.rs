@@ -54,7 +54,7 @@ impl Service {
         self.nearest_node(&handle, target.partition, rack).filter(|_| is_valid)
     }
 
-    /// Returns those of `groups` whose leaders report this node's replica as in sync.
+    /// Returns the Raft groups in `groups` whose leaders report this node's replica as in sync.
     pub(super) async fn in_sync_here(&self, groups: BTreeSet<GroupId>) -> BTreeSet<GroupId> {
         let own = self.node.id();
         let view = self.node.shared_view();

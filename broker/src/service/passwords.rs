@@ -46,8 +46,8 @@ impl Service {
             (cache.fingerprint(user, password, access.users.get(user)), access)
         };
         let (fingerprint, access) = current();
-        // Only the connection that proved a password skips the throttle with it. On any other, a
-        // quick response would reveal a correct guess.
+        // A password skips the throttle only on the connection that has already verified it. On any
+        // other, a quick response would reveal a correct guess.
         {
             let mut proven = connection.password.lock();
             if *proven == Some(fingerprint) {
@@ -87,7 +87,8 @@ impl Service {
             .map_err(|error| BrokerError::NotAuthenticated { why: error.to_string() })
     }
 
-    /// Checks the client's final SCRAM message, and returns the server's with the principal.
+    /// Verifies the client's final SCRAM message, and returns the server's final message and the
+    /// principal.
     pub(crate) async fn finish_scram(
         &self,
         connection: &Connection,
@@ -96,7 +97,7 @@ impl Service {
     ) -> Result<(String, Principal), BrokerError> {
         let attempt = self.begin_attempt(Method::Scram, &scram.user, connection).await?;
         let access = self.access();
-        // The client may have held the challenge back until after a password change.
+        // The client may have delayed its response to the challenge until after a password change.
         let is_current = access.users.get(&scram.user).is_some_and(|it| scram.is_current(it));
         match scram.finish(message) {
             Ok(signature) if is_current => {
@@ -160,7 +161,7 @@ fn password_principal(access: &Access, user: &str) -> Principal {
     principal_of(user, access.users.get(user).and_then(|it| it.scram.last()))
 }
 
-/// A session lasts as long as the credential that it was checked against.
+/// Returns a principal that is valid only as long as the stored credential is unchanged.
 fn principal_of(user: &str, stored: Option<&ScramImage>) -> Principal {
     let stored_key = stored.map(|it| it.stored_key.clone()).unwrap_or_default();
     Principal::authenticated(user, AuthMethod::Password(stored_key))

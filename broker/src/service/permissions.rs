@@ -203,10 +203,12 @@ fn resource(kind: u32, name: &str) -> Option<Resource<'_>> {
     }
 }
 
-/// A rule that still allows, from some address, an operation of `withdrawn` on all of its names.
+/// Finds a remaining rule that still allows a `withdrawn` operation, from some address, on every
+/// name that the withdrawn rule matched.
 fn wider_rule<'a>(rules: &'a AclRules, withdrawn: &[RightImage]) -> Option<&'a RightImage> {
     withdrawn.iter().find_map(|gone| {
-        // Stands for the names of a pattern: only that pattern or a wider one matches it.
+        // Build a name that stands for the whole pattern: only that pattern or a wider one matches
+        // it.
         let name = match (gone.is_prefix, gone.name.as_str()) {
             (true, prefix) => format!("{prefix}\0"),
             (false, ANY) => "\0".to_owned(),

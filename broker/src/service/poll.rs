@@ -19,7 +19,8 @@ use crate::error::BrokerError;
 use crate::join::join_all;
 use crate::replica::{EpochEnd, PartitionHandle, Source, Stored};
 
-/// Records this close to the end are in memory. Other reads may wait for the disk.
+/// Records within this distance of the log end are assumed to be in memory. Other reads may wait
+/// for the disk.
 const WARM_RECORDS: u64 = 10_000;
 /// The longest wait for a quota. Then the response is empty, so that the client does not time out,
 /// and heartbeats on the same connection get through.
@@ -53,7 +54,7 @@ impl FetchTarget {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PollBounds<'a> {
     pub(crate) wait: Duration,
-    /// The wait ends once all partitions together have this much.
+    /// The wait ends once all partitions together have this many bytes.
     pub(crate) bytes_min: u64,
     pub(crate) bytes_max: u64,
     /// The client's rack, or empty. It reads from a replica there if one is in sync.
@@ -171,7 +172,7 @@ impl Service {
         poll
     }
 
-    /// Like [`Self::fill`], with a credit for each read.
+    /// Like [`Self::fill`], but acquires a quota credit for each read.
     async fn fill_metered(
         &self,
         principal: &Principal,
@@ -197,7 +198,8 @@ impl Service {
                 || left.is_zero()
                 || tokio::time::timeout(left, poll.wait_for_any()).await.is_err()
             {
-                // A short wait may only be for another read's settlement, which is not throttling.
+                // A short wait may only mean that another read had not settled its credit yet. Do
+                // not report that as throttling.
                 return (poll, Throttle { waited: Duration::ZERO, ..throttle }.hold().await);
             }
         }
@@ -211,7 +213,8 @@ impl Service {
                 let (_, handle) =
                     self.node.route_to_replica(&target.topic, "", target.partition)?;
                 if !handle.knows_leader() {
-                    // It may be cut off, and would fall further and further behind.
+                    // The replica may be cut off from the leader, and would fall further and
+                    // further behind.
                     return Err(BrokerError::NotLeader { leader: None });
                 }
                 (handle, Source::Replica)
@@ -243,7 +246,7 @@ impl Service {
             let last_fetched = u64::from(target.last_fetched_epoch.unsigned_abs());
             match end {
                 Some(end) if end.leader_epoch == last_fetched && end.end_offset >= from => {}
-                // A follower may only be lagging, and the leader decides.
+                // This follower may just be lagging, so let the leader decide.
                 _ if reading.source == Source::Replica => {
                     return Err(BrokerError::NotLeader { leader: None });
                 }
@@ -376,15 +379,17 @@ impl Reading {
         self.polled.diverging.is_some() || self.polled.preferred_replica.is_some()
     }
 
-    /// Adds what is readable now and returns its size. `room` is the space left in the response;
-    /// its first batch may exceed that, or the client could never get past it.
+    /// Adds the readable batches and returns their size. `room` is the space left in the response.
+    /// The response's first batch may exceed it; otherwise the client could never get past that
+    /// batch.
     fn read(
         &mut self,
         room: u64,
         is_response_empty: bool,
         may_cut: bool,
     ) -> Result<u64, BrokerError> {
-        // Taken before the records, so that a read that ends below it was cut short.
+        // Record the high watermark before reading, so that a read that ends below it is known to
+        // have been cut short.
         self.note_offsets();
         let wanted = room.min(self.bytes_left);
         let allowed = match (is_response_empty, self.polled.batches.is_empty()) {
@@ -408,7 +413,8 @@ impl Reading {
         }
         let bytes: u64 = entries.iter().map(|entry| entry.payload.len() as u64).sum();
         if bytes > allowed {
-            // Proof that there is more, even if it arrived after the high watermark was taken.
+            // Signal that there is more data, even if it arrived after the high watermark was
+            // recorded.
             self.polled.high_watermark = self.polled.high_watermark.max(next_offset);
             return Ok(0);
         }

@@ -38,8 +38,9 @@ pub(super) fn check_epoch(handle: &PartitionHandle, known_epoch: i32) -> Result<
     }
 }
 
-/// Rejects a client that has not learned of a recovery yet. It then refreshes its metadata and
-/// validates its position (KIP-320). Kafka rejects every older epoch, but elections lose nothing.
+/// Rejects a client that has not learned of a recovery yet. The client then refreshes its metadata
+/// and validates its position (KIP-320). Kafka rejects every older epoch; that is unnecessary here,
+/// because ordinary elections lose no records.
 pub(super) fn fence_recovered(
     handle: &PartitionHandle,
     known_epoch: i32,

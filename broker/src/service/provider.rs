@@ -29,11 +29,11 @@ use crate::net::{Fetcher, turned_on};
 const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
 /// Interval between refreshes after a failure, and always for a file.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// Shortest interval between refreshes, however many unknown keys tokens name.
+/// The minimum interval between refreshes, however many tokens with unknown keys arrive.
 const INTERVAL_MIN: Duration = Duration::from_secs(2);
 /// Longest time that a login waits for a refresh.
 const WAIT_MAX: Duration = Duration::from_secs(5);
-/// Verified tokens that are cached; one more clears the cache.
+/// The maximum number of cached tokens. The cache is cleared when it is full.
 const CACHED_MAX: usize = 10_000;
 
 /// The identity provider of `auth.oidc.*`.
@@ -104,7 +104,8 @@ impl Provider {
         }))
     }
 
-    /// Checks a token. The outer error means that this cannot be decided at the moment.
+    /// Verifies a token. The outer error means that its validity cannot be determined at the
+    /// moment.
     pub(super) async fn check(
         &self,
         token: &str,
@@ -228,7 +229,8 @@ impl Provider {
 }
 
 impl State {
-    /// Other keys start with an empty cache, so that the tokens of a withdrawn key stop working.
+    /// Installs a key set. A changed set starts with an empty cache, so that tokens signed with a
+    /// withdrawn key stop working.
     fn set_keys(&mut self, set: KeySet) {
         if self.keys.as_ref().is_none_or(|keys| keys.set != set) {
             self.keys = Some(Arc::new(Keys { set, verified: Mutex::default() }));

@@ -20,7 +20,8 @@ impl Service {
         Ok(Arc::clone(&self.node.shared_member_view()?.registry))
     }
 
-    /// Registers an instance. A service has the permissions of the consumer group of its name.
+    /// Registers an instance. Permissions on a service are those on the consumer group of the same
+    /// name.
     pub(crate) async fn register_instance(
         &self,
         principal: &Principal,

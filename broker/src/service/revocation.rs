@@ -14,8 +14,8 @@ use crate::error::BrokerError;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Service {
-    /// Fails, retriably, while this node's users and permissions may be too old to serve
-    /// `principal`. The admin socket needs neither.
+    /// Fails with a retriable error while this node's copy of users and permissions may be stale.
+    /// The admin socket is exempt, because it does not depend on them.
     pub(crate) fn check_confirmed(&self, principal: &Principal) -> Result<(), BrokerError> {
         match principal.auth_method() {
             AuthMethod::AdminSocket => Ok(()),
@@ -65,7 +65,8 @@ impl Service {
     }
 
     /// Completes when a long-running call must end, because its principal has lost a credential or
-    /// a permission, or this node can no longer tell. A client that calls again is checked again.
+    /// a permission, or this node can no longer verify them. A client that retries is authorized
+    /// again.
     pub(crate) async fn access_revoked(&self, principal: &Principal) {
         self.access_reduced(principal, &self.access()).await;
     }

@@ -25,8 +25,8 @@ const READS_AT_ONCE: usize = 8;
 const PAGE_BYTES_MAX: usize = 4 << 20;
 /// Maximum memory per partition while a page is assembled.
 const LANE_BYTES_MAX: usize = 1 << 20;
-/// Under a quota the first step assumes records of this size, and each further step is twice as
-/// long.
+/// The record size assumed for the first step of a scan under a quota. Each further step reads
+/// twice as many records.
 const ASSUMED_RECORD_BYTES: u64 = 16 << 10;
 
 /// The direction of a scan.
@@ -54,7 +54,7 @@ pub(crate) struct PageBounds {
 pub(crate) struct Page {
     /// The records, each with its partition.
     pub(crate) records: Vec<(u32, v1::FetchedRecord)>,
-    /// Where the next page begins.
+    /// The start of the next page.
     pub(crate) cursor: Cursor,
     pub(crate) looked_at: u64,
     /// Gaps left by retention or a recovery: the partition, the cursor's offset, the new offset.
@@ -90,12 +90,12 @@ struct Step {
     is_over: bool,
 }
 
-/// Counts what a page reads for a user with a quota.
+/// Counts the bytes that a page reads, for a user with a quota.
 struct Meter {
-    /// Reading stops after this much, and the page is cut to it.
+    /// Reading stops after this many bytes, and the page is truncated to this size.
     bytes_max: u64,
     read_bytes: AtomicU64,
-    /// Records that a search has rejected. They are charged like those on the page.
+    /// The size of the records that did not match. They are charged like those on the page.
     rejected_bytes: AtomicU64,
 }
 
@@ -256,8 +256,8 @@ impl Service {
         Ok(Assembled::Page(Page { records, cursor, looked_at, lost, is_over, memory }))
     }
 
-    /// Makes the lanes fit into `memory`, and returns their size. That is larger only if a single
-    /// record does not fit.
+    /// Trims the lanes to fit into `memory`, and returns their size. The size exceeds `memory` only
+    /// if a single record does not fit.
     fn fit(
         &self,
         topic: &str,
@@ -291,7 +291,7 @@ impl Service {
             .await?;
         Ok(Step {
             looked_at: records.len() as u64,
-            // Offsets without records may follow the last record, which takes another step.
+            // A gap in the offsets may follow the last record, and skipping it takes another step.
             is_over: records.is_empty() && !is_lost && next.offset == from.offset,
             found: records.into_iter().filter(|record| matches(record)).collect(),
             next,
@@ -365,7 +365,7 @@ impl Lane {
         step.lost.map(|(from, to)| (self.partition, from, to))
     }
 
-    /// Where the next page begins: at the first record that is not on this one.
+    /// Returns the offset at which the next page begins: the first record that is not on this page.
     fn resumes_at(&self, direction: ScanDirection) -> i64 {
         match (self.found.front(), direction) {
             (Some(left), ScanDirection::Forward) => left.offset,

@@ -38,8 +38,8 @@ const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 /// Partitions whose positions are resolved concurrently when a stream starts.
 const OPEN_CONCURRENCY: usize = 64;
 
-/// A stream that sent nothing during this interval sends a heartbeat, so silence lasts less than
-/// two intervals. A consumer needs slightly longer than that to detect a stalled leader.
+/// The heartbeat interval. A stream that sent nothing during one interval sends a heartbeat, so it
+/// is never idle for two. A consumer needs slightly longer than that to detect a stalled leader.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// After this many consecutive reads that did not reach the end, a cursor may be reading from disk
@@ -151,12 +151,12 @@ pub(crate) struct Subscription {
     next_cursor_id: CursorId,
     ready: VecDeque<CursorId>,
     waiting: FuturesUnordered<BoxFuture<'static, Waited>>,
-    /// A read of structured records that may wait for decompression or memory. As a task, it
-    /// delays no heartbeat, and holds no slot while the client does not read.
+    /// A read of structured records that may wait for decompression or memory. It runs as a task,
+    /// so it delays no heartbeat and holds no decompression slot while the client is not reading.
     reading: Option<PendingRead>,
     /// Whether a cursor was given a rack, so that there may be a better replica to read from.
     may_move: bool,
-    /// The pending check of whether the followers read here are in sync.
+    /// The pending check of whether the local follower replicas are in sync.
     sync_check: Option<BoxFuture<'static, SyncCheck>>,
     has_sent: bool,
     /// The wait for the caller's quota. Heartbeats continue meanwhile.
@@ -428,7 +428,7 @@ impl Subscription {
         self.reading = Some((cursor_id, AbortOnDropHandle::new(task)));
     }
 
-    /// Sends what a cursor has read, and queues the cursor again.
+    /// Sends the chunk that a cursor has read, and queues the cursor again.
     fn read_done(&mut self, cursor_id: CursorId, outcome: Result<Chunk, BrokerError>) {
         let quota = self.quota.take();
         let Some(cursor) = self.cursors.get(&cursor_id) else { return };

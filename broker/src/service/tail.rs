@@ -92,7 +92,7 @@ impl Tail {
         &self.cursor
     }
 
-    /// The next records or gap of any partition. Fails only where a retry would not help.
+    /// Returns the next records or gap of any partition. Fails only if a retry would not help.
     ///
     /// Poll the future to completion or drop it: it may queue for node-wide limits.
     pub(crate) async fn next(&mut self) -> Result<Piece, CallError> {
@@ -184,7 +184,8 @@ async fn wait_readable(
         wait_ms_max: WAIT_MS_MAX,
         ..Default::default()
     };
-    // A task, because a response that is not polled would fill the connection to the leader.
+    // Spawn a task, because a response that is not polled would use up the flow-control window of
+    // the connection to the leader.
     let tasks = service.tasks.clone();
     let task = tasks.spawn(async move {
         while service.peek(probe.clone()).await.is_err_and(|error| is_transient(&error)) {

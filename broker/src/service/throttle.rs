@@ -20,14 +20,14 @@ use super::token_bucket::{Demand, Grant, Ticket};
 use crate::access::{AuthMethod, Principal};
 use crate::error::BrokerError;
 
-/// A batch cannot be divided, so a large one puts its user ahead of the rate. If it does so by more
-/// than `LEAD_MAX`, it is delayed for the excess, up to `HOLD_MAX`.
+/// A batch cannot be divided, so a large one puts its user in debt. If repaying the debt takes
+/// longer than `LEAD_MAX`, the batch is delayed by the excess, up to `HOLD_MAX`.
 const LEAD_MAX: Duration = Duration::from_secs(2);
 const HOLD_MAX: Duration = Duration::from_secs(3);
-/// Charged in advance, at most, for a request body of unknown length.
+/// The maximum amount that is charged in advance for a request body of unknown length.
 const DEPOSIT_BYTES_MAX: u64 = 1 << 20;
 
-/// How a quota has delayed a request. The default means no delay.
+/// The delay that a quota imposes on a request. The default means no delay.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Throttle {
     /// How long the request was delayed.
@@ -65,7 +65,7 @@ pub(super) struct Credit {
 }
 
 impl Credit {
-    /// `None` if the user has no limit.
+    /// Returns the granted amount, or `None` if the user has no limit.
     pub(super) fn amount(&self) -> Option<u64> {
         self.grant.as_ref().map(|(_, grant)| grant.amount)
     }
@@ -84,8 +84,8 @@ impl Drop for Credit {
     }
 }
 
-/// Keeps a connection's position in the queue between reads that gave up waiting. Without it, a
-/// client that must get a response every second would never overtake one that waits longer.
+/// Keeps a connection's position in the queue across reads that time out. Without it, a client that
+/// needs a response every second would always lose its position to clients that wait longer.
 #[derive(Debug, Default)]
 pub(crate) struct QueuePosition(Mutex<Option<Ticket>>);
 
@@ -122,8 +122,9 @@ impl Service {
         tokio::time::timeout(wait_max, paying).await.unwrap_or(Ok(free))
     }
 
-    /// Waits until `principal` may publish `bytes`. Call it before [`Self::append`], with no batch
-    /// enqueued whose acknowledgement depends on the calling task: that would hold shared memory.
+    /// Waits until `principal` may publish `bytes`. Call it before [`Self::append`]. The calling
+    /// task must not have enqueued batches that it still has to acknowledge, because they would
+    /// hold shared memory during the wait.
     pub(crate) async fn throttle_publish(
         &self,
         principal: &Principal,
@@ -153,7 +154,7 @@ impl Service {
     }
 
     /// Waits until `principal` may read. Do not wait for new records while holding the credit,
-    /// because it may be all that the user's other readers could get.
+    /// because that could starve the user's other readers.
     pub(super) async fn read_credit(
         &self,
         principal: &Principal,
@@ -178,7 +179,7 @@ impl Service {
         Some(credit)
     }
 
-    /// Waits for its turn and charges an amount that is known.
+    /// Waits in the quota's queue, then charges exactly `amount`.
     pub(super) async fn pay(
         &self,
         principal: &Principal,
@@ -189,7 +190,7 @@ impl Service {
         Ok(self.settle(credit, || amount).hold().await)
     }
 
-    /// Corrects a credit to what was used.
+    /// Adjusts a credit's charge to the amount that was used.
     pub(super) fn settle(&self, mut credit: Credit, used: impl FnOnce() -> u64) -> Throttle {
         let waited = credit.waited;
         let Some((bucket, grant)) = credit.grant.take() else {

@@ -15,7 +15,8 @@ use std::time::Duration;
 pub(super) const BURST: Duration = Duration::from_secs(1);
 /// How often a waiting request checks for a new rate, and for a stalled request ahead of it.
 pub(super) const RECHECK: Duration = Duration::from_millis(500);
-/// The debt that one round of [`Demand::UpTo`] requests shares, and the least that each gets.
+/// [`Demand::UpTo`] requests that wait together share a debt of `ROUND` times the rate. Each gets
+/// at least `SHARE_MIN` times the rate.
 const ROUND: Duration = Duration::from_millis(250);
 const SHARE_MIN: Duration = Duration::from_millis(10);
 
@@ -29,11 +30,11 @@ pub(super) type Ticket = u64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Demand {
     Exactly(u64),
-    /// For a response that can be cut to size.
+    /// Any amount up to this one, for a response that can be truncated.
     UpTo(u64),
 }
 
-/// An amount that has been charged, and can be corrected once.
+/// An amount that has been charged, and can be adjusted once.
 #[derive(Debug)]
 pub(super) struct Grant {
     pub(super) amount: u64,
@@ -50,11 +51,12 @@ pub(super) struct TokenBucket {
     rate: u64,
     /// Counts changes of the rate.
     generation: u64,
-    /// Negative in debt.
+    /// Negative while the bucket is in debt.
     balance: i128,
     refilled_at: Duration,
     waiting: BTreeMap<Ticket, (Demand, Waker)>,
-    /// Granted while another request polled. A request that is not polled thus blocks no other.
+    /// Grants that were issued while another request polled. A request that is not polled therefore
+    /// blocks no other.
     granted: BTreeMap<Ticket, Grant>,
 }
 
@@ -70,8 +72,8 @@ impl TokenBucket {
         }
     }
 
-    /// Queues a request unless it is queued, and returns its grant if its turn has come. Otherwise
-    /// the caller polls again after the returned time, or when `waker` is woken.
+    /// Queues a request unless it is already queued, and returns its grant if its turn has come.
+    /// Otherwise the caller polls again after the returned time, or when `waker` is woken.
     pub(super) fn poll(
         &mut self,
         now: Duration,
@@ -103,19 +105,19 @@ impl TokenBucket {
         }
     }
 
-    /// Corrects a grant to what was used, and returns how long the debt takes to repay.
+    /// Adjusts a grant to the amount used, and returns how long the debt takes to repay.
     pub(super) fn settle(&mut self, now: Duration, grant: Grant, used: u64) -> Duration {
         self.refill(now);
         self.correct(grant, used);
         self.debt()
     }
 
-    /// Returns an unused grant.
+    /// Refunds an unused grant.
     pub(super) fn refund(&mut self, grant: Grant) {
         self.correct(grant, 0);
     }
 
-    /// Charges what has been used without a grant. Returns how long the debt takes to repay.
+    /// Charges an amount that was used without a grant. Returns how long the debt takes to repay.
     pub(super) fn overdraw(&mut self, now: Duration, used: u64) -> Duration {
         self.settle(now, Grant { amount: 0, generation: self.generation }, used)
     }
@@ -126,7 +128,7 @@ impl TokenBucket {
         self.balance == self.earned_in(BURST) && self.waiting.is_empty() && self.granted.is_empty()
     }
 
-    /// How long the rate takes to pay for `amount`.
+    /// Returns how long the bucket takes to earn `amount` tokens.
     pub(super) fn cost(&self, amount: u64) -> Duration {
         self.time_to_earn(i128::from(amount) * SCALE)
     }

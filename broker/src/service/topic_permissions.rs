@@ -63,8 +63,8 @@ impl Service {
         Ok(node)
     }
 
-    /// Authorizes a restore. It writes records, so ALTER alone is not enough: it also takes WRITE,
-    /// or the rest of `admin` without a deny rule for WRITE.
+    /// Authorizes a restore. It writes records, so ALTER alone is not enough. It also requires
+    /// either WRITE, or the other operations of `admin` and no deny rule for WRITE.
     pub(super) async fn authorize_restore(
         &self,
         principal: &Principal,
@@ -82,8 +82,8 @@ impl Service {
         self.authorize_on_topic(principal, operations, name).await
     }
 
-    /// With `topics.auto_create`, `publish` is enough to create a topic natively. This fails where
-    /// a deny rule forbids that.
+    /// Fails if a deny rule forbids creating the topic on first use. Otherwise, with
+    /// `topics.auto_create`, `publish` is enough for a native client to create it.
     pub(super) fn authorize_auto_creation(
         &self,
         principal: &Principal,
@@ -120,10 +120,10 @@ impl Service {
     }
 }
 
-/// The operation that the audit log shows for a check.
+/// Returns the operation that the audit log records for a check.
 ///
-/// Queries over the log rely on native administration of a topic appearing as ALTER. The finer
-/// operation appears only where it decides differently.
+/// Queries over the log expect native administration of a topic to appear as ALTER. The more
+/// specific operation appears only if its decision differs from that for ALTER.
 pub(super) fn audited_operation(
     access: &Access,
     principal: &Principal,

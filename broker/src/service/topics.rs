@@ -38,7 +38,8 @@ pub(crate) struct TopicUpdate<'a> {
 pub(crate) struct UpdatePlan {
     /// The topic now; `None` if the principal may not see its configuration.
     pub(crate) current: Option<v1::TopicSummary>,
-    /// Without `current`, its configuration holds only the keys that the update sets.
+    /// The topic after the update. If `current` is `None`, its configuration holds only the keys
+    /// that the update sets.
     pub(crate) planned: v1::TopicSummary,
     pub(crate) deletion: Deletion,
 }

@@ -36,7 +36,7 @@ pub(super) fn invalid<T>(field: &str, why: impl Into<String>) -> Result<T, Broke
     Err(BrokerError::InvalidArgument { field: field.to_owned(), why: why.into() })
 }
 
-/// A user as rules and audit records name it.
+/// Returns a user's name as it appears in rules and audit records.
 pub(super) fn qualified(user: &str) -> String {
     format!("User:{user}")
 }

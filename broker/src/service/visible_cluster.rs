@@ -22,7 +22,7 @@ pub(crate) struct VisibleCluster<'a> {
     view: Arc<SharedView>,
 }
 
-/// The partitions that a node leads, and those of which it has a replica.
+/// The number of partitions that a node leads, and the number of replicas that it hosts.
 #[derive(Clone, Copy, Default)]
 struct Load {
     leaders: usize,
@@ -52,7 +52,7 @@ impl VisibleCluster<'_> {
         self.view.topics.values().filter(|topic| self.may_see(&topic.name))
     }
 
-    /// Whether the principal may know that there is no topic of this name.
+    /// Whether the topic does not exist and the principal is allowed to know that.
     pub(crate) fn lacks_topic(&self, name: &str) -> bool {
         self.may_see(name) && !self.view.topics.contains_key(name)
     }

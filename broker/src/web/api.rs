@@ -198,7 +198,8 @@ async fn page(
         next: positions::show(&page.cursor),
         reset: lost.collect(),
     };
-    // The text replaces the records, and is usually less than twice their size.
+    // The JSON text replaces the records and is usually less than twice their size, so their
+    // reservation covers it.
     let covered_bytes = 2 * page.memory.bytes_max();
     let (text, reserved) =
         json::render(&web.service.read_limits.json, topic, &shape, covered_bytes).await?;

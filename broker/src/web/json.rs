@@ -8,8 +8,8 @@ use serde::Serialize;
 use crate::budget::{MemoryBudget, Reservation};
 use crate::error::BrokerError;
 
-/// Renders `value`. Text of more than `covered_bytes` first waits for a reservation, which the
-/// caller keeps until the text is sent.
+/// Renders `value` as JSON. If the text exceeds `covered_bytes`, this first waits for a
+/// reservation, which the caller keeps until the text is sent.
 pub(super) async fn render(
     budget: &MemoryBudget,
     topic: &str,

@@ -10,7 +10,7 @@ use prost_types::Timestamp;
 use super::http_error::HttpError;
 use crate::service::{Cursor, LogPosition};
 
-/// Where to start reading.
+/// The position at which to start reading.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum StartPosition {
     /// One position that applies to every partition.
@@ -112,7 +112,7 @@ pub(super) fn show(cursor: &Cursor) -> String {
     text
 }
 
-/// Parses what [`show`] wrote.
+/// Parses a cursor in the format of [`show`].
 pub(super) fn cursor(topic: &str, text: &str) -> Option<Cursor> {
     let (topic_id, rest) = text.split_once('.')?;
     let one = rest.strip_prefix('p');

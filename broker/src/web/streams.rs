@@ -24,7 +24,8 @@ use crate::service::{CallError, Cursor, LogPosition, Piece, Service, Tail, memor
 
 /// The JSON size up to which a record needs no reservation.
 const UNRESERVED_JSON_BYTES_MAX: usize = 2 * UNRESERVED_BYTES_MAX;
-/// The most that JSON escapes add to a record, as a factor: a control character takes six bytes.
+/// The maximum factor by which JSON escaping enlarges a record: a control character takes six
+/// bytes.
 const JSON_EXPANSION_MAX: usize = 6;
 
 impl Web {
@@ -111,8 +112,8 @@ struct Follower {
     /// The position after the last event.
     sent: Cursor,
     unsent: Unsent,
-    /// The reservation for the last event. The connection polls for the next one once that is
-    /// mostly written.
+    /// The reservation for the last event. It is kept until the connection polls for the next
+    /// event, by which time the last one is mostly written.
     json_memory: Reservation,
 }
 

@@ -42,8 +42,8 @@ fn store(user: UserImage) -> ChangeAccess {
 }
 
 impl Access {
-    /// The state after `edit`, and the change that leads to it. The change's `removed_rights` are
-    /// only rules that existed.
+    /// Returns the state after `edit`, and the change that produces it. The change's
+    /// `removed_rights` holds only rules that existed.
     pub(crate) fn edited(&self, edit: &Edit) -> Result<(Self, ChangeAccess), Rejection> {
         let change = self.plan(edit)?;
         let mut next = self.clone();
@@ -67,7 +67,8 @@ impl Access {
         Ok((next, change))
     }
 
-    /// Whether a user is stored, or has rules: one with a certificate or token needs no more.
+    /// Whether a user is stored or has ACL rules. A user that authenticates with a certificate or
+    /// token needs only rules.
     pub(crate) fn knows_user(&self, name: &str) -> bool {
         self.users.get(name).is_some() || !self.rights.of(&format!("User:{name}")).is_empty()
     }
@@ -96,7 +97,7 @@ impl Access {
         Ok(change)
     }
 
-    /// A copy of the stored user, or one without credentials.
+    /// Returns a copy of the stored user, or a new user without credentials.
     fn user(&self, name: &str, must_exist: bool) -> Result<UserImage, Rejection> {
         if must_exist && !self.knows_user(name) {
             let why = format!("there is no user '{name}'; 'broker-cli user list' shows them");
@@ -119,9 +120,11 @@ impl Access {
         Ok(ChangeAccess { rights: put.rules.clone(), new_users, ..store(user) })
     }
 
-    /// Kafka's tools send a salted hash, so the broker cannot tell whether two credentials stand
-    /// for one password. Replacing a credential counts as a password change and deletes the other
-    /// mechanism's; adding a mechanism does not. The newest credential comes last.
+    /// Returns the user with its SCRAM credentials changed. The newest credential comes last.
+    ///
+    /// Kafka's tools send a salted hash, so the broker cannot determine whether two credentials are
+    /// for the same password. Replacing a credential therefore counts as a password change, and
+    /// deletes the other mechanism's credential. Adding a mechanism does not.
     fn alter_scram(&self, alter: &AlterScram) -> Result<UserImage, Rejection> {
         let mut user = self.user(&alter.name, alter.must_exist)?;
         let has = |bits: u32| user.scram.iter().any(|it| it.bits == bits);

@@ -1,6 +1,6 @@
-//! Checks, against a later state, a credential and a permission that a node has accepted before.
+//! Rechecks a credential and a permission that a node has already accepted, against newer state.
 //!
-//! The metadata state machine calls this, so it reads no clock: expiry is the node's to check.
+//! The metadata state machine calls this, so it reads no clock. The node checks expiry itself.
 
 use highwater_proto::internal::Authorization;
 use highwater_proto::internal::authorization::Credential;

@@ -70,7 +70,7 @@ impl Simulation {
         Self { rate, clients, tickets: behaviors.len() as u64, ..Self::default() }
     }
 
-    /// Returns what was used in this time, in seconds of the rate.
+    /// Runs for `time`, and returns the amount used, divided by the rate.
     fn run(&mut self, time: Duration) -> f64 {
         let used = |it: &Self| it.clients.iter().map(|client| client.used).sum::<u64>();
         let (before, end) = (used(self), self.now + time);
@@ -81,8 +81,8 @@ impl Simulation {
         (used(self) - before) as f64 / self.rate as f64
     }
 
-    /// Batches are sized by the rate, so publishers withdraw those that they have queued. Their
-    /// timers stay as they are.
+    /// Changes the rate. Batch sizes depend on it, so publishers withdraw their queued requests.
+    /// Their timers are unchanged.
     fn change_rate(&mut self, rate: u64) {
         self.rate = rate;
         for client in self.clients.iter().filter(|client| !client.behavior.is_reader) {

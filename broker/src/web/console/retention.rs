@@ -22,7 +22,7 @@ use crate::web::parameters::Parameters;
 /// The form's fields, with the configuration keys that they set.
 const FIELDS: [(&str, &str); 3] =
     [("retention", "retention.ms"), ("size", "retention.bytes"), ("policy", "cleanup.policy")];
-/// The field that holds the effect which the user has confirmed.
+/// The form field that holds the effect that the user has confirmed.
 const CONFIRMED: &str = "confirmed";
 
 /// Reads the retention fields of a form as configuration. Empty fields are left out.
@@ -101,7 +101,8 @@ impl<'a> Plan<'a> {
         Ok(Self { update, topic, set, current, planned: planned.config, deletion })
     }
 
-    /// What the user agrees to. Not the count itself, which grows while a topic is written.
+    /// Returns the effect that the user confirms: `delete` or `keep`. It omits the number of
+    /// records, which grows while the topic is written.
     fn effect(&self) -> &'static str {
         if self.deletion.is_destructive() { "delete" } else { "keep" }
     }

@@ -16,7 +16,7 @@ pub(super) fn escaped(name: &str) -> String {
     utf8_percent_encode(name, PLAIN).to_string()
 }
 
-/// `1204331` as `1,204,331`.
+/// Formats `1204331` as `1,204,331`.
 pub(super) fn number(number: impl Display) -> String {
     let digits = number.to_string();
     let (sign, digits) = digits.split_at(usize::from(digits.starts_with('-')));
@@ -30,7 +30,7 @@ pub(super) fn number(number: impl Display) -> String {
     text
 }
 
-/// `1 event`, `2 events`.
+/// Formats a count with its noun: `1 event`, `2 events`.
 pub(super) fn count(count: i64, one: &str) -> String {
     format!("{} {one}{}", number(count), if count == 1 { "" } else { "s" })
 }
@@ -43,7 +43,7 @@ pub(super) fn number_if_known(value: Option<i64>) -> String {
     value.map_or_else(|| UNKNOWN.to_owned(), number)
 }
 
-/// A sum over partitions, of which `unknown_partitions` did not respond and are not counted.
+/// Formats a sum over partitions, marking it as incomplete if `unknown_partitions` is not zero.
 pub(super) fn partial_sum<T: Default + PartialEq>(
     sum: T,
     unknown_partitions: usize,
@@ -56,7 +56,7 @@ pub(super) fn partial_sum<T: Default + PartialEq>(
     }
 }
 
-/// `1536` as `1.5 KiB`.
+/// Formats `1536` as `1.5 KiB`.
 pub(super) fn size(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     if bytes < 1024 {
@@ -74,7 +74,7 @@ pub(super) fn size(bytes: u64) -> String {
     format!("{value:.1} {unit}")
 }
 
-/// `90061000` as `1d 1h`, with at most two units.
+/// Formats `90061000` as `1d 1h`, with at most two units.
 pub(super) fn duration(ms: i64) -> String {
     if ms < 1_000 {
         return format!("{ms} ms");

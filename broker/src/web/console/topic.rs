@@ -138,7 +138,8 @@ pub(super) async fn show(
     let described = web.service.get_topic(&caller.principal, &topic).await?;
     let (readers, events) = futures::join!(readers(&web, &caller, &topic), async {
         if wanted.needs_unavailable(&described.partitions) {
-            // Reading would fail the whole page, which is where the user finds out why.
+            // A failed read would fail the whole page, and the user needs this page to diagnose the
+            // outage.
             return Ok(html! {
                 (filter(&topic, &wanted, described.partitions.len()))
                 p.notice { "Events cannot be shown while a partition is unavailable. Select another partition, or reload the page." }

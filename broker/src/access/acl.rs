@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn administrator_denied_from_every_host_does_not_count() {
+    fn user_denied_from_every_host_is_not_an_administrator() {
         let administrator = allow(CLUSTER, CLUSTER_NAME, Operation::ALL);
         let denial = |principal: &str, host: &str| RightImage {
             principal: principal.to_owned(),
@@ -298,7 +298,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn shortcuts_agree_with_deciding_for_every_name(
+        fn summary_checks_agree_with_per_name_decisions(
             added in prop::collection::vec(any_rule(), 0..10),
             removed in prop::collection::vec(any_rule(), 0..30),
         ) {

@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn correct_passwords_cost_nothing_and_do_not_reset_the_limit() {
+    async fn correct_passwords_use_no_tokens_and_do_not_reset_the_limit() {
         let node = Node::default();
         for _ in 0..PER_CLIENT.burst {
             assert!((0..500).all(|_| node.try_begin("ada", "10.0.0.1").is_some()));

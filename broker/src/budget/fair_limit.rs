@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn optional_use_leaves_half_to_callers_that_wait() {
+    fn try_acquire_spare_leaves_half_of_the_limit_free() {
         let limit = FairLimit::new(400, 100);
         let _spare = limit.try_acquire_spare("a", 50).unwrap();
         assert!(limit.try_acquire_spare("a", 1).is_none());
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn unused_topics_are_forgotten() {
+    fn unused_topics_are_evicted() {
         let limit = FairLimit::new(4, 2);
         for topic in 0..1_000 {
             limit.try_acquire_spare(&topic.to_string(), 1).unwrap();

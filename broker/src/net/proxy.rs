@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn no_proxy_takes_domains_addresses_networks_and_ports() {
+    fn no_proxy_accepts_domains_addresses_networks_and_ports() {
         for (exceptions, host, is_direct) in [
             ("", "id.example", false),
             ("*", "10.0.0.1", true),
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn credentials_go_to_the_proxy_and_into_no_error() {
+    async fn credentials_are_sent_to_the_proxy_and_omitted_from_errors() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let serve = async {

@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_is_bounded_reported_and_displaces_no_other_category() {
+    fn flood_is_bounded_and_reported_without_displacing_other_categories() {
         let audit = AuditQueue::default();
         let login =
             |user: usize| AuditEvent::failed_login(&user.to_string(), "::1", "", String::new());

@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_gain_and_lose_items() {
+    fn list_items_are_appended_and_subtracted() {
         assert_eq!(changed_list("compact", true, "delete"), "compact,delete");
         assert_eq!(changed_list("compact, delete", true, "delete"), "compact,delete");
         assert_eq!(changed_list("compact,delete", false, "delete,other"), "compact");

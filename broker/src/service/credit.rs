@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn absurd_credit_is_bounded_and_does_not_wrap() {
+    fn huge_credit_saturates_instead_of_wrapping() {
         let mut credits = credits(u64::MAX, u64::MAX);
         credits.add(&v1::Credit { bytes: u64::MAX, records: u64::MAX });
         assert!(credits.allows());

@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_stored_batch_is_an_error_not_a_panic() {
+    fn corrupt_stored_batch_is_an_error_not_a_panic() {
         let junk = (0, 1, Bytes::from_static(b"junk"));
         let outcome = attempt(&budget(4), 0, [junk], UNBOUNDED, Reservation::default());
         assert_eq!(outcome.unwrap_err().reason(), "INTERNAL");

@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_go_out_whole_and_untouched() {
+    fn batches_are_returned_whole_without_copying() {
         let all = [stored(0, 4, 100), stored(4, 4, 100)];
         let first = all[0].2.clone();
         let bounds = ReadBounds { bytes_max: u64::MAX, records_max: 2 };

@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_is_the_same_record_however_http_writes_it() {
+    fn binary_and_structured_modes_produce_the_same_record() {
         let envelope = r#"{"specversion":"1.0","id":"e-1","source":"/shop","type":"order.placed.v1",
             "subject":"Café \"A\"","partitionkey":"o-1","note":null,"data": {"n": 1.10} }"#;
         let structured =
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn text_and_bytes_are_taken_out_of_their_strings() {
+    fn text_and_base64_data_are_decoded_from_json_strings() {
         let head = r#"{"specversion":"1.0","id":"1","source":"/s","type":"t""#;
         let value = |rest: &str| {
             let object = format!("{head}{rest}}}");
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn attributes_that_are_numbers_are_text_in_one_way() {
+    fn numeric_attributes_are_converted_to_canonical_text() {
         let texts = ["5", "5.0", "-5e0", "true", r#""5""#].map(attribute);
         assert_eq!(texts.map(Option::unwrap), ["5", "5", "-5", "true", "5"]);
         assert_eq!(attribute("9223372036854775807").as_deref(), Some("9223372036854775807"));

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_text_beyond_what_is_covered_takes_a_reservation() {
+    async fn only_text_above_covered_bytes_needs_a_reservation() {
         let budget = MemoryBudget::new("test memory", 1 << 20, &Arc::default());
         let expected = br#""\u0000\u0000""#;
         for (covered, is_reserved) in [(expected.len(), false), (expected.len() - 1, true)] {

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_parameter_that_does_not_exist_is_refused_by_name() {
+    fn unknown_parameter_is_rejected_by_name() {
         let known = ["key", "partition"];
         let read = |text: &str| Parameters::read(text.as_bytes(), &known);
         let given = read("key=customer%207&partition=3").unwrap();

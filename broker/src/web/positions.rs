@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cursors_with_and_without_epochs_are_read_as_they_are_shown() {
+    fn cursors_round_trip_with_and_without_epochs() {
         for (text, offset, epoch) in [
             ("5b0c-9.17.0.99", 99, None),
             ("5b0c-9.p2.5", 5, None),

@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_same_topic_waits() {
+    fn lock_blocks_only_the_same_topic() {
         let locks = TopicLocks::default();
         let held = locks.lock("a").now_or_never().unwrap();
         assert!(locks.lock("a").now_or_never().is_none());

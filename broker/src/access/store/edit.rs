@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_credential_change_does_not_bring_a_removed_user_back() {
+    fn credential_change_does_not_recreate_a_removed_user() {
         let mut access = with_user();
         edit(&mut access, add_key(1, 0, 0)).unwrap();
         assert_eq!(edit(&mut access, put("a", &[], false)), Err("user"));

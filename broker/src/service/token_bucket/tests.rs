@@ -184,7 +184,7 @@ proptest! {
     }
 
     #[test]
-    fn a_new_rate_holds_within_five_seconds(old in rates(), new in rates(), behaviors in behaviors()) {
+    fn new_rate_takes_effect_within_five_seconds(old in rates(), new in rates(), behaviors in behaviors()) {
         prop_assume!(old != new);
         let mut simulation = Simulation::new(old, &behaviors);
         simulation.bucket.set_rate(Duration::ZERO, old);

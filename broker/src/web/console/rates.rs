@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_what_came_between_two_samples_of_the_last_hour() {
+    fn rates_are_differences_between_samples_of_the_last_hour() {
         let rates = Rates::default();
         assert!(rates.per_second().is_empty());
         for step in 0..500 {

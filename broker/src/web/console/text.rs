@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_sizes_and_times_read_well() {
+    fn numbers_sizes_and_times_are_formatted() {
         assert_eq!([number(0), number(-1_234), number(1_204_331)], ["0", "-1,234", "1,204,331"]);
         assert_eq!([count(1, "event"), count(1_000, "event")], ["1 event", "1,000 events"]);
         assert_eq!([size(5), size(1536), size(u64::MAX)], ["5 B", "1.5 KiB", "16.0 EiB"]);
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_indented_and_nothing_else_of_it_changes() {
+    fn indenting_json_changes_only_whitespace() {
         let text = r#"{"b":1.10,"a":[1, {"x":"{,:\"}"}],"e":{},"f":[ ]}"#;
         let expected = "{\n  \"b\": 1.10,\n  \"a\": [\n    1,\n    {\n      \"x\": \"{,:\\\"}\"\n    }\n  ],\n  \"e\": {},\n  \"f\": []\n}";
         assert_eq!(indented(text), expected);

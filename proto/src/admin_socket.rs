@@ -8,8 +8,8 @@
 /// node.
 pub const TARGET_NODE_KEY: &str = "highwater-target-node";
 
-/// Node addresses have no path, because the client may see the socket under a different path than
-/// the broker.
+/// Node addresses have no path, because the client and the broker may see the socket under
+/// different paths.
 const NODE_ADDRESS_PREFIX: &str = "unix:#node=";
 
 /// Returns the address of a node that is reached through the socket.

@@ -1,4 +1,4 @@
-//! What a change of a topic's configuration would delete, as `TopicService.Plan` reports it.
+//! The records that a topic configuration change would delete, as reported by `TopicService.Plan`.
 
 use std::fmt;
 
@@ -11,8 +11,8 @@ pub const DELETION_KEY: &str = "highwater-deletion";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Deletion {
-    /// Whether the change lowers `retention.ms` or `retention.bytes`, or puts them into effect.
-    /// If not, nothing is counted.
+    /// Whether the change lowers `retention.ms` or `retention.bytes`, or puts them into effect. If
+    /// false, no records are counted.
     pub lowers_retention: bool,
     /// Records that exceed the lowered limits now or within a minute.
     pub records: u64,
@@ -23,7 +23,8 @@ pub struct Deletion {
     /// Whether the topic is compacted. The counts are then upper bounds: they include the offsets
     /// of records that compaction has already removed.
     pub is_compacted: bool,
-    /// Whether compaction may remove superseded records or tombstones sooner. They are not counted.
+    /// Whether compaction may remove superseded records or tombstones sooner. The counts exclude
+    /// such records.
     pub compacts_sooner: bool,
 }
 
@@ -33,7 +34,8 @@ impl Deletion {
         self.records > 0 || self.unknown_partitions > 0 || self.compacts_sooner
     }
 
-    /// Describes the effect for users, starting with a verb; `None` if no limit is lowered.
+    /// Returns a human-readable description of the effect, starting with a verb, or `None` if no
+    /// limit is lowered.
     pub fn summary(&self) -> Option<String> {
         let Self { records, records_total, unknown_partitions, .. } = *self;
         let up_to = if self.is_compacted && records > 0 { "up to " } else { "" };
@@ -52,7 +54,8 @@ impl Deletion {
         [retention, compaction].into_iter().flatten().reduce(|a, b| format!("{a} and {b}"))
     }
 
-    /// Parses the wire form, skipping names that later versions add; `None` if it is malformed.
+    /// Parses the wire form, ignoring unknown names from later versions. Returns `None` if it is
+    /// malformed.
     pub fn parse(text: &str) -> Option<Self> {
         let number = |name: &str| {
             let mut pairs = text.split(',').filter_map(|pair| pair.split_once('='));

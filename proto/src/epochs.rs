@@ -1,18 +1,20 @@
-//! The rule by which brokers and clients distinguish a recovery from an election.
+//! Distinguishes a partition recovery from an ordinary election, by the size of the leader epoch's
+//! increase.
 //!
 //! An election raises a partition's leader epoch by one and keeps every committed event. A recovery
 //! may lose events, and raises the epoch by [`RECOVERY_STEP`]. Readers therefore validate their
-//! position only after a large step, and an ordinary failover costs them no extra request.
+//! position only after a large increase, and an ordinary failover costs them no extra request.
 
 use crate::v1::FindEpochResponse;
 
-/// How far a recovery raises a partition's leader epoch above the highest one that is known.
+/// The amount by which a recovery raises a partition's leader epoch above the highest known one.
 pub const RECOVERY_STEP: u64 = 1_000;
 
-/// Returns the highest epoch that certainly belongs to the same log as `epoch`.
+/// Returns the highest epoch that cannot result from a recovery after `epoch`.
 ///
-/// Half a step leaves room on both sides: for elections that the reader has not seen, and for
-/// elections among the lost replicas that the recovery has not seen.
+/// The threshold is half of [`RECOVERY_STEP`], which leaves a margin on both sides: for elections
+/// that the reader has missed, and for elections among the lost replicas that were unknown at the
+/// time of the recovery.
 pub fn last_before_recovery(epoch: u64) -> u64 {
     epoch.saturating_add(RECOVERY_STEP / 2 - 1)
 }

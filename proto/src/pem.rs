@@ -45,8 +45,8 @@ const UNSUPPORTED_CURVES: [(&[u8], &str); 3] = [
     (&[0x06, 0x03, 0x2b, 0x65, 0x71], "Ed448"),
 ];
 
-/// Returns every block in a file, in order. The list may be empty. An error completes a sentence
-/// that starts with the file's name.
+/// Returns every block in a file, in order. The list may be empty. Errors are phrases such as "is
+/// damaged: ...", which the caller prefixes with the file's name.
 pub fn blocks(content: &[u8]) -> Result<Vec<Block>, String> {
     let text = plain(content);
     let mut rest = text.as_slice();

@@ -1,6 +1,6 @@
-//! Partial changes of a quota through `AccessService/SetQuota`.
+//! The field mask for partial quota updates through `AccessService/SetQuota`.
 
-/// Request metadata with the names of the fields of `Quota` to set, separated by commas. The other
-/// limits stay as they are. Brokers that predate it replace the whole quota, so a client that
-/// supports them fills in every field.
+/// The request metadata key for a comma-separated list of the `Quota` fields to set. The other
+/// limits are unchanged. Older brokers ignore the mask and replace the whole quota, so a client
+/// that must work with them fills in every field.
 pub const HEADER: &str = "highwater-quota-mask";

@@ -16,7 +16,7 @@ pub fn value(text: &str) -> &str {
 /// Parses a path, expanding a leading `~` to `home`.
 ///
 /// Rejects control characters, `~user` and a leading `$`, which would put data in an unintended
-/// directory. An error completes a sentence that starts with the path.
+/// directory. Errors are phrases that the caller prefixes with the path.
 pub fn path(text: &str, home: Option<&OsStr>) -> Result<PathBuf, String> {
     let text = value(text);
     if text.chars().any(char::is_control) {
@@ -37,8 +37,8 @@ pub fn path(text: &str, home: Option<&OsStr>) -> Result<PathBuf, String> {
     }
 }
 
-/// Decodes a text file as UTF-8, or as UTF-16 if it has that byte order mark, and strips the mark.
-/// An error completes a sentence that starts with the file's name.
+/// Decodes a text file as UTF-8, or as UTF-16 if it starts with a UTF-16 byte order mark, and
+/// strips any mark. Errors are phrases that the caller prefixes with the file's name.
 pub fn text(content: &[u8]) -> Result<String, String> {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, rest) = bytes.as_chunks::<2>();

@@ -30,8 +30,9 @@ pub trait Disk: Send + Sync + std::fmt::Debug + 'static {
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
     /// Returns whether a file or directory exists at `path`.
     fn exists(&self, path: &Path) -> bool;
-    /// Creates an empty file; fails if it exists. `mapped_len` is the file's maximum size. With 0
-    /// the file is not mapped, and reads copy.
+    /// Creates an empty file, or fails if it exists. `mapped_len` is the length of its memory
+    /// mapping, and so its maximum size. If that is 0, the file is not mapped and reads copy the
+    /// data.
     fn create(&self, path: &Path, mapped_len: u64) -> io::Result<Arc<dyn DiskFile>>;
     /// Opens an existing file for reading and writing. `mapped_len` is as in `create`. If a file is
     /// open more than once, sync each write through the handle that made it.
@@ -64,13 +65,13 @@ pub trait Disk: Send + Sync + std::fmt::Debug + 'static {
     fn space(&self, _dir: &Path) -> io::Result<Option<DiskSpace>> {
         Ok(None)
     }
-    /// Returns whether renaming or reusing `path`, or a path below it, would first have to wait for
-    /// a sync.
+    /// Returns whether a journal still refers to `path` or a path below it. Renaming or reusing
+    /// such a path must first wait for a sync.
     fn is_name_kept(&self, _path: &Path) -> bool {
         false
     }
-    /// Group sync: makes the contents of `files` and the entries of `dirs` durable. The default
-    /// syncs them one by one.
+    /// Makes the contents of `files` and the entries of `dirs` durable (a *group sync*). The
+    /// default implementation syncs them one by one.
     fn sync_many(&self, files: &[Arc<dyn DiskFile>], dirs: &[PathBuf]) -> io::Result<()> {
         files.iter().try_for_each(|file| file.sync())?;
         dirs.iter().try_for_each(|dir| self.sync_dir(dir))
@@ -97,7 +98,7 @@ impl InUse {
         Self(Arc::downgrade(&held))
     }
 
-    /// Returns false, permanently, once the file is closed and all its slices are dropped.
+    /// Returns whether the file is open or any slice of it is alive. Once false, it stays false.
     pub fn is_held(&self) -> bool {
         self.0.strong_count() > 0
     }

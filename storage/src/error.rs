@@ -9,7 +9,7 @@ pub enum StorageError {
     /// An I/O operation failed. Only a full disk (`is_disk_full`) is transient.
     #[error("cannot {operation} {}: {source}", path.display())]
     Io {
-        /// What was attempted, as a verb phrase: "sync", "allocate space in".
+        /// The operation, as a verb phrase such as "sync" or "allocate space in".
         operation: &'static str,
         /// The file or directory.
         path: PathBuf,
@@ -23,7 +23,7 @@ pub enum StorageError {
         path: PathBuf,
         /// The first entry that cannot be trusted, or 0 if not applicable.
         index: u64,
-        /// What was found.
+        /// A description of the damage.
         detail: String,
     },
     /// The requested entries are before the start of the log.

@@ -18,25 +18,26 @@ use crate::error::{IoContext, StorageError};
 use crate::log::Promised;
 
 const FILE_NAMES: [&str; 2] = ["hard-state-a.journal", "hard-state-b.journal"];
-/// Ends with the format's version.
+/// The file magic. Its last byte is the format version.
 const MAGIC: [u8; 8] = *b"HWHARD\0\x01";
 const VERSION: u8 = MAGIC[7];
 /// Larger generations and sequences are treated as corruption, so arithmetic on them cannot
 /// overflow.
 const NUMBER_MAX: u64 = u64::MAX >> 1;
-/// magic 8, generation 8, checksum 4, zero 4.
+/// File header layout, in bytes: magic 8, generation 8, checksum 4, zero 4.
 const HEADER_BYTES: u64 = 24;
 const RECORD_MAGIC: u32 = u32::from_le_bytes(*b"HWhs");
-/// magic 4, kind 1, zero 3, generation 8, sequence 8, durable sequence 8, count 4, checksum 4.
+/// Record header layout, in bytes: magic 4, kind 1, zero 3, generation 8, sequence 8, durable
+/// sequence 8, count 4, checksum 4.
 const RECORD_HEADER_BYTES: usize = 40;
-/// group, term, vote, commit.
+/// The size of one state: group, term, vote and commit, 8 bytes each.
 const STATE_BYTES: usize = 32;
 /// Initial size of both files.
 const FILE_BYTES_MIN: u64 = 1 << 20;
 /// A group's [`Promised`] is stored as a pseudo-state under its ID with this bit set, so older
 /// releases preserve it.
 const PROMISED_BIT: u64 = 1 << 62;
-/// A new live file has room for this many times its snapshot.
+/// A new live file is allocated at least this multiple of its snapshot's size.
 const ROOM_FACTOR: u64 = 4;
 
 /// The state that Raft requires a replica to persist.
@@ -44,27 +45,27 @@ const ROOM_FACTOR: u64 = 4;
 pub struct HardState {
     /// The latest term the replica has seen.
     pub term: u64,
-    /// The node it voted for in that term, or 0.
+    /// The Raft ID of the candidate that it voted for in that term, or 0.
     pub vote: u64,
-    /// A lower bound of the commit index; never above what was durable.
+    /// A lower bound of the commit index. It never exceeds the log's durable index.
     pub commit: u64,
 }
 
 /// A replica's commit index and durable log position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reached {
-    /// As in [`HardState`].
+    /// The commit index, as in [`HardState`].
     pub commit: u64,
-    /// How far its log is durable.
+    /// The last durable entry of the replica's log.
     pub promised: Option<Promised>,
 }
 
 /// Everything that the journal holds for a replica.
 #[derive(Clone, Copy, Default, Debug, PartialEq, Eq)]
 pub struct Saved {
-    /// `None` if the replica has never voted or seen a term.
+    /// The hard state, or `None` if the replica has never voted or seen a term.
     pub state: Option<HardState>,
-    /// How far its log was durable.
+    /// The last entry of the replica's log that is known to have been durable.
     pub promised: Option<Promised>,
 }
 
@@ -200,9 +201,9 @@ impl HardStateJournal {
         Ok(())
     }
 
-    /// Records the groups' progress where it has advanced; not yet durable. Terms and votes are
-    /// unchanged. Groups without a hard state are skipped: they have acknowledged nothing, or were
-    /// removed.
+    /// Records the groups' commit indexes and durable log positions where they have advanced; not
+    /// yet durable. Terms and votes are unchanged. Groups without a hard state are skipped: they
+    /// have acknowledged nothing, or were removed.
     pub fn note(&mut self, reached: &[(u64, Reached)]) -> Result<(), StorageError> {
         let mut updates = Vec::new();
         for (group, Reached { commit, promised }) in reached {
@@ -292,7 +293,8 @@ impl HardStateJournal {
         let position = HEADER_BYTES + record.len() as u64;
         let room = HEADER_BYTES + record.len() as u64 * ROOM_FACTOR;
         file.allocate(room.max(FILE_BYTES_MIN)).io_context("allocate space in", &path)?;
-        // Consume the numbers first, so that a failed attempt cannot be mistaken for the next one.
+        // Advance the generation and sequence before writing, so that the data of a failed attempt
+        // cannot be mistaken for that of the next.
         self.generation = generation;
         self.sequence = sequence;
         file.write_at(HEADER_BYTES, &[&record]).io_context("write", &path)?;
@@ -361,7 +363,7 @@ fn encode_record(
     bytes.extend_from_slice(&generation.to_le_bytes());
     bytes.extend_from_slice(&sequence.to_le_bytes());
     bytes.extend_from_slice(&durable_sequence.to_le_bytes());
-    // More groups than that do not fit into a node's memory.
+    // The count cannot overflow: `u32::MAX` groups would not fit into a node's memory.
     let count = u32::try_from(states.len()).unwrap_or(u32::MAX);
     bytes.extend_from_slice(&count.to_le_bytes());
     bytes.extend_from_slice(&[0; 4]);

@@ -76,9 +76,10 @@ pub struct Log {
     /// Number of sealed segments that the on-disk summary covers.
     summarized: usize,
     durable_index: u64,
-    /// Counts truncations and resets.
+    /// Incremented by every truncation and reset.
     generation: u64,
-    /// Counts added files; `dir_version_synced` is its value at the last directory sync.
+    /// Incremented whenever a file is added. `dir_version_synced` is its value at the last
+    /// directory sync.
     dir_version: u64,
     dir_version_synced: u64,
     /// A write failed and the bytes after the tail are unknown, so the next entry goes to a new
@@ -129,8 +130,8 @@ impl Log {
     /// changed. Intact entries that are not known to be durable are rewritten and synced, so the
     /// whole log is durable on return.
     ///
-    /// `durable_floor` is how far the log is known from elsewhere to have been durable, or 0. A log
-    /// that ends below it is corrupt, and payloads up to it are not verified.
+    /// `durable_floor` is the last index that the caller knows to have been durable, or 0. A log
+    /// that ends before it is corrupt, and payloads up to it are not verified.
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -188,9 +189,11 @@ impl Log {
 
     /// Appends an entry whose payload is the concatenated parts, and returns its base offset.
     ///
-    /// The entry is readable immediately but not yet durable. The segment rolls when full. After an
-    /// error nothing was appended, and a full disk can be retried. After any other error the entry
-    /// may still appear on reopening, unless another was appended in its place and synced.
+    /// The entry is readable immediately but not yet durable. The segment rolls when full.
+    ///
+    /// After an error the entry is not in the log. If the disk was full, the append can be retried.
+    /// After any other error the entry may still appear on reopening, unless another entry was
+    /// appended at its index and synced.
     pub fn append(&mut self, meta: &EntryMeta, payload: &[&[u8]]) -> Result<u64, StorageError> {
         self.append_with(meta, payload, || PayloadChecksum::of(payload))
     }
@@ -328,8 +331,9 @@ impl Log {
 
     fn start_next_segment(&mut self) -> Result<(), StorageError> {
         if self.must_roll {
-            // A failed write may have left a complete frame, which recovery accepts until the next
-            // segment is durable. Also, an empty segment must be replaced, not sealed.
+            // A failed write may have left a complete frame, which recovery would accept, so the
+            // next segment must be durable immediately, as after a truncation. That also replaces
+            // an empty active segment, which must not be sealed.
             return self.cut_and_restart(self.last_index() + 1);
         }
         let start = self.end();
@@ -417,7 +421,7 @@ impl Log {
             },
             None => self.shared.state.read().start,
         };
-        // The kept entries must be durable before the new segment's header claims that they are.
+        // The new segment's header will record the kept entries as durable, so sync them first.
         self.sync_before(from)?;
         let active = self.create_durable_segment(start, cut.is_none())?;
         let gone = {
@@ -516,8 +520,9 @@ impl Log {
             Vec::from(gone)
         };
         self.begin_generation(active, start.first_index - 1);
-        // If the new header were corrupted, old files that reappear after a crash would pass for
-        // the log. The start file prevents that. Best effort: an intact header already hides them.
+        // If the new header were corrupted, old files that reappear after a crash would be mistaken
+        // for the log. The start file prevents that. Writing it is best effort, because an intact
+        // header already makes recovery ignore those files.
         let start = self.shared.stage_start(&self.dir, self.active.segment.header.sequence);
         let _ = start.and_then(|start| start.store(&*self.shared.disk));
         self.shared.remove_files(&gone);
@@ -603,7 +608,7 @@ impl Log {
         self.summarized = durable;
     }
 
-    /// Best effort: a missing index file is built when the log is opened.
+    /// Writes a segment's index file. Best effort: a missing one is rebuilt when the log is opened.
     fn write_index(&self, segment: &Segment, scan: &Scan) {
         let _ = index::write(&*self.shared.disk, &segment.index_path(), &segment.header, scan);
     }
@@ -639,19 +644,19 @@ impl Log {
         Some(Promised { sequence: holder.segment.header.sequence, index })
     }
 
-    /// The first entry that is kept.
+    /// Returns the index of the first retained entry.
     #[inline]
     pub fn first_index(&self) -> u64 {
         self.shared.state.read().start.first_index
     }
 
-    /// The last entry; `first_index - 1` if there is none.
+    /// Returns the index of the last entry, or `first_index - 1` if the log is empty.
     #[inline]
     pub fn last_index(&self) -> u64 {
         self.shared.state.read().next_index - 1
     }
 
-    /// The term of the last entry, or of the one before the log's first.
+    /// Returns the term of the last entry or, if the log is empty, of the entry before its start.
     pub fn last_term(&self) -> u64 {
         self.shared.state.read().last_term
     }

@@ -1,4 +1,4 @@
-//! Read-only file mappings and the SIGBUS handler: the only unsafe code in Highwater.
+//! Read-only file mappings and the SIGBUS handler: the only unsafe code in this crate.
 //!
 //! Reads return `Bytes` that keep the mapping alive. This module never writes or resizes a file.
 #![expect(unsafe_code, reason = "slices of a mapped file cannot be made otherwise; see `Slice`")]
@@ -13,7 +13,8 @@ use memmap2::{MmapOptions, MmapRaw};
 
 use crate::disk::InUse;
 
-/// A shared, read-only mapping of a file from its first byte, possibly longer than the file is yet.
+/// A shared, read-only mapping of a file from its first byte. It may extend past the file's current
+/// end.
 #[derive(Debug)]
 pub(crate) struct Mapping {
     map: Arc<MmapRaw>,
@@ -36,8 +37,8 @@ impl Mapping {
         InUse::new(&self.map)
     }
 
-    /// A slice that keeps the mapping alive. The caller has checked that the file reaches
-    /// `offset + len`. Panics if the mapping does not: that is a mistake in this crate.
+    /// Returns a slice that keeps the mapping alive. The caller must have checked that the range
+    /// lies within the file. Panics if it exceeds the mapping, which is a bug in this crate.
     pub(crate) fn slice(&self, offset: usize, len: usize) -> Bytes {
         let end = offset.checked_add(len);
         assert!(end.is_some_and(|end| end <= self.map.len()), "a slice extends past its mapping");
@@ -45,7 +46,7 @@ impl Mapping {
     }
 }
 
-/// A range of a mapping that no longer changes.
+/// An immutable range of a mapping.
 struct Slice {
     map: Arc<MmapRaw>,
     offset: usize,
@@ -94,7 +95,7 @@ pub fn exit_on_read_fault() -> io::Result<()> {
     }
 }
 
-/// Runs in the thread that read the page: no allocation, no lock, nothing that may panic.
+/// Handles SIGBUS on the faulting thread. It must not allocate, lock or panic.
 extern "C" fn on_bus_error(
     _signal: libc::c_int,
     info: *mut libc::siginfo_t,

@@ -23,7 +23,7 @@ pub struct DiskReserve {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     bytes: u64,
-    /// A file cannot reserve space on this file system, so free space is polled instead.
+    /// Whether free space is polled, because a file cannot reserve space on this file system.
     is_watched: bool,
     state: Mutex<ReserveState>,
     requests: AtomicU64,
@@ -51,18 +51,19 @@ impl DiskReserve {
         }
     }
 
-    /// Returns whether [`Self::refill`] must be called periodically even while the reserve is full.
+    /// Returns whether [`Self::refill`] must be called periodically even while the reserve is
+    /// intact.
     pub fn is_watched(&self) -> bool {
         self.is_watched
     }
 
-    /// Returns false from the time the reserve is released until it is refilled.
+    /// Returns whether the reserve is intact: false from its release until it is refilled.
     pub fn is_whole(&self) -> bool {
         self.state.lock().is_whole
     }
 
     /// Charges `bytes` of non-urgent writes to the reserve, and returns whether they are allowed.
-    /// They may use half of it between refills.
+    /// Such writes may use half of the reserve between refills.
     pub fn draw(&self, bytes: u64) -> bool {
         let mut state = self.state.lock();
         let fits = state.drawn.saturating_add(bytes) <= self.bytes / 2;
@@ -72,7 +73,7 @@ impl DiskReserve {
         fits
     }
 
-    /// How often [`Self::release`] was called, which writers do when they find the disk full.
+    /// Returns the number of calls to [`Self::release`], which writers make when the disk is full.
     pub fn requests(&self) -> u64 {
         self.requests.load(Ordering::Relaxed)
     }

@@ -13,7 +13,8 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{IoContext, StorageError};
 
-/// magic 8, version 4, body length 4, checksum 4 (of all before it and of the body).
+/// Header layout, in bytes: magic 8, version 4, body length 4, checksum 4 (of the preceding fields
+/// and the body).
 const HEADER_BYTES: usize = 20;
 
 /// Atomically and durably replaces the file at `path` with `body` (less than 4 GiB). Leftovers of
@@ -111,7 +112,8 @@ impl StagedNewest<'_> {
         self.put(|file| file.place(disk))
     }
 
-    /// Runs all steps. On return, this version or a newer one is durable.
+    /// Syncs the file, renames it into place and syncs the directory. On success, this version or a
+    /// newer one is durable.
     pub fn store(mut self, disk: &dyn Disk) -> Result<(), StorageError> {
         self.put(|file| file.store(disk))
     }
@@ -165,9 +167,9 @@ fn write_fresh(
     Ok(file)
 }
 
-/// Reads a file that `write_small_file` wrote: its version and body; `None` if there is none. A
-/// wrong magic, length or checksum is `Corrupt`, a version above `version_max` is
-/// `UnsupportedVersion`.
+/// Reads the version and body of a file that `write_small_file` wrote, or `None` if it does not
+/// exist. Returns `Corrupt` for a wrong magic, length or checksum, and `UnsupportedVersion` for a
+/// version above `version_max`.
 pub fn read_small_file(
     disk: &dyn Disk,
     path: &Path,

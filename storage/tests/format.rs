@@ -60,7 +60,7 @@ fn payload(index: u64) -> Vec<u8> {
     (0..200 + index).map(|at| (index * 13 + at).to_le_bytes()[0]).collect()
 }
 
-/// The term that entry `index` of the fixture has: 3, then 4, and 6 after the truncation.
+/// Returns the term of the fixture's entry `index`: 3, then 4, and 6 after the truncation.
 fn term(index: u64) -> u64 {
     match index {
         ..30 => 3,

@@ -1,4 +1,4 @@
-//! Paths of Unix sockets that are too long for a socket address.
+//! Support for Unix socket paths that are too long for a socket address.
 
 use std::fs::File;
 use std::io;

@@ -62,7 +62,8 @@ impl BatchView {
         delete_horizon_ms: Option<i64>,
     ) -> Result<Compacted, BatchError> {
         let data = self.decompressed()?;
-        // One flag per record: a million parsed records would take several times the batch's size.
+        // Store only a flag per record, because a million parsed records would take several times
+        // the batch's size.
         let mut kept = Vec::new();
         let mut has_tombstone = false;
         for record in RawRecords::new(self.header(), &data) {

@@ -1,4 +1,5 @@
-//! Extracts a smaller batch from a stored one, for a reader that may not receive all of it yet.
+//! Extracts a smaller batch from a stored one, for a reader that is not yet allowed to receive the
+//! whole batch.
 
 use bytes::Bytes;
 

@@ -9,7 +9,7 @@ const LENGTH_END: usize = 12;
 /// The batch length of a batch without records.
 const BATCH_LENGTH_MIN: i32 = 49;
 const _: () = assert!(BATCH_LENGTH_MIN as usize + LENGTH_END == HEADER_BYTES);
-/// The checksum's position. It covers everything from `CRC_COVERS_FROM` on.
+/// The position of the checksum, which covers everything from `CRC_COVERS_FROM` on.
 const CRC_AT: usize = 17;
 const CRC_COVERS_FROM: usize = 21;
 const PRODUCER_AT: usize = 43;

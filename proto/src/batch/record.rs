@@ -21,7 +21,7 @@ pub struct RecordView {
     pub timestamp_ms: i64,
     /// The key, if there is one.
     pub key: Option<Bytes>,
-    /// The value; absent is a tombstone.
+    /// The value, or `None` for a tombstone.
     pub value: Option<Bytes>,
     /// Header keys and values, in order. The keys are UTF-8 if the batch passed `validate`.
     pub headers: Vec<(Bytes, Option<Bytes>)>,

@@ -12,7 +12,7 @@ use super::record::RecordRef;
 use super::varint::Cursor;
 use super::{BatchError, BatchView, Compression, HEADER_BYTES, Records, codec};
 
-/// Consecutive records of a batch. Exists only in memory.
+/// A run of consecutive records from a batch. Parts exist only in memory.
 #[derive(Clone, Debug)]
 pub struct BatchPart {
     /// The batch's header, with the record count and last offset delta of this part.

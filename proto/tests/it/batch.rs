@@ -1,5 +1,5 @@
-//! Black-box tests of the record batch codec, against another implementation and against malformed
-//! input.
+//! Black-box tests of the record batch codec, against another implementation (the `kafka-protocol`
+//! crate) and against malformed input.
 //!
 //! This file has the record generators that the submodules share.
 

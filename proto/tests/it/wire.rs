@@ -274,8 +274,8 @@ fn batch() -> PeerBatch {
     }
 }
 
-/// The messages for quiescing Raft groups: the leader's request, a follower's agreement, the
-/// leader's departure, and the node-level beat that replaces heartbeats.
+/// Returns the messages for quiescing Raft groups: the leader's request, a follower's agreement,
+/// the leader's departure, and the node-level heartbeat that replaces per-group ones.
 fn quiesce_batch() -> PeerBatch {
     let quiesce = |kind: QuiesceKind, round| Quiesce {
         group_id: 5,

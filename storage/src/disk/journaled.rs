@@ -2,11 +2,11 @@
 //!
 //! An fsync costs about the same per file however little was written. When many files have small
 //! appends, the new bytes are also written to the journal as one record, and only the journal is
-//! synced. At startup the journal is replayed to restore what a power loss took from the files.
+//! synced. At startup the journal is replayed to restore any appends that a power loss dropped.
 //!
-//! The journal has two halves, used alternately. A full half is *settled* (checkpointed): its files
-//! are synced in place, and only then is it reused under the next generation. This relies on four
-//! rules:
+//! The journal consists of two files, its *halves*, which are used alternately. A full half is
+//! *settled* (checkpointed): the data files that it covers are synced directly ("in place"), and
+//! only then is the half reused under the next generation. This relies on four rules:
 //! - A file's directory entry is durable before its bytes are journaled. A group sync that includes
 //!   directories bypasses the journal.
 //! - Synced bytes never change, so replay is idempotent.
@@ -39,14 +39,15 @@ use record::{Contents, FIRST_RECORD, HalfId, Piece};
 const FILE_NAMES: [&str; 2] = ["appends-a.journal", "appends-b.journal"];
 /// A half grows in steps of this size.
 const STEP_BYTES: u64 = 1 << 20;
-/// A single file is synced in place.
+/// The minimum number of files for a journaled sync. A single file is synced in place.
 const FILES_MIN: usize = 2;
-/// Above this many unsynced bytes in a file, writing them twice does not pay off.
+/// The maximum unsynced bytes per file for a journaled sync. Above this, writing them twice does
+/// not pay off.
 const COPY_BYTES_MAX: u64 = 32 << 10;
 /// Limits of the buffer pool: number of buffers, and capacity of each.
 const BUFFERS_MAX: usize = 1024;
 const BUFFER_BYTES_MAX: usize = 8 << 10;
-/// Files that replay keeps open before syncing them.
+/// The maximum number of files that replay opens before it syncs and closes them.
 const OPEN_FILES_MAX: usize = 256;
 
 const _: () = assert!(STEP_BYTES < JournaledDisk::HALF_BYTES_MAX);
@@ -75,13 +76,15 @@ struct Shared {
     file_system: Option<u64>,
 }
 
-/// The files whose only durable copy of some bytes may be in a half. Keys are strings because
-/// `Path` comparison is slow.
+/// The files that a half covers, by path. The half may hold the only durable copy of some of their
+/// bytes. Keys are strings because `Path` comparison is slow.
 ///
 /// The handle used for writing is kept until the file is removed, because the kernel remembers a
 /// write error only while the file is open.
 type Names = BTreeMap<Arc<OsStr>, Option<Arc<dyn DiskFile>>>;
 
+/// The two halves, and which of them is live (receives new records).
+///
 /// Invariant: a half holds no needed data unless it is live, being settled or waiting to be
 /// settled.
 #[derive(Debug)]
@@ -123,7 +126,7 @@ pub struct Unsynced {
     registered_in: AtomicU64,
 }
 
-/// What was written since the last sync.
+/// The writes to a file since its last sync.
 #[derive(Debug, Default)]
 struct DirtyRange {
     /// A file range that covers all the writes.
@@ -161,8 +164,8 @@ impl DirtyRange {
 }
 
 impl Unsynced {
-    /// Takes the unsynced writes in order to sync them, `alone` or with other files. The caller
-    /// must then call `done`.
+    /// Takes the unsynced writes for a sync. `alone` is true if that sync covers only this file.
+    /// The caller must then call `done`.
     fn take(&self, alone: bool) -> PendingSync {
         let mut written = self.written.lock();
         written.taken += 1;
@@ -218,7 +221,7 @@ impl Buffers {
 struct PendingSync {
     range: Range<u64>,
     copy: Option<Vec<u8>>,
-    /// No other sync is in progress, so this one covers all unsynced writes.
+    /// Whether this sync covers all unsynced writes, because no other sync was in progress.
     is_all: bool,
 }
 
@@ -263,10 +266,11 @@ impl JournaledDisk {
         Ok(Self { inner, root: root.to_path_buf(), half_bytes, shared: Arc::new(shared) })
     }
 
-    /// Waits up to `patience` for a half to fill up and settles it, so that appenders need not.
+    /// Waits up to `patience` for a half to fill up, and settles it so that appending threads do
+    /// not have to.
     ///
-    /// An error, which may come from another thread's sync, leaves the durability of appends
-    /// unknown: stop acknowledging them.
+    /// After an error, which may come from another thread's sync, the durability of appends is
+    /// unknown and the caller must stop acknowledging them.
     pub fn settle_full_half(&self, patience: Duration) -> io::Result<()> {
         let mut journal = self.shared.journal.lock();
         if !journal.waits_for_settling() {
@@ -597,8 +601,8 @@ impl Disk for JournaledDisk {
         let taken: Vec<PendingSync> =
             unsynced.iter().map(|unsynced| unsynced.take(alone)).collect();
         let outcome = self.shared.record_failure(self.inner.sync_many(files, dirs));
-        // The kernel reports an error only once. If another thread got it, this sync proves
-        // nothing.
+        // The kernel reports a write error only once. If another thread received it, this sync's
+        // success does not prove durability.
         let outcome = outcome.and_then(|()| self.shared.check());
         let taken = unsynced.iter().zip(taken);
         let spent = taken.filter_map(|(unsynced, taken)| unsynced.done(taken, outcome.is_ok()));
@@ -659,7 +663,8 @@ impl DiskFile for JournaledFile {
     }
 
     fn fill(&self, offset: u64, bytes: u64) {
-        // A file that is synced through the journal is rarely synced in place, so it gains nothing.
+        // Zero-filling speeds up only in-place syncs, which are rare for a file that is synced
+        // through the journal.
         if self.unsynced.as_ref().is_none_or(|unsynced| unsynced.written.lock().alone) {
             self.inner.fill(offset, bytes);
         }

@@ -22,8 +22,8 @@ use crate::mapping::Mapping;
 /// The maximum number of slices in one `pwritev`.
 const IO_SLICES_MAX: usize = 1024;
 
-/// From this many files on, one `syncfs` is cheaper than an fsync each
-/// (docs/adr/0001-group-sync-and-appends.md). It also waits for unrelated writes to the file
+/// The minimum number of files for which one `syncfs` is cheaper than an fsync per file
+/// (docs/adr/0001-group-sync-and-appends.md). `syncfs` also waits for unrelated writes to the file
 /// system, so it does not pay off for fewer.
 const SYNCFS_FILES_MIN: usize = 8;
 
@@ -31,11 +31,11 @@ const SYNCFS_FILES_MIN: usize = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct FileSystem {
     name: &'static str,
-    /// `syncfs` reports every failed write. Overlayfs misses errors of the underlying file system,
-    /// and on most FUSE file systems `syncfs` is a no-op.
+    /// Whether `syncfs` reports every failed write. Overlayfs misses errors of the underlying file
+    /// system, and on most FUSE file systems `syncfs` is a no-op.
     supports_syncfs: bool,
-    /// Preallocated space can be overwritten without using more. Copy-on-write file systems need
-    /// new space for each write, and ZFS preallocates nothing.
+    /// Whether preallocated space can be overwritten without using more. Copy-on-write file systems
+    /// need new space for each write, and ZFS preallocates nothing.
     keeps_space: bool,
 }
 
@@ -191,7 +191,7 @@ impl Disk for RealDisk {
         };
         let mut names = Vec::new();
         for entry in entries {
-            // Names that are not UTF-8 are not ours.
+            // Skip names that are not UTF-8: this crate never creates them.
             if let Ok(name) = entry?.file_name().into_string() {
                 names.push(name);
             }
@@ -271,6 +271,8 @@ impl Disk for RealDisk {
     }
 }
 
+/// An open file, optionally mapped.
+///
 /// Invariant: `len` only grows, and space is allocated up to it.
 #[derive(Debug)]
 struct RealFile {
@@ -392,7 +394,7 @@ impl DiskFile for RealFile {
     }
 }
 
-/// Writes zeroes; where the file system has no `fallocate`, that is how space is reserved.
+/// Zero-fills `from..to`. This also reserves space on file systems without `fallocate`.
 fn write_zeroes(file: &File, from: u64, to: u64) -> io::Result<()> {
     let zeroes = &[0_u8; 64 << 10];
     let mut position = from;

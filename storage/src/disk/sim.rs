@@ -167,7 +167,7 @@ struct State {
     /// Paths that may differ between `volatile` and `durable`.
     unsynced_names: BTreeSet<String>,
     files: BTreeMap<u64, FileState>,
-    /// See [`State::free_removed_files`].
+    /// The file count at which [`State::free_removed_files`] next runs.
     files_to_free_at: usize,
     failures: Vec<(SimOp, u32, io::ErrorKind)>,
     capacity: Option<u64>,
@@ -468,7 +468,7 @@ fn is_child(path: &str, prefix: &str) -> bool {
     path.len() > prefix.len() && !path[prefix.len()..].contains('/')
 }
 
-/// The roots of absolute and of relative paths always exist.
+/// Returns whether `dir` is the root or the working directory, which always exist.
 fn is_root(dir: &Path) -> bool {
     dir.as_os_str().is_empty() || dir == Path::new(".") || dir.parent().is_none()
 }

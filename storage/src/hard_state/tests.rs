@@ -7,12 +7,12 @@ fn state(term: u64) -> HardState {
     HardState { term, vote: term % 3, commit: term * 10 }
 }
 
-/// States of ten groups: enough to fill a file in some ten thousand records.
+/// Returns states for ten groups, so that a few thousand records fill a file.
 fn many(term: u64) -> [(u64, HardState); 10] {
     std::array::from_fn(|group| (group as u64, state(term)))
 }
 
-/// The formats of the first release: these strings never change.
+/// The expected bytes are the first release's format, and must never change.
 #[test]
 fn header_and_record_match_golden_bytes() {
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();

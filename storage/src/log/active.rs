@@ -21,11 +21,11 @@ const FILL_FROM_BYTES: u64 = if cfg!(test) { 300 } else { 16 << 10 };
 pub(super) struct ActiveSegment {
     pub(super) segment: Arc<Segment>,
     pub(super) file: Arc<dyn DiskFile>,
-    /// Where the next frame goes.
+    /// The file position of the next frame.
     pub(super) position: u64,
     /// The file's blocks have been written up to here, if only with zeroes; see `fill_ahead`.
     pub(super) filled_to: u64,
-    /// The size it may grow to.
+    /// The size at which the segment rolls.
     pub(super) bytes_max: u64,
     pub(super) since_ms: Option<i64>,
 }

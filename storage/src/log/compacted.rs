@@ -1,13 +1,13 @@
 //! The compacted part of a partition: immutable segments that precede the dense (uncompacted) log,
 //! and are replaced atomically.
 //!
-//! The `compacted` directory holds the segments and a manifest that lists them. Frames are as in
-//! the log, but indexes and offsets have gaps. Unlisted files are removed. The caller decides what
-//! to drop; this module never parses payloads or modifies the log.
+//! The `compacted` directory holds the segments and a manifest that lists them. Frames have the
+//! same format as in the log, but indexes and offsets have gaps. Unlisted files are removed. The
+//! caller decides what to drop; this module never parses payloads or modifies the log.
 //!
 //! A replacement syncs the new files, then the directory, and then commits by writing the manifest.
-//! The caller then drops the log's prefix. After a crash in between, the caller finds that the log
-//! starts before `end` and drops the prefix then.
+//! The caller then drops the log's prefix. If a crash comes in between, the log starts before the
+//! manifest's `end`, and the caller drops the prefix after the restart.
 
 mod manifest;
 mod receive;
@@ -68,13 +68,14 @@ struct Shared {
     next_file: AtomicU64,
     state: RwLock<Arc<State>>,
     open: OpenSealed,
-    /// Once set, staged replacements are void and must not touch the directory.
+    /// Set when the `Compacted` is dropped. Staged replacements are then invalid and must not touch
+    /// the directory.
     is_closed: AtomicBool,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// Counts replacements.
+    /// Incremented by every replacement.
     version: u64,
     /// `None` before anything was compacted.
     manifest: Option<CompactedManifest>,
@@ -139,7 +140,7 @@ impl Compacted {
         CompactedReader { shared: Arc::clone(&self.shared) }
     }
 
-    /// The manifest, once something was compacted.
+    /// Returns the manifest, or `None` if nothing was compacted.
     pub fn manifest(&self) -> Option<CompactedManifest> {
         self.shared.state().manifest.clone()
     }
@@ -282,7 +283,7 @@ impl Shared {
 }
 
 impl CompactedReader {
-    /// The manifest, once something was compacted.
+    /// Returns the manifest, or `None` if nothing was compacted.
     pub fn manifest(&self) -> Option<CompactedManifest> {
         self.shared.state().manifest.clone()
     }
@@ -436,7 +437,7 @@ impl CompactedReader {
     }
 }
 
-/// A walk over the frames of one compacted segment.
+/// An iterator over the frames of one compacted segment.
 struct Walk<'a> {
     info: &'a CompactedSegment,
     segment: &'a Segment,

@@ -140,7 +140,8 @@ impl FrameHeader {
         (is_valid_header(bytes, identity) && !is_known).then(|| u32::from(bytes[4]))
     }
 
-    /// The header in `bytes`, if it is a valid one of the segment with `identity`.
+    /// Decodes a header. Returns `None` unless it is valid and belongs to the segment with
+    /// `identity`.
     pub(super) fn decode(bytes: &[u8], identity: u64) -> Option<Self> {
         let bytes = bytes.first_chunk::<FRAME_HEADER_BYTES>()?;
         let payload_sum = PayloadChecksum::decode(bytes[4], u32_at(bytes, 72))?;
@@ -161,7 +162,7 @@ impl FrameHeader {
         })
     }
 
-    /// Returns the offset after the entry's last. Saturates, because a valid checksum does not rule
+    /// Returns the entry's exclusive end offset. Saturates, because a valid checksum does not rule
     /// out absurd values.
     pub(super) fn end_offset(&self) -> u64 {
         self.base_offset.saturating_add(u64::from(self.meta.offset_span))
@@ -192,11 +193,11 @@ pub(super) struct SegmentHeader {
     pub(super) log_identity: u64,
     /// Increases from segment to segment, and is never reused.
     pub(super) sequence: u64,
-    /// The state of the log before its first entry.
+    /// The position at which this segment starts.
     pub(super) start: LogStart,
     /// Everything up to this index was durable when the segment was created.
     pub(super) durable_index: u64,
-    /// The log starts here: segments with a lower sequence are ignored.
+    /// Whether the log starts with this segment, so that those with a lower sequence are ignored.
     pub(super) resets: bool,
     /// The file was recycled, so stale data may follow the last frame.
     pub(super) recycled: bool,
@@ -206,7 +207,7 @@ pub(super) struct SegmentHeader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DecodedSegmentHeader {
     Valid(SegmentHeader),
-    /// Zeroes, or nothing: the header was never written, or not durably.
+    /// The header is zeroed or missing: it was never written, or never reached the disk.
     Blank,
     /// Invalid. This cannot be a torn write, because the header fits in one sector.
     Damaged,
@@ -328,7 +329,7 @@ mod tests {
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
-    /// Formats that were released: these strings never change.
+    /// The expected bytes are released formats, and must never change.
     #[test]
     fn headers_match_golden_bytes() {
         assert_eq!(hex(&frame().encode()), GOLDEN_FRAME);

@@ -1,7 +1,7 @@
 //! The index file, which stores a sealed segment's sparse index.
 //!
 //! It is derived state, rebuilt from the frames if it is missing, damaged or stale. It is written
-//! only once the segment is fully durable, so its existence proves that.
+//! only once the segment is fully durable, so recovery treats its existence as proof of durability.
 
 use std::path::Path;
 

@@ -14,7 +14,7 @@ use crate::disk::{Disk, DiskFile};
 use crate::error::{IoContext, StorageError};
 use crate::small_file::StagedNewest;
 
-/// A pending move of a log's start to a later segment.
+/// A pending advance of a log's start to a later segment.
 #[derive(Clone, Debug)]
 pub struct NewStart {
     shared: Arc<Shared>,
@@ -25,12 +25,12 @@ pub struct NewStart {
 }
 
 impl NewStart {
-    /// The first entry that will be left.
+    /// Returns the index of the first entry that will remain.
     pub fn first_index(&self) -> u64 {
         self.first.info.first_index
     }
 
-    /// Runs all steps of [`Self::stage`] synchronously.
+    /// Stages the new start and makes it durable, on the calling thread.
     fn store(&self) -> Result<(), StorageError> {
         let StagedStart { segment, start } = self.stage()?;
         if let Some(segment) = segment {
@@ -77,18 +77,18 @@ pub struct Dropped {
     shared: Arc<Shared>,
     gone: Vec<SegmentEntry>,
     spares: Option<RecycledFiles>,
-    /// Smaller files are not worth recycling.
+    /// The minimum size of a segment whose file is worth recycling.
     spare_bytes_min: u64,
 }
 
 impl Dropped {
-    /// Returns their total size.
+    /// Returns the total size of the dropped segments.
     pub fn bytes(&self) -> u64 {
         self.gone.iter().map(|entry| entry.info.bytes).sum()
     }
 
-    /// Removes the files, on any thread, or recycles some that no reader holds. Best effort: the
-    /// next `open` removes leftovers.
+    /// Removes the files, or recycles some that no reader holds. May run on any thread. Best
+    /// effort: the next `open` removes leftovers.
     pub fn remove_files(self) {
         // Recycle only here, where the start file permanently excludes these files. Segments
         // dropped by a truncation or reset could become valid again if the new segment were lost.
@@ -100,11 +100,12 @@ impl Dropped {
 }
 
 impl Log {
-    /// Returns the start that drops all sealed segments entirely below `first_index`, or `None` if
-    /// there are none.
+    /// Returns the new log start that drops all sealed segments entirely below `first_index`, or
+    /// `None` if there are none.
     ///
-    /// Store it, then pass it to [`Self::drop_before`]. Meanwhile the log may be appended to,
-    /// rolled and reset, but not truncated at or before [`NewStart::first_index`].
+    /// Make it durable (see [`NewStart::stage`]), then pass it to [`Self::drop_before`]. Meanwhile
+    /// the log may be appended to, rolled and reset, but not truncated at or before
+    /// [`NewStart::first_index`].
     pub fn new_start(&self, first_index: u64) -> Option<NewStart> {
         let first = {
             let state = self.shared.state.read();

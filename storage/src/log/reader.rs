@@ -29,13 +29,13 @@ impl LogReader {
         Self { shared }
     }
 
-    /// The first entry that is kept.
+    /// Returns the index of the first retained entry.
     #[inline]
     pub fn first_index(&self) -> u64 {
         self.shared.state.read().start.first_index
     }
 
-    /// The last entry; `first_index - 1` if there is none.
+    /// Returns the index of the last entry, or `first_index - 1` if the log is empty.
     #[inline]
     pub fn last_index(&self) -> u64 {
         self.shared.state.read().next_index - 1
@@ -68,7 +68,7 @@ impl LogReader {
         self.shared.state.read().term(index)
     }
 
-    /// The terms of the log and where they begin, oldest first.
+    /// Returns the log's leader epochs with their start positions, oldest first.
     pub fn epochs(&self) -> Vec<Epoch> {
         self.shared.state.read().epochs.clone()
     }
@@ -195,8 +195,8 @@ impl LogReader {
         Ok(out)
     }
 
-    /// The first entry with a span whose greatest create time is at least `timestamp_ms` and that
-    /// ends at or below `to_offset`; `None` if there is none.
+    /// Returns the first entry that has a record created at or after `timestamp_ms`. Returns `None`
+    /// if there is none, or if that entry ends after `to_offset`.
     pub fn entry_at_time(
         &self,
         timestamp_ms: i64,
@@ -219,7 +219,8 @@ impl LogReader {
                     && entry.info.end_offset > from_offset
                     && entry.info.base_offset < entry.info.end_offset.min(to_offset)
             };
-            // The first candidate's match may lie before `from_offset`; the second then has one.
+            // Two segments suffice: if the first matches only before `from_offset`, the second has
+            // a match.
             state.segments.iter().filter(late).take(2).cloned().collect()
         };
         for entry in &candidates {
@@ -241,7 +242,7 @@ impl LogReader {
         Ok(None)
     }
 
-    /// The frame of entry `index`, which is in `entry`; its payload is not checked.
+    /// Returns the frame with `index` from the segment `entry`, without verifying its payload.
     pub(super) fn frame_at(
         &self,
         entry: &SegmentEntry,
@@ -279,7 +280,7 @@ impl LogReader {
         Ok(Walk { entry, cursor, next_index: 0 })
     }
 
-    /// The file of a segment; `Compacted` if it left the log meanwhile.
+    /// Returns a segment's file, or `Compacted` if the segment was dropped in the meantime.
     pub(super) fn file_of(&self, entry: &SegmentEntry) -> Result<Arc<dyn DiskFile>, StorageError> {
         match entry.segment.file(&*self.shared.disk) {
             // Retention removed the segment concurrently.
@@ -292,7 +293,8 @@ impl LogReader {
         }
     }
 
-    /// The sparse index of a sealed segment: from its file, else from its frames.
+    /// Loads a sealed segment's sparse index from its index file, or else rebuilds it from the
+    /// frames.
     fn load_points(
         &self,
         entry: &SegmentEntry,
@@ -371,7 +373,7 @@ impl Budget {
 pub(super) struct Walk<'a> {
     entry: &'a SegmentEntry,
     cursor: Cursor,
-    /// The entry after the last one that was found; 0 before the first.
+    /// The index of the next expected entry; 0 until the first frame is read.
     next_index: u64,
 }
 

@@ -1,13 +1,13 @@
 //! Log recovery: finds the live segments, verifies them, and distinguishes a torn tail from
 //! corruption.
 //!
-//! Pages reach the disk in any order, so a bad frame alone proves nothing. It is truncated as a
-//! torn tail unless there is evidence that its entry had been durable: the caller's floor, or the
-//! durable index (the *claim*) in a later frame or segment header. In that case it is corruption,
-//! and nothing is changed.
+//! Pages reach the disk in any order, so an invalid frame may be either. It is truncated as a torn
+//! tail unless there is evidence that its entry had been durable: the caller's `DurableFloor`, or
+//! the durable index (the *claim*) in a later frame or segment header. With such evidence it is
+//! corruption, and nothing is changed.
 //!
-//! One case goes undetected: a durable entry that is corrupted before anything, in the log or in
-//! the caller's floor, has recorded its durability.
+//! One case goes undetected: a durable entry that is corrupted before its durability has been
+//! recorded, either in the log or by the caller.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::io;
@@ -116,11 +116,11 @@ pub(super) fn look(disk: &dyn Disk, dir: &Path) -> Result<LogStart, StorageError
 struct Candidate {
     path: PathBuf,
     sequence: u64,
-    /// From the file name; matches the header, if there is one.
+    /// The first index according to the file name. It matches the header, if there is one.
     first_index: u64,
     /// `None` if the summary covers the segment.
     file: Option<Arc<dyn DiskFile>>,
-    /// `None` if it was never written, or not durably.
+    /// `None` if the header was never written, or never reached the disk.
     header: Option<SegmentHeader>,
     /// The segment's entry in the summary, without the sparse index.
     summary: Option<Scan>,
@@ -148,7 +148,7 @@ struct FoundSegments {
     names: Vec<String>,
 }
 
-/// The segments that are not hidden by later ones, in order.
+/// Finds the segments that are not superseded by later ones, in order.
 fn find_segments(disk: &dyn Disk, dir: &Path) -> Result<FoundSegments, StorageError> {
     let names = disk.list(dir).io_context("list", dir)?;
     let mut files: BTreeMap<u64, (u64, PathBuf)> = BTreeMap::new();
@@ -233,9 +233,9 @@ pub(super) fn read_header(
     Ok(SegmentHeader::decode(&bytes))
 }
 
-/// Filters out hidden segments. A segment hides all earlier entries at or after its first index, or
-/// all of them if it resets the log. A file without a header hides nothing, since its purpose is
-/// unknown.
+/// Filters out hidden (superseded) segments. A segment hides all earlier segments' entries at or
+/// after its first index, or all of their entries if it resets the log. A file without a header
+/// hides nothing, since its purpose is unknown.
 fn visible(all: Vec<Candidate>, log_identity: u64) -> Result<Vec<Candidate>, StorageError> {
     let mut visible: Vec<Candidate> = Vec::new();
     for candidate in all {
@@ -266,8 +266,8 @@ struct IntactSegment<'a> {
 }
 
 impl IntactSegment<'_> {
-    /// Returns the position of the entries after `index`. If that is all of them, returns 0,
-    /// because the header is no more durable than the first entry.
+    /// Returns the file position of the first entry after `index`. If that is the segment's first
+    /// entry, returns 0 to include the header, which may not be durable either.
     fn position_after(&self, file: &Arc<dyn DiskFile>, index: u64) -> io::Result<u64> {
         if index < self.header.start.first_index {
             return Ok(0);
@@ -330,8 +330,8 @@ impl<'a> Recovery<'a> {
             if at > 0 && header.start != self.end() {
                 // The previous segment ends too early, or is not this one's predecessor.
                 let end = self.end().first_index;
-                // A lost segment in between may have hidden an entry whose append failed, which is
-                // now visible.
+                // A mismatch at the same index is corruption only between consecutive segments.
+                // Otherwise a lost segment in between may have hidden the frame of a failed append.
                 let last = self.whole.last().map_or(0, |last| last.header.sequence);
                 if header.start.first_index == end && candidate.sequence == last + 1 {
                     let detail = "does not continue the segment before it";
@@ -349,8 +349,8 @@ impl<'a> Recovery<'a> {
         Ok(None)
     }
 
-    /// Checks a file without a header. Its creation was lost in a crash, unless it held durable
-    /// entries.
+    /// Checks a file without a header. That is corruption if the file held durable entries;
+    /// otherwise a crash interrupted its creation.
     fn check_headless(
         &mut self,
         candidate: &Candidate,
@@ -420,8 +420,8 @@ impl<'a> Recovery<'a> {
         }
         reject_unknown_frame(&*file, candidate, &header, end_position)?;
         let blank = if header.recycled {
-            // Stale data follows the end. The tail is torn only if a frame of this segment is among
-            // it.
+            // A recycled file has stale data after its last frame. The tail is torn only if that
+            // data includes a frame of this segment.
             segment::greatest_claim(&*file, header.identity(), end_position)
                 .map(|claim| claim.is_none())
         } else {

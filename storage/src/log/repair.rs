@@ -34,9 +34,9 @@ const COPY_BYTES: u64 = 1 << 20;
 /// Entries that are damaged or missing: `first_index..end_index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
-    /// The first one.
+    /// The index of the first entry.
     pub first_index: u64,
-    /// The entry after the last one.
+    /// The index after the last entry.
     pub end_index: u64,
 }
 
@@ -54,7 +54,7 @@ pub struct Origin {
 /// The intact data after a gap. The supplied entries are validated against it.
 #[derive(Clone, Copy, Debug)]
 enum Anchor {
-    /// An intact entry of this log, of this term and base offset.
+    /// An intact entry of this log, with its term and base offset.
     Entry { term: u64, base_offset: u64 },
     /// A segment whose header records the preceding term and offset.
     Segment(LogStart),
@@ -75,7 +75,7 @@ pub struct Repair {
     at: usize,
     /// The end of the segments before it.
     end: LogStart,
-    /// Entries up to here had been durable.
+    /// The highest index that is known to have been durable.
     durable_index: u64,
     rebuild: Option<Rebuild>,
     gap: Option<(Gap, Anchor)>,
@@ -100,7 +100,8 @@ struct Rebuild {
     header: SegmentHeader,
     position: u64,
     end: LogStart,
-    /// The old file, unless it is lost, and where to look for its next intact frame.
+    /// The old file, unless it is lost. The search for its next intact frame starts at
+    /// `source_position`.
     source: Option<Arc<dyn DiskFile>>,
     source_position: u64,
 }
@@ -332,7 +333,7 @@ impl Repair {
         }
         let source = piece.open(&*self.disk)?;
         let len = source.as_ref().map_or(0, |source| source.len());
-        // It may have been written while segments were larger than they are now.
+        // The old file may have been written under a larger segment size limit.
         let segment_bytes = self.options.segment_bytes.max(len);
         let options = LogOptions { segment_bytes, ..self.options.clone() };
         let file = segment::create_file(&*self.disk, &path, &header, &options)
@@ -414,7 +415,8 @@ impl Repair {
         if let Some(old) = &rebuild.source {
             self.keep_damaged(old, &piece.path)?;
         }
-        // Both files describe the old segment and vouch for its durability, so remove them first.
+        // The index file and the summary describe the old segment and are treated as proof of its
+        // durability, so remove them first.
         for derived in [piece.path.with_extension("index"), self.dir.join(summary::FILE)] {
             if self.disk.exists(&derived) {
                 self.disk.remove_file(&derived).io_context("remove", &derived)?;
@@ -492,7 +494,8 @@ impl Rebuild {
     }
 }
 
-/// The next frame of the old file that is intact and can be part of the log from `rebuild.end` on.
+/// Returns the old file's next intact frame that is consistent with `rebuild.end` and has an index
+/// below `limit`.
 fn next_intact(
     file: &Arc<dyn DiskFile>,
     rebuild: &Rebuild,
@@ -564,8 +567,9 @@ fn read_segment_file(
     Ok(SegmentFile { path, sequence, first_index, header, is_lost: false })
 }
 
-/// The segments that are part of the log. As in recovery, a later segment hides what earlier ones
-/// hold at or after its first index; here one with a damaged header does so too.
+/// Returns the segments that are part of the log. As in recovery, a segment hides all earlier
+/// entries at or after its first index. Unlike in recovery, so does a segment with a damaged
+/// header.
 fn visible(
     disk: &dyn Disk,
     pieces: Vec<SegmentFile>,

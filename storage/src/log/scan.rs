@@ -62,17 +62,19 @@ impl SparseIndex {
         self.points.retain(|point| point.position < position);
     }
 
-    /// Where to start walking for entry `index`; `None` means at the first frame.
+    /// Returns the file position from which to scan for entry `index`, or `None` to scan from the
+    /// first frame.
     pub(super) fn before_index(&self, index: u64) -> Option<u64> {
         self.last_where(|point| point.index <= index)
     }
 
-    /// Where to start walking for the entry that holds `offset`.
+    /// Returns the file position from which to scan for the entry that holds `offset`.
     pub(super) fn before_offset(&self, offset: u64) -> Option<u64> {
         self.last_where(|point| point.base_offset <= offset)
     }
 
-    /// Where to start walking for the first entry with a create time of at least `timestamp_ms`.
+    /// Returns the file position from which to scan for the first entry with a create time of at
+    /// least `timestamp_ms`.
     pub(super) fn before_time(&self, timestamp_ms: i64) -> Option<u64> {
         self.last_where(|point| point.max_timestamp_before_ms < timestamp_ms)
     }
@@ -98,7 +100,7 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    /// A segment without a frame.
+    /// Returns the scan of an empty segment.
     pub(super) fn empty(start: LogStart) -> Self {
         Self {
             info: SegmentInfo {

@@ -17,14 +17,14 @@ pub struct Finding {
     pub path: PathBuf,
     /// The first damaged entry. The rest of the segment was not checked.
     pub index: u64,
-    /// What is wrong.
+    /// A description of the damage.
     pub detail: String,
 }
 
 /// The result of one scrub step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScrubStep {
-    /// Where the next step starts, or `None` once all sealed segments are checked.
+    /// The index at which the next step starts, or `None` once all sealed segments are checked.
     pub next_index: Option<u64>,
     /// Bytes that were read, headers included.
     pub bytes: u64,
@@ -59,7 +59,8 @@ impl LogReader {
         Ok(step)
     }
 
-    /// The sealed segment that holds entry `index` or, if that is no longer kept, the first one.
+    /// Returns the sealed segment that holds entry `index`, or the first one if that entry was
+    /// dropped.
     fn sealed_segment(&self, index: u64) -> Option<SegmentEntry> {
         let state = self.shared().state.read();
         let sealed = state.segments.len().checked_sub(1)?;

@@ -41,7 +41,7 @@ struct Handle {
     /// One tracker for each handle that may still be referenced; `None` if the disk cannot track
     /// it.
     leases: Vec<Option<InUse>>,
-    /// The segment left the log: its file is not opened again.
+    /// Whether the segment was dropped from the log, so that its file is never reopened.
     retired: bool,
 }
 
@@ -128,7 +128,7 @@ pub(super) fn file_name(sequence: u64, first_index: u64) -> String {
     format!("{sequence:020}-{first_index:020}.log")
 }
 
-/// The sequence and first index in the name of a file with this extension.
+/// Parses the sequence and first index from a file name with this extension.
 pub(super) fn parse_file_name(name: &str, extension: &str) -> Option<(u64, u64)> {
     let (sequence, first_index) =
         name.strip_suffix(extension)?.strip_suffix('.')?.split_once('-')?;
@@ -156,7 +156,7 @@ pub(super) fn reserve(file: &dyn DiskFile, end: u64, options: &LogOptions) -> io
     file.allocate((len + step).min(options.segment_bytes).max(end))
 }
 
-/// How far the creation of a segment got before it failed.
+/// An error from creating a segment, and whether its header may have been written.
 #[derive(Debug)]
 pub(super) struct CreateFailure {
     pub(super) error: StorageError,
@@ -220,7 +220,7 @@ pub(super) fn reuse_file(
     result
 }
 
-/// Walks the frames of a file from one position to another, through windows that are slices of it.
+/// Iterates over the frames in a byte range of a file, reading one window at a time.
 #[derive(Debug)]
 pub(super) struct Cursor {
     file: Arc<dyn DiskFile>,
@@ -234,7 +234,7 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
-    /// Nothing at or after `end` is touched.
+    /// Creates a cursor over `position..end`. It never reads outside that range.
     pub(super) fn new(file: Arc<dyn DiskFile>, identity: u64, position: u64, end: u64) -> Self {
         Self {
             file,
@@ -272,7 +272,7 @@ impl Cursor {
         Ok(Some(found))
     }
 
-    /// The bytes from `from` to `to`, both within the walk's range.
+    /// Returns the bytes in `from..to`, which must lie within the cursor's range.
     fn slice(&mut self, from: u64, to: u64) -> io::Result<Bytes> {
         let window_end = self.window_start + self.window.len() as u64;
         if from < self.window_start || to > window_end {
@@ -293,14 +293,13 @@ fn page_end(from: u64, bytes: u64) -> u64 {
     (from + bytes) / FIRST_WINDOW_BYTES * FIRST_WINDOW_BYTES
 }
 
-/// The size of the window after one of `bytes`.
+/// Returns the size of the next read window, given that of the previous one.
 fn wider(bytes: u64) -> u64 {
     (bytes * 4).min(WINDOW_BYTES)
 }
 
-/// Walks the frames of a segment up to `end` (a position) and `end_index`, whichever comes first,
-/// and stops early at whatever is not the next valid frame. Payloads are checked from `verify_from`
-/// on.
+/// Scans a segment up to file position `end` or index `end_index`, whichever comes first. Stops
+/// early at an invalid or out-of-sequence frame. Payloads are verified from index `verify_from` on.
 pub(super) fn scan(
     file: &Arc<dyn DiskFile>,
     header: &SegmentHeader,

@@ -86,7 +86,7 @@ impl Shared {
         }
     }
 
-    /// Remembers that a sealed segment is open.
+    /// Registers a sealed segment as open, which may close the oldest open one.
     pub(super) fn note_open_sealed(&self, segment: &Arc<Segment>) {
         self.open_sealed.register(segment);
     }
@@ -117,8 +117,10 @@ pub(super) struct SegmentEntry {
     pub(super) segment: Arc<Segment>,
 }
 
-/// Invariants: at least one segment, the last one is active; each begins where the one before it
-/// ends; `epochs` ascend in term and index; `next_index - 1` is the last entry.
+/// A log's segments, epochs and end position.
+///
+/// Invariants: there is at least one segment, and the last is active; each segment starts where the
+/// previous one ends; `epochs` ascend in term and index; `next_index - 1` is the last entry.
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) start: LogStart,
@@ -131,7 +133,7 @@ pub(super) struct State {
 }
 
 impl State {
-    /// A log that begins and ends at `start`.
+    /// Creates the state of an empty log at `start`.
     pub(super) fn new(start: LogStart) -> Self {
         Self {
             start,
@@ -144,7 +146,7 @@ impl State {
         }
     }
 
-    /// Adds a segment with what is in it; it is the active one from now on.
+    /// Adds a segment with the contents in `scan`, and makes it the active one.
     pub(super) fn push_segment(&mut self, segment: Arc<Segment>, scan: &Scan) {
         for epoch in &scan.epochs {
             self.note_epoch(*epoch);
@@ -180,7 +182,7 @@ impl State {
         }
     }
 
-    /// The term of an entry, also of the one before the first.
+    /// Returns the term of an entry, including the one just before the log's start.
     pub(super) fn term(&self, index: u64) -> Option<u64> {
         if index == self.start.first_index - 1 {
             return Some(self.start.prev_term);
@@ -192,8 +194,9 @@ impl State {
         self.epochs[..count].last().map(|epoch| epoch.term)
     }
 
-    /// Cuts everything at or after `from`. `cut` says what is left of the segment that holds
-    /// `from`. Returns the segments that are gone. The caller adds a new active segment.
+    /// Removes all entries at or after `from`, and returns the segments that were removed entirely.
+    /// `cut` describes the last remaining segment after the truncation. The caller adds a new
+    /// active segment.
     pub(super) fn cut_suffix(&mut self, from: u64, cut: Option<SegmentInfo>) -> Vec<SegmentEntry> {
         let kept = self.segments.partition_point(|entry| entry.info.first_index < from);
         let gone: Vec<SegmentEntry> = self.segments.drain(kept..).collect();
@@ -226,12 +229,14 @@ impl State {
         gone
     }
 
-    /// The position in `segments` of the one that holds entry `index`, which is in the log.
+    /// Returns the position in `segments` of the segment that holds entry `index`, which must be in
+    /// the log.
     pub(super) fn segment_of_index(&self, index: u64) -> usize {
         self.segments.partition_point(|entry| entry.info.end_index <= index)
     }
 
-    /// The position in `segments` of the one that holds `offset`, which is in the log.
+    /// Returns the position in `segments` of the segment that holds `offset`, which must be in the
+    /// log.
     pub(super) fn segment_of_offset(&self, offset: u64) -> usize {
         self.segments.partition_point(|entry| entry.info.end_offset <= offset)
     }

@@ -15,7 +15,7 @@ use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::small_file::{read_small_file, write_small_file_lazily};
 
-/// The file, in the log's directory.
+/// The summary's file name in the log's directory.
 pub(super) const FILE: &str = "sealed";
 const MAGIC: [u8; 8] = *b"HWSEALED";
 const VERSION: u32 = 1;
@@ -24,8 +24,8 @@ const WORDS_HEADER: usize = 7;
 
 /// The summary may lag by this many segments, so a short log has none.
 const LAG_MIN: usize = 4;
-/// It may also lag by this fraction (1/n) of the segments, which keeps the amortized cost per roll
-/// constant.
+/// The summary may also lag by this fraction (1/n) of the segments, which keeps the amortized cost
+/// per roll constant.
 const LAG_PART: usize = 16;
 
 /// Returns whether the summary lags enough to be rewritten.
@@ -33,11 +33,11 @@ pub(super) fn is_due(missing: usize, sealed: usize) -> bool {
     missing > LAG_MIN.max(sealed / LAG_PART)
 }
 
-/// What is known of a sealed segment without opening its file.
+/// A sealed segment's metadata, available without opening its file.
 #[derive(Clone, Debug)]
 pub(super) struct SegmentSummary {
     pub(super) header: SegmentHeader,
-    /// Without its sparse index.
+    /// The segment's scan, without the sparse index.
     pub(super) scan: Scan,
 }
 

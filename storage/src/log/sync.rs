@@ -50,8 +50,9 @@ impl SyncPoint {
 
 /// Proof that all directory entries below a root were synced together.
 ///
-/// It holds only while nothing has been written there since. It proves nothing about file contents
-/// from an earlier process, whose sync may have failed.
+/// It is valid only until the next write below that root. It does not cover file contents written
+/// by an earlier process, because a failed sync in that process may have marked unwritten pages
+/// clean.
 #[derive(Debug)]
 pub struct SyncedTree {
     root: Option<PathBuf>,
@@ -72,7 +73,7 @@ impl SyncedTree {
 }
 
 /// Blocks until all points are durable, using `Disk::sync_many`. After an error their durability is
-/// unknown and a retry proves nothing: the caller must stop acknowledging.
+/// unknown even if a retry succeeds, so the caller must stop acknowledging appends.
 pub fn sync_group(points: &[SyncPoint]) -> io::Result<()> {
     let Some(first) = points.first() else { return Ok(()) };
     if points.iter().all(|point| Arc::ptr_eq(&point.disk, &first.disk)) {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use super::*;
 use crate::disk::SimDisk;
 
-/// Small segments, so that a few entries make several.
+/// Returns options with small segments, so that a few entries fill several.
 fn options() -> LogOptions {
     LogOptions {
         segment_bytes: 1024,
@@ -65,7 +65,7 @@ fn payload(index: u64) -> Vec<u8> {
     (0..100).map(|at| (index * 31 + at).to_le_bytes()[0]).collect()
 }
 
-/// Appends `count` entries with a span of 2.
+/// Appends `count` entries of two offsets each.
 fn fill(log: &mut Log, count: u64, term: u64) {
     for _ in 0..count {
         let index = log.last_index() + 1;

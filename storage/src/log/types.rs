@@ -7,10 +7,10 @@ use bytes::Bytes;
 use super::frame::SegmentHeader;
 use crate::error::StorageError;
 
-/// Everything about an entry but its payload and its base offset.
+/// An entry's metadata, excluding its base offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryMeta {
-    /// Position in the log, dense, from `LogStart::first_index`.
+    /// The log index. Indexes are consecutive, starting at `LogStart::first_index`.
     pub index: u64,
     /// The leader epoch it was written in. Never decreases along the log.
     pub term: u64,
@@ -18,7 +18,7 @@ pub struct EntryMeta {
     pub kind: u8,
     /// How many offsets the entry occupies; 0 for internal entries.
     pub offset_span: u32,
-    /// When the leader appended it, milliseconds since 1970.
+    /// The time at which the leader appended it, in Unix milliseconds.
     pub append_time_ms: i64,
     /// The latest create time of its records, in Unix milliseconds. Ignored if the span is 0.
     pub max_timestamp_ms: i64,
@@ -36,13 +36,13 @@ pub struct StoredEntry {
 }
 
 impl StoredEntry {
-    /// The offset after the entry's last: `base_offset` + span.
+    /// Returns the exclusive end offset: `base_offset + offset_span`.
     pub fn end_offset(&self) -> u64 {
         self.base_offset.saturating_add(u64::from(self.meta.offset_span))
     }
 }
 
-/// Where a log begins: the next entry has `first_index`, the one before it had `prev_term`.
+/// A position between two log entries, such as the start of a log or segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogStart {
     /// Index of the first entry, at least 1.
@@ -108,7 +108,7 @@ impl DurableFloor {
 pub struct Epoch {
     /// The term.
     pub term: u64,
-    /// Its first entry that is still kept.
+    /// The index of its first retained entry.
     pub first_index: u64,
     /// That entry's base offset.
     pub base_offset: u64,
@@ -117,7 +117,7 @@ pub struct Epoch {
 /// The outcome of opening a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
-    /// The first index that was cut off as a torn tail, if one was.
+    /// The first index that was truncated as a torn tail, if any.
     pub cut_from: Option<u64>,
     /// Number of missing or invalid index files that were rebuilt.
     pub index_files_rebuilt: u64,
@@ -125,10 +125,10 @@ pub struct RecoveryReport {
     pub frames_checked: u64,
 }
 
-/// One segment. Ranges are half-open.
+/// A segment's index range, offset range, size and timestamps. Ranges are half-open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentInfo {
-    /// Its first entry.
+    /// The index of its first entry.
     pub first_index: u64,
     /// The index after its last entry.
     pub end_index: u64,
@@ -140,7 +140,7 @@ pub struct SegmentInfo {
     pub bytes: u64,
     /// Append time of its last entry; `i64::MIN` if it has none.
     pub last_append_time_ms: i64,
-    /// Greatest create time in it; `i64::MIN` if no entry has a span.
+    /// The latest create time of its records; `i64::MIN` if no entry occupies offsets.
     pub max_timestamp_ms: i64,
     /// The value of `Log::start` once this is the first segment.
     pub start: LogStart,

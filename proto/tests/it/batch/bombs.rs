@@ -109,8 +109,8 @@ fn declared_sizes_are_not_trusted() {
             other => panic!("{expected}: {other:?}"),
         }
     }
-    // A zstd frame with a content size of 2^56 bytes and then one raw block of one byte; the same
-    // with a window of more than a TiB instead.
+    // Two zstd frames that hold one raw block of one byte. The first declares a content size of
+    // 2^56 bytes, the second a window of more than a TiB.
     let magic: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
     let block: &[u8] = &[9, 0, 0, 7];
     let content_size = [magic, &[0xe0], &[0, 0, 0, 0, 0, 0, 0, 1], block].concat();

@@ -1,5 +1,5 @@
-//! Tests that both implementations can read compacted batches, and that clients cannot publish
-//! them.
+//! Tests that both this crate and `kafka-protocol` can read compacted batches, and that clients
+//! cannot publish them.
 
 use bytes::Bytes;
 use highwater_proto::batch::{
@@ -19,7 +19,7 @@ fn ours(batch: &Bytes) -> Vec<RecordView> {
     view(batch).records().unwrap().map(Result::unwrap).collect()
 }
 
-/// Offset, timestamp, key and value of every record, as the other implementation reads them.
+/// Returns the offset, timestamp, key and value of every record, as decoded by `kafka-protocol`.
 fn theirs(batch: &Bytes) -> Vec<(i64, i64, Option<Bytes>, Option<Bytes>)> {
     let set = RecordBatchDecoder::decode(&mut batch.clone()).unwrap();
     let plain = |r: kafka_protocol::records::Record| (r.offset, r.timestamp, r.key, r.value);

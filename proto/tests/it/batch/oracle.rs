@@ -103,8 +103,8 @@ proptest! {
         prop_assert_eq!(header.is_idempotent(), producer.0 >= 0);
         let set = decode_theirs(&batch);
         prop_assert_eq!(set.compression, theirs(header.compression().unwrap()));
-        // Without a producer, their decoder still counts sequences up from -1; `their_records` does
-        // the same.
+        // Without a producer ID, `kafka-protocol` still counts sequences up from -1, and so does
+        // `their_records`.
         prop_assert_eq!(set.records, their_records(producer, &plain));
         prop_assert_eq!(read_ours(&batch, 0), plain);
     }
@@ -128,7 +128,7 @@ proptest! {
         producer in producers(),
         mut plain in records(),
     ) {
-        // Their base timestamp is the smallest one, ours the first.
+        // `kafka-protocol` uses the smallest timestamp as the base, and this crate the first.
         plain.sort_by_key(|record| record.timestamp_ms);
         let ours = build(Compression::None, producer, &plain);
         prop_assert_eq!(ours, encode_theirs(Compression::None, &their_records(producer, &plain)));

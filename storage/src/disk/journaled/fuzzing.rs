@@ -59,7 +59,7 @@ fn half(file: &dyn DiskFile, input: &mut Input<'_>) {
         file.write_at(0, &[input.bytes(usize::from(shape))]).expect("a write");
         return;
     }
-    // Avoid generations near the maximum, which open only once.
+    // Avoid generations near the maximum: opening increments them, so a second open would fail.
     let generation = Some(input.number()).filter(|n| n.abs_diff(GENERATION_MAX) > 8);
     let id = HalfId { generation: generation.unwrap_or(0), salt: 7 };
     record::begin(file, id).expect("a header");

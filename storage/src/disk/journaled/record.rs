@@ -1,14 +1,14 @@
 //! The append journal's format: a header with the generation, then one record per group sync. A
-//! record holds a table of pieces followed by their bytes.
+//! record holds a table of *pieces* (byte ranges of data files), followed by their bytes.
 //!
 //! Records are aligned to 8 bytes. A half is read up to its first invalid record. A later valid
 //! record with the same salt proves that the invalid one had been durable and is corrupt. Each
 //! generation has a new random salt, so neither a stale record nor an event payload can pass for a
 //! current record.
 //!
-//! The header is stored twice, in separate blocks, and is written only after all older records are
-//! synced in place. If neither copy is valid, power failed during that write and there is nothing
-//! to replay.
+//! The header is stored twice, in separate blocks, and is written only after the files that older
+//! records cover are synced in place. If neither copy is valid, power failed during that write and
+//! there is nothing to replay.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -18,9 +18,10 @@ use std::path::Path;
 use crate::disk::DiskFile;
 use crate::error::StorageError;
 
-/// Unreachable in practice, and low enough that incrementing cannot overflow.
+/// The highest valid generation: unreachable in practice, and low enough that incrementing cannot
+/// overflow.
 pub(super) const GENERATION_MAX: u64 = 1 << 62;
-/// magic 8, version 4, checksum 4, generation 8, salt 8.
+/// Header layout, in bytes: magic 8, version 4, checksum 4, generation 8, salt 8.
 const HEADER_BYTES: usize = 32;
 const HEADERS_AT: [usize; 2] = [0, 4096];
 /// Position of the first record.
@@ -28,10 +29,10 @@ pub(super) const FIRST_RECORD: usize = 8192;
 const MAGIC: [u8; 8] = *b"HWAPPEND";
 const VERSION: u32 = 1;
 const RECORD_MAGIC: [u8; 4] = *b"HWap";
-/// magic 4, checksum 4 (of everything after it), salt 8, sequence 8, count 4, zero 4, body length
-/// 8.
+/// Record header layout, in bytes: magic 4, checksum 4 (of everything after it), salt 8, sequence
+/// 8, count 4, zero 4, body length 8.
 const RECORD_HEADER_BYTES: usize = 40;
-/// offset 8, length 4, length of the path 4; then the path.
+/// Piece header layout, in bytes: offset 8, length 4, path length 4. The path follows.
 const PIECE_HEADER_BYTES: usize = 16;
 const ALIGNMENT: usize = 8;
 /// Large records are written in chunks of about this size.
@@ -44,7 +45,7 @@ const WINDOW_BYTES: usize = 64 << 10;
 pub(super) struct HalfId {
     /// Higher in the newer half.
     pub(super) generation: u64,
-    /// Random.
+    /// A random value that every record of this generation repeats.
     pub(super) salt: u64,
 }
 

@@ -6,7 +6,7 @@ use super::*;
 use crate::disk::{SimDisk, SimOp};
 
 const ROOT: &str = "data";
-/// A few records fill a half.
+/// Small enough that a few records fill a half.
 const HALF_BYTES: u64 = FIRST_RECORD as u64 + 4096;
 const FILES: usize = 4;
 const MAPPED_BYTES: u64 = 1 << 20;
@@ -54,7 +54,8 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A file and how much of it must survive. Every byte equals its incarnation number.
+/// A file and how much of it must survive. Each file created gets a new incarnation number, which
+/// is the value of all its bytes.
 struct Model {
     file: Arc<dyn DiskFile>,
     incarnation: u8,
@@ -210,7 +211,7 @@ proptest! {
                 }
                 Step::FailWriteBack => {
                     world.sim.fail_write_back();
-                    // Either this fails, or nothing that only the journal held is lost.
+                    // Settling must either fail or make the journaled data durable.
                     let _ = world.disk.settle_all();
                     world.sim.crash();
                     world.reopen();
@@ -234,7 +235,7 @@ proptest! {
     }
 }
 
-/// A world with `records` records in the journal, each of two files.
+/// Returns a world with `records` records in the journal, each covering two files.
 fn journaled(records: usize) -> World {
     let mut world = World::new(1);
     for _ in 0..records {
@@ -250,7 +251,7 @@ fn group_sync_syncs_only_the_journal() {
     let mut world = journaled(0);
     world.write(0, 50);
     world.write(1, 50);
-    // The second sync would be of the second file.
+    // Fail the second sync, which happens only if the files are synced one by one.
     world.sim.fail_after(SimOp::Sync, 1, io::ErrorKind::Other);
     assert!(world.sync(&[0, 1]));
     world.sim.clear_failures();

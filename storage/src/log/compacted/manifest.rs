@@ -20,7 +20,7 @@ const WORDS_SEGMENT: usize = 8;
 pub struct CompactedSegment {
     /// The file's number in its directory.
     pub file: u64,
-    /// Its first entry.
+    /// The index of its first entry.
     pub first_index: u64,
     /// The index after its last entry.
     pub end_index: u64,
@@ -32,7 +32,7 @@ pub struct CompactedSegment {
     pub bytes: u64,
     /// CRC-32 of those bytes.
     pub checksum: u32,
-    /// Greatest create time in it.
+    /// The latest create time of its records, in Unix milliseconds.
     pub max_timestamp_ms: i64,
 }
 
@@ -41,12 +41,12 @@ pub struct CompactedSegment {
 pub struct CompactedManifest {
     /// The files, in order. Indexes and offsets may have gaps within and between them.
     pub segments: Vec<CompactedSegment>,
-    /// Where the compacted part ends and the uncompacted log starts.
+    /// The end of the compacted part, which is the start of the uncompacted log.
     pub end: LogStart,
-    /// Set by the caller: superseded entries have been dropped up to this offset.
+    /// The offset up to which superseded entries have been dropped. Set by the caller.
     pub cleaned_to: u64,
-    /// Set by the caller: when more can be dropped even without new appends, or `i64::MAX` for
-    /// never.
+    /// The time at which compaction can drop more even without new appends, or `i64::MAX` for
+    /// never. Set by the caller.
     pub next_horizon_ms: i64,
 }
 

@@ -44,7 +44,8 @@ impl CompactedReceiver {
         Some(Wanted { file: info.file, from, bytes: info.bytes - from })
     }
 
-    /// Writes the wanted range, or a prefix of it. An error fails the transfer.
+    /// Writes `data`, which must be the range from `wanted` or a prefix of it. After an error the
+    /// transfer cannot continue.
     pub fn take(&mut self, data: &[u8]) -> Result<(), StorageError> {
         let Some(wanted) = self.wanted() else { return Ok(()) };
         let info = self.theirs.segments[self.done];

@@ -18,7 +18,7 @@ fn options() -> LogOptions {
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Entries with these keys.
+    /// Appends entries with these keys.
     Append(Vec<u8>),
     Roll,
     /// Compacts. `fails` fails the nth operation of a kind, and `crash` then simulates a power
@@ -114,7 +114,7 @@ impl World {
         self.log.mark_durable(&point);
     }
 
-    /// Keeps the last entry of each key below the end of the sealed segments.
+    /// Compacts the sealed segments, keeping the last entry of each key.
     fn compact(&mut self) -> Result<(), StorageError> {
         let segments = self.log.segments();
         let start = segments.last().unwrap().start;

@@ -125,7 +125,7 @@ impl CompactedWriter {
         Self { files, segment_bytes, version, done: Vec::new(), current: None }
     }
 
-    /// Appends an entry, which must span offsets and come after the previous one.
+    /// Appends an entry, which must occupy at least one offset and come after the previous entry.
     pub fn append(&mut self, entry: &StoredEntry) -> Result<(), StorageError> {
         let payload = &entry.payload;
         let payload_len = u32::try_from(payload.len()).map_err(|_| {
@@ -207,8 +207,8 @@ impl CompactedWriter {
         Ok(())
     }
 
-    /// Makes the files durable. Everything before `end` that was not appended is dropped once this
-    /// is installed.
+    /// Makes the files durable and returns them as a staged replacement. Installing it drops every
+    /// entry before `end` that was not appended.
     pub fn finish(
         mut self,
         end: LogStart,

@@ -14,7 +14,7 @@ enum Step {
         new_term: bool,
     },
     Sync,
-    /// A sync point that is marked only some steps later.
+    /// Takes a sync point, which a later `MarkPoint` syncs and marks durable.
     TakePoint,
     MarkPoint,
     /// Records the durable position outside the log, for all later startups.
@@ -35,7 +35,7 @@ enum Step {
     FullDisk,
     FailAppend(SimOp),
     FailRoll(SimOp),
-    /// A sync fails; the next process finds what the page cache holds.
+    /// A sync fails and the process restarts, with the page cache intact.
     FailSync,
     /// A truncation fails, and is followed by a retry or a power loss.
     FailTruncate {
@@ -82,7 +82,8 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Invariant: `entries` is what the log holds, and everything up to `durable` must survive a crash.
+/// The expected state of the log: it holds `entries`, and everything up to `durable` must survive a
+/// crash.
 struct Model {
     start: LogStart,
     entries: Vec<StoredEntry>,
@@ -152,7 +153,7 @@ impl Model {
         DurableFloor { committed, promised: self.noted }
     }
 
-    /// Where a truncation of `count` entries cuts.
+    /// Returns the first index that a truncation of `count` entries removes.
     fn cut_point(&self, count: u64) -> u64 {
         self.next_index().saturating_sub(count).max(self.start.first_index)
     }
@@ -161,7 +162,8 @@ impl Model {
         self.entries.truncate(usize::try_from(from - self.start.first_index).unwrap());
     }
 
-    /// After a crash the log may end anywhere between what was durable and what was appended.
+    /// Updates the model to match a reopened log, which may end anywhere between the last durable
+    /// and the last appended entry.
     fn settle(&mut self, log: &Log) {
         assert!(log.last_index() >= self.durable, "{} < {}", log.last_index(), self.durable);
         let last = all(log).pop();
@@ -286,7 +288,7 @@ fn run(seed: u64, steps: Vec<Step>, journaled: bool) {
                 model.durable = log.durable_index();
             }
             Step::TruncatePrefix(count) => {
-                // The caller never drops what is not committed.
+                // Callers drop only committed entries.
                 let first_index = (model.start.first_index + count).min(model.durable + 1);
                 log.truncate_prefix(first_index).unwrap();
                 let dropped = log.first_index() - model.start.first_index;
@@ -314,7 +316,8 @@ fn run(seed: u64, steps: Vec<Step>, journaled: bool) {
             Step::ReopenSettled => {
                 drop(log);
                 let settled = SyncedTree::below(&*disk, Path::new("data")).unwrap();
-                // It syncs nothing itself, unless a tail is cut.
+                // Opening syncs only if it must rewrite or truncate the tail. It then fails, and is
+                // repeated below.
                 sim.fail_next(SimOp::Sync, std::io::ErrorKind::Other);
                 let (again, dir, floor) = (Arc::clone(&disk), Path::new(DIR), model.floor(0));
                 let opened = Log::open_settled(again, dir, options(), floor, &settled);
@@ -376,7 +379,7 @@ fn run(seed: u64, steps: Vec<Step>, journaled: bool) {
                 let result = log.truncate_suffix(from);
                 sim.clear_failures();
                 if result.is_err() && (crash || ends_the_process(op)) {
-                    // It may or may not have happened.
+                    // The truncation may or may not have taken effect.
                     model.durable = model.durable.min(from - 1);
                     let how = (true, model.floor(model.durable));
                     log = restart(log, &sim, &mut disk, &mut companion, how);

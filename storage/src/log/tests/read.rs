@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Entries 1..=30 in five terms, every third without a span, the others with 1 to 3 offsets.
+/// Returns a log with entries 1..=30 in five terms. Every third entry occupies no offsets.
 fn mixed(disk: &Arc<dyn Disk>) -> Log {
     let mut log = create(disk);
     for index in 1..=30_u64 {
@@ -144,7 +144,7 @@ fn damage_is_reported_by_the_read_and_never_served() {
     let (sim, disk) = sim(1);
     let mut log = create(&disk);
     fill(&mut log, 9, 1);
-    // A byte of the payload of entry 2, one of the header of entry 6.
+    // Corrupt a payload byte of entry 2 and a header byte of entry 6.
     let (first, second) = (files(&disk, "log")[0].clone(), files(&disk, "log")[1].clone());
     sim.flip(&first, 128 + 184 + 90, 4).unwrap();
     sim.flip(&second, 128 + 184 + 20, 4).unwrap();

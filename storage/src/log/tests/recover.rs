@@ -112,7 +112,8 @@ fn look_finds_the_same_end_as_open_and_changes_nothing() {
     assert!(torn > 0);
 }
 
-/// Entries 1..=12 over three segments, in two syncs, so that frames claim their predecessors.
+/// Returns a log with entries 1..=12 in three segments. They are synced in two rounds, so the
+/// frames of 10..=12 record the earlier entries as durable.
 fn two_syncs(disk: &Arc<dyn Disk>) -> Log {
     let mut log = create(disk);
     fill(&mut log, 9, 1);
@@ -134,7 +135,7 @@ fn flipped_bit_in_durable_data_is_reported_and_never_truncated() {
     let (sim, disk) = sim(1);
     drop(two_syncs(&disk));
     let newest = files(&disk, "log").pop().unwrap();
-    // Entry 9 is the first of the newest segment; the ones after it claim that it was durable.
+    // Entry 9 is the first of the newest segment, and later frames record it as durable.
     for offset in (128..128 + 80 + 100).filter(|offset| *offset != 128 + 6 && *offset != 128 + 7) {
         sim.flip(&newest, offset, 1 << (offset % 8)).unwrap();
         expect_corrupt(try_open(&disk, 0), 9);
@@ -162,10 +163,10 @@ fn damage_at_the_end_is_a_torn_tail_unless_it_was_committed() {
     let (sim, disk) = sim(1);
     drop(two_syncs(&disk));
     let newest = files(&disk, "log").pop().unwrap();
-    // Entry 12, the last: nothing was written after it was durable.
+    // Corrupt the last entry, 12. No later frame records it as durable.
     let offset = 128 + 3 * 184 + 85;
     sim.flip(&newest, offset, 1).unwrap();
-    // Its payload is only read here if the floor does not cover it.
+    // Opening verifies the payload only if the durable floor does not cover the entry.
     let (log, _) = try_open(&disk, 12).unwrap();
     assert!(log.reader().entries(12, 13, 10).unwrap_err().is_corrupt());
     drop(log);
@@ -218,7 +219,7 @@ fn index_files_are_rebuilt_when_they_are_missing_or_wrong() {
         &|path| sim.flip(path, 40, 1).unwrap(),
         &|path| sim.flip(path, 3, 1).unwrap(),
         &|path| {
-            // Whole and intact, but another segment's.
+            // Substitute the valid index file of another segment.
             disk.remove_file(path).unwrap();
             disk.rename(&indexes[4], path).unwrap();
         },
@@ -242,7 +243,7 @@ fn index_files_are_rebuilt_when_they_are_missing_or_wrong() {
     }
 }
 
-/// 30 sealed segments, all of them in the summary.
+/// Returns a log with 30 sealed segments, all of them in the summary.
 fn summarized(disk: &Arc<dyn Disk>) -> Log {
     let mut log = create(disk);
     while log.segments().len() <= 30 {

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use super::*;
 use crate::disk::{RealDisk, SimOp};
 
-/// Appends until the log has begun another segment.
+/// Appends until the log rolls to a new segment.
 fn fill_until_roll(log: &mut Log) {
     let count = log.segments().len();
     while log.segments().len() == count {
@@ -204,7 +204,8 @@ fn unusable_spare_is_discarded_without_data_loss() {
         }
         sim.fail_next(op, std::io::ErrorKind::Other);
         let next = log.last_index() + 1;
-        // Only a header that may have been written stops the roll; then it may be tried again.
+        // The roll fails only if the header may have been written, and can then be retried. Other
+        // failures fall back to a new file.
         let appended = log.append(&meta(next, 1, 2), &[&payload(next)]);
         assert_eq!(appended.is_ok(), op != SimOp::Write, "{op:?}");
         if appended.is_err() {

@@ -6,7 +6,8 @@ use rand::{Rng, SeedableRng};
 use super::*;
 use crate::log::repair::{Origin, Repair};
 
-/// A log of 40 entries over many segments, in terms 1 and 2, all durable, and an intact twin.
+/// Creates two identical logs of 40 durable entries in terms 1 and 2. Returns the disk of the one
+/// to damage, and the other (the donor).
 fn twins(seed: u64) -> (SimDisk, Arc<dyn Disk>, Log) {
     let (sim, disk) = sim(seed);
     let (_, donor_disk) = super::sim(seed);
@@ -53,7 +54,7 @@ fn only_damaged_entries_are_requested() {
     // The payload of the second frame of the third segment.
     damage(&sim, &segments[2], 128 + 184 + 80 + 3);
     let first = donor.segments()[2].first_index;
-    // The index file vouches for the segment at the start; reading finds the damage.
+    // Opening trusts the segment's index file, so only a read finds the damage.
     let log = open(&disk).0;
     assert!(log.reader().entries(first + 1, first + 2, 1).unwrap_err().is_corrupt());
     drop(log);
@@ -108,7 +109,7 @@ fn entries_of_another_history_are_refused() {
     let (sim, disk, donor) = twins(4);
     let (_, other_disk) = super::sim(9);
     let mut other = create(&other_disk);
-    // Equal to the twins up to entry 20; a later leader wrote the rest.
+    // This log equals the donor up to entry 20; a later leader wrote the rest.
     fill(&mut other, 20, 1);
     fill(&mut other, 20, 3);
     let at = donor.segments().iter().position(|s| s.first_index > 20).unwrap();

@@ -1,4 +1,5 @@
-//! The scrub of sealed segments, and readers while segments retire.
+//! Tests scrubbing, reads that race with segment removal, and the syncs that opening a log
+//! performs.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -71,7 +72,7 @@ fn reads_stay_intact_during_retention_truncation_and_recycling() {
     let options = LogOptions { segment_bytes: 16 << 10, ..options() };
     let mut log = Log::create(disk, &dir.path().join("log"), START, options).unwrap();
     let done = AtomicBool::new(false);
-    // An index has another payload in each term.
+    // The payload depends on the term, so that a rewritten entry differs from the original.
     let payload_of = |index: u64, term: u64| payload(index + term);
     let append = |log: &mut Log, count: u64, term: u64| {
         for index in log.last_index() + 1..=log.last_index() + count {
@@ -152,7 +153,7 @@ fn logs_skip_their_own_sync_after_a_tree_sync() {
     // Without a floor the log must sync: the tree sync may have skipped pages that an earlier
     // failed sync marked clean.
     open_settled(0).unwrap_err();
-    // Without the proof, the directory is synced too.
+    // Without a `SyncedTree`, opening also syncs the directory.
     try_open(&disk, 9).unwrap_err();
     sim.crash();
     assert_eq!(all(&open(&disk).0), entries, "it was durable");

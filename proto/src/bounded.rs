@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_endless_input_fails_and_one_at_the_limit_is_read() {
+    fn input_is_read_up_to_the_limit_and_rejected_beyond_it() {
         assert_eq!(read(io::repeat(0), 1).unwrap_err().kind(), io::ErrorKind::FileTooLarge);
         assert_eq!(read(io::repeat(0).take(1 << 20), 1).unwrap().len(), 1 << 20);
     }

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn merged_responses_lack_only_parts_that_no_response_covers() {
+    fn merged_coverage_misses_only_partitions_that_no_response_covers() {
         let mut all = Coverage::default();
         for text in ["", "1000", "0010"] {
             all.merge(&Coverage::parse(text).unwrap());

@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_wire_form_round_trips_and_a_missing_count_is_not_zero() {
+    fn wire_form_round_trips_and_missing_fields_are_rejected() {
         let deletion = Deletion {
             lowers_retention: true,
             records: 3,

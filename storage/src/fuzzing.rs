@@ -65,27 +65,27 @@ mod tests {
     }
 
     #[test]
-    fn the_kept_inputs_of_frame_decode_pass() {
+    fn frame_decode_corpus_passes() {
         replay("frame_decode", super::frame_decode);
     }
 
     #[test]
-    fn the_kept_inputs_of_segment_recovery_pass() {
+    fn segment_recovery_corpus_passes() {
         replay("segment_recovery", super::segment_recovery);
     }
 
     #[test]
-    fn the_kept_inputs_of_index_load_pass() {
+    fn index_load_corpus_passes() {
         replay("index_load", super::index_load);
     }
 
     #[test]
-    fn the_kept_inputs_of_append_journal_pass() {
+    fn append_journal_corpus_passes() {
         replay("append_journal", super::append_journal);
     }
 
     #[test]
-    fn the_kept_inputs_of_hard_state_pass() {
+    fn hard_state_corpus_passes() {
         replay("hard_state", super::hard_state);
     }
 }

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_of_any_other_length_do_not_decode() {
+    fn truncated_padded_and_oversized_identities_are_rejected() {
         let body = identity().encode();
         assert_eq!(Identity::decode(&body), Some(identity()));
         for len in 0..body.len() {

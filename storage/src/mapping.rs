@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_behind_a_mapping_is_found() {
+    fn mapped_address_resolves_to_its_file_path() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("segment");
         std::fs::write(&path, [7; 8192]).unwrap();

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn zero_reserve_is_always_full_and_frees_nothing() {
+    fn zero_size_reserve_is_always_intact_and_frees_nothing() {
         let disk = SimDisk::new(1);
         disk.create_dir_all(Path::new("data")).unwrap();
         let reserve = DiskReserve::open(Arc::new(disk), Path::new("data"), 0).unwrap();

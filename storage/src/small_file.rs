@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn any_flipped_bit_and_any_lost_end_is_corrupt() {
+    fn any_bit_flip_or_truncation_is_reported_as_corrupt() {
         let disk = sim(1);
         let path = Path::new("d/f");
         write_small_file(&disk, path, MAGIC, 1, b"some body").unwrap();

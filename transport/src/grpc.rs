@@ -478,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_decoded_from_any_pieces_and_share_the_memory_of_large_ones() {
+    fn decoding_handles_any_split_and_does_not_copy_contiguous_payloads() {
         let payload =
             Bytes::from((0..40_000_u32).map(|at| at.to_le_bytes()[0]).collect::<Vec<_>>());
         let messages =

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compressed_batch_has_no_excerpts() {
+    fn excerpt_of_a_compressed_batch_is_none() {
         assert_eq!(stored(Compression::Lz4, &[(1, 10_000, true); 2]).excerpt(BASE_OFFSET, 1), None);
     }
 }

@@ -112,7 +112,7 @@ fn sequences_wrap_to_zero() {
 }
 
 #[test]
-fn a_builder_is_reused_without_traces_of_the_last_batch() {
+fn reused_builder_keeps_no_state_from_the_previous_batch() {
     for compression in Compression::ALL {
         let mut builder = BatchBuilder::with_capacity(compression, 1 << 16);
         let mut built = Vec::new();
@@ -177,7 +177,7 @@ fn rejected_push_leaves_the_builder_unchanged() {
 }
 
 #[test]
-fn the_largest_record_fits_and_passes() {
+fn largest_allowed_record_builds_and_validates() {
     let mut builder = BatchBuilder::new(Compression::Lz4);
     let headers = vec![("", None); RECORD_HEADERS_MAX as usize];
     builder.push(0, None, Some(&vec![b'x'; RECORD_BYTES_MAX]), &headers).unwrap();

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_width_reads_back_as_written() {
+    fn varints_of_every_width_round_trip() {
         let mut values =
             vec![0, 1, -1, i64::MAX, i64::MIN, i64::from(i32::MAX), i64::from(i32::MIN)];
         for shift in 0..63 {
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn endless_and_overflowing_varints_are_errors() {
+    fn unterminated_and_overflowing_varints_are_errors() {
         assert_eq!(Cursor::new(&[0xff; 64]).varint(), Err(BAD_VARINT));
         assert_eq!(Cursor::new(&[0xff; 64]).varlong(), Err(BAD_VARINT));
         // The fifth byte of a varint has room for four bits, the tenth of a varlong for one.

@@ -4,7 +4,7 @@
 mod batch;
 
 #[test]
-fn the_kept_inputs_of_batch_decode_pass() {
+fn batch_decode_corpus_passes() {
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/corpus/batch_decode");
     let mut inputs = 0;
     for entry in std::fs::read_dir(dir).expect("the corpus is kept") {

@@ -560,7 +560,7 @@ fn fields_of_the_first_release_keep_their_number_and_type() {
 }
 
 #[test]
-fn messages_of_the_first_release_decode_to_what_they_meant_and_encode_to_the_same_bytes() {
+fn messages_of_the_first_release_round_trip_unchanged() {
     let text = std::fs::read_to_string(fixture("messages-1.txt")).unwrap();
     let kept: BTreeMap<&str, &str> =
         text.lines().map(|line| line.split_once(' ').unwrap()).collect();

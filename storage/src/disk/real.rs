@@ -423,7 +423,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mapped_file_is_read_as_it_grows_and_after_it_is_gone() {
+    fn mapped_file_is_readable_while_growing_and_after_removal() {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk::new();
         let path = dir.path().join("f");
@@ -478,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn more_parts_than_the_kernel_takes_are_written_in_order() {
+    fn parts_beyond_the_iovec_limit_are_written_in_order() {
         let dir = tempfile::tempdir().unwrap();
         let file = RealDisk::new().create(&dir.path().join("f"), 0).unwrap();
         let bytes: Vec<u8> = (0..3000_u32).map(|n| n.to_le_bytes()[0]).collect();
@@ -488,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_directory_lists_nothing_and_others_are_sorted() {
+    fn listing_is_sorted_and_empty_for_a_missing_directory() {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk::new();
         assert!(disk.list(&dir.path().join("none")).unwrap().is_empty());

@@ -783,7 +783,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_file_takes_memory_only_while_it_is_open_or_may_come_back() {
+    fn removed_file_is_freed_unless_open_or_restorable_by_a_crash() {
         let (disk, open) = disk_with_file(1);
         open.write_at(0, &[b"open"]).unwrap();
         open.sync().unwrap();
@@ -869,7 +869,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_crashes_the_same_way() {
+    fn crashes_are_deterministic_for_a_seed() {
         let run = || {
             let (disk, file) = disk_with_file(42);
             disk.sync_dir(Path::new("d")).unwrap();

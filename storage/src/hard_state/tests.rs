@@ -191,7 +191,7 @@ fn any_flipped_bit_in_durable_data_is_reported() {
 }
 
 #[test]
-fn a_wiped_file_is_noticed() {
+fn missing_journal_file_is_reported_as_corrupt() {
     for which in 0..2 {
         let (_, disk) = sim(7);
         let (journal, _) = open(&disk);

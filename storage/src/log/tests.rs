@@ -90,7 +90,7 @@ fn files(disk: &Arc<dyn Disk>, extension: &str) -> Vec<PathBuf> {
 }
 
 #[test]
-fn the_writer_may_move_between_threads_and_readers_may_be_shared() {
+fn log_is_send_and_readers_are_sync() {
     fn send<T: Send>() {}
     fn send_and_sync<T: Send + Sync + Clone>() {}
     send::<Log>();

@@ -47,7 +47,7 @@ const CODECS: [Compression; 4] =
     [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
 
 #[test]
-fn more_than_the_limit_is_refused_by_every_codec_and_the_limit_itself_is_not() {
+fn every_codec_enforces_the_exact_decompression_limit() {
     let zeros = vec![0; DECOMPRESSED_BYTES_MAX + 1];
     for compression in CODECS {
         let error = refusal(compression, &compress(compression, &zeros));
@@ -63,7 +63,7 @@ fn more_than_the_limit_is_refused_by_every_codec_and_the_limit_itself_is_not() {
 }
 
 #[test]
-fn snappy_blocks_that_add_up_to_too_much_are_refused() {
+fn decompression_limit_applies_to_the_sum_of_snappy_blocks() {
     let block = compress(Compression::Snappy, &vec![0; 1 << 20]);
     let length = u32::try_from(block.len()).unwrap().to_be_bytes();
     let mut body = XERIAL_HEADER.to_vec();
@@ -144,7 +144,7 @@ fn bytes_after_compressed_data_are_rejected() {
 }
 
 #[test]
-fn no_compressed_data_at_all_is_refused_by_every_codec() {
+fn empty_compressed_data_is_rejected_by_every_codec() {
     for compression in CODECS {
         let batch = batch_around(compression, 1, b"");
         let refused = validate(&batch, ValidateDepth::Structure, &BatchLimits::default());

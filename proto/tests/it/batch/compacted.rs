@@ -102,7 +102,7 @@ fn visitor_sees_keys_and_tombstones_and_may_stop_early() {
 }
 
 #[test]
-fn a_record_without_a_key_is_refused_where_keys_are_needed() {
+fn keyless_record_is_rejected_when_keys_are_required() {
     let keyed = Plain { timestamp_ms: 1, key: Some(vec![]), value: None, headers: vec![] };
     let keyless = Plain { key: None, ..keyed.clone() };
     let limits = BatchLimits { keys_required: true, ..BatchLimits::default() };

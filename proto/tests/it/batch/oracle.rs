@@ -93,7 +93,7 @@ fn check(batch: &[u8]) -> Result<BatchHeader, BatchError> {
 
 proptest! {
     #[test]
-    fn what_we_build_they_read(
+    fn kafka_protocol_decodes_our_batches(
         compression in compressions(),
         producer in producers(),
         plain in records(),
@@ -110,7 +110,7 @@ proptest! {
     }
 
     #[test]
-    fn what_they_build_we_accept_and_read(
+    fn kafka_protocol_batches_validate_and_decode(
         compression in compressions(),
         producer in producers(),
         plain in records(),
@@ -135,7 +135,7 @@ proptest! {
     }
 
     #[test]
-    fn stamped_batches_read_at_their_offsets_on_both_sides(
+    fn both_implementations_read_stamped_offsets(
         compression in compressions(),
         base_offset in 0..i64::MAX / 2,
         epoch in 0..i32::MAX,
@@ -152,7 +152,7 @@ proptest! {
 }
 
 #[test]
-fn every_codec_is_really_used_in_both_directions() {
+fn compressed_batches_interoperate_with_every_codec() {
     let text: Vec<u8> = (0..200_000_u32).flat_map(|n| (n / 7).to_string().into_bytes()).collect();
     let plain = [Plain {
         timestamp_ms: 1,
@@ -172,7 +172,7 @@ fn every_codec_is_really_used_in_both_directions() {
 }
 
 #[test]
-fn their_transactional_and_control_batches_are_refused_but_readable() {
+fn transactional_and_control_batches_are_rejected_but_readable() {
     let plain = Plain { timestamp_ms: 1, key: None, value: Some(vec![1]), headers: vec![] };
     for (transactional, control) in [(true, false), (false, true), (true, true)] {
         let record = Record { transactional, control, ..their_record(0, (4, 0, 0), &plain) };
@@ -186,7 +186,7 @@ fn their_transactional_and_control_batches_are_refused_but_readable() {
 }
 
 #[test]
-fn a_batch_with_gaps_as_compaction_leaves_them_is_readable_but_not_publishable() {
+fn batch_with_offset_gaps_is_readable_but_not_publishable() {
     let plain = Plain { timestamp_ms: 1, key: Some(vec![1]), value: None, headers: vec![] };
     let at = |index: usize| their_record(index, NO_PRODUCER, &plain);
     let batch = encode_theirs(Compression::Zstd, &[at(0), at(3), at(9)]);

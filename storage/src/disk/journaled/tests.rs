@@ -276,7 +276,7 @@ fn large_writes_and_new_files_bypass_the_journal() {
 }
 
 #[test]
-fn a_full_disk_syncs_in_place() {
+fn files_are_synced_in_place_when_the_journal_cannot_grow() {
     let mut world = journaled(0);
     world.write(0, 50);
     world.write(1, 50);
@@ -473,7 +473,7 @@ fn bad_sector_after_the_records_is_ignored() {
 }
 
 #[test]
-fn directory_is_kept_while_a_file_below_it_is_journaled() {
+fn directory_name_is_reserved_while_a_file_below_it_is_journaled() {
     let mut world = journaled(0);
     assert!(!world.disk.is_name_kept(&Path::new(ROOT).join("group")));
     world.write(0, 50);
@@ -495,7 +495,7 @@ fn directory_is_kept_while_a_file_below_it_is_journaled() {
 }
 
 #[test]
-fn a_long_record_is_written_in_parts_and_read_as_one() {
+fn large_record_written_in_chunks_round_trips() {
     let sim = SimDisk::new(1);
     let path = Path::new("journal");
     let bytes: Vec<u8> = (0..3_000_000_u32).map(|n| n.to_le_bytes()[n as usize % 3]).collect();

@@ -270,7 +270,7 @@ fn manifest_is_made_durable_before_the_log_prefix_is_dropped() {
 }
 
 #[test]
-fn a_missing_short_or_foreign_file_is_corrupt_and_a_flipped_bit_is_found() {
+fn flipped_bits_and_missing_files_are_reported_as_corrupt() {
     let flipped = compacted_world();
     let info = flipped.part.manifest().unwrap().segments[0];
     let path = Path::new(DIR).join(DIR_NAME).join(file_name(info.file));

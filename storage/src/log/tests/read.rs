@@ -63,7 +63,7 @@ fn out_of_range_reads_return_compacted_or_unavailable() {
 }
 
 #[test]
-fn every_range_of_offsets_reads_the_entries_that_end_within() {
+fn offset_range_read_returns_the_entries_that_end_in_the_range() {
     both(&sim(1).1, |reader, entries| {
         let end = reader.next_offset();
         for from in 0..end {
@@ -82,7 +82,7 @@ fn every_range_of_offsets_reads_the_entries_that_end_within() {
 }
 
 #[test]
-fn the_first_entry_at_a_time_is_the_first_in_offset_order() {
+fn lookup_by_time_returns_the_first_match_in_offset_order() {
     both(&sim(1).1, |reader, entries| {
         for time in -1..=51 {
             for to in [0, 5, 20, reader.next_offset()] {
@@ -98,7 +98,7 @@ fn the_first_entry_at_a_time_is_the_first_in_offset_order() {
 }
 
 #[test]
-fn terms_epochs_and_ends_of_entries_are_known_for_the_whole_log() {
+fn terms_epochs_and_end_offsets_are_available_for_every_entry() {
     both(&sim(1).1, |reader, entries| {
         assert_eq!((reader.term(0), reader.end_offset(0)), (Some(0), Some(0)));
         assert_eq!((reader.term(31), reader.end_offset(31)), (None, None));
@@ -119,7 +119,7 @@ fn terms_epochs_and_ends_of_entries_are_known_for_the_whole_log() {
 }
 
 #[test]
-fn readers_of_other_threads_see_whole_entries_only() {
+fn concurrent_readers_see_only_complete_entries() {
     let (_, disk) = sim(1);
     let mut log = create(&disk);
     let reader = log.reader();

@@ -4,7 +4,7 @@ use super::*;
 use crate::disk::RealDisk;
 
 #[test]
-fn everything_is_there_after_reopening_without_a_sync() {
+fn unsynced_entries_survive_a_clean_reopen() {
     let (_, disk) = sim(1);
     let mut log = create(&disk);
     fill(&mut log, 23, 1);
@@ -16,7 +16,7 @@ fn everything_is_there_after_reopening_without_a_sync() {
 }
 
 #[test]
-fn synced_entries_survive_every_crash_and_the_rest_is_a_prefix() {
+fn crash_keeps_synced_entries_and_a_prefix_of_unsynced_ones() {
     let (mut cut, mut kept) = (0, 0);
     for seed in 0..300 {
         let (sim, disk) = sim(seed);
@@ -188,7 +188,7 @@ fn a_log_that_ends_below_the_floor_is_corrupt() {
 }
 
 #[test]
-fn a_missing_segment_is_reported_wherever_it_was() {
+fn missing_first_or_middle_segment_is_reported_as_corrupt() {
     for missing in 0..2 {
         let (_, disk) = sim(1);
         drop(two_syncs(&disk));
@@ -273,7 +273,7 @@ fn sealed_segments_in_the_summary_are_not_opened() {
 }
 
 #[test]
-fn a_log_opens_the_same_with_any_summary() {
+fn missing_corrupt_or_stale_summary_does_not_affect_recovery() {
     let path = Path::new(DIR).join(summary::FILE);
     for seed in 0..60 {
         let (sim, disk) = sim(seed);
@@ -317,7 +317,7 @@ fn segments_with_an_index_file_are_not_scanned() {
 }
 
 #[test]
-fn an_interrupted_creation_is_replaced() {
+fn log_creation_can_be_retried_after_a_crash() {
     for seed in 0..50 {
         let (sim, disk) = sim(seed);
         sim.fail_next(crate::disk::SimOp::Sync, std::io::ErrorKind::Other);
@@ -357,7 +357,7 @@ fn opening_corrupt_files_never_panics() {
 }
 
 #[test]
-fn a_real_directory_keeps_its_log_through_reopening_growth_and_truncation() {
+fn log_on_a_real_disk_survives_growth_truncation_and_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("topic/0");
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
@@ -391,7 +391,7 @@ fn a_real_directory_keeps_its_log_through_reopening_growth_and_truncation() {
 }
 
 #[test]
-fn many_real_logs_become_durable_in_one_group() {
+fn group_sync_makes_many_logs_durable_on_a_real_disk() {
     let dir = tempfile::tempdir().unwrap();
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
     let mut logs: Vec<Log> = (0..20)

@@ -56,7 +56,7 @@ fn stale_frames_in_a_recycled_segment_are_not_a_torn_tail() {
 }
 
 #[test]
-fn old_frames_are_never_accepted_whatever_a_crash_leaves_of_the_new_ones() {
+fn stale_frames_are_never_recovered_after_a_crash() {
     let (mut lost, mut kept, mut cut) = (0, 0, 0);
     for seed in 0..400 {
         let (sim, disk) = sim(seed);
@@ -160,7 +160,7 @@ fn reading_a_recycled_segment_returns_compacted() {
 }
 
 #[test]
-fn a_pool_bounds_the_spares_of_all_its_logs_and_gets_them_back() {
+fn spare_budget_is_shared_by_logs_and_released_on_reuse() {
     let (_, disk) = sim(1);
     // Room for one file, not for two.
     let options = LogOptions { spares: Some(RecycledFiles::new(1500)), ..options() };

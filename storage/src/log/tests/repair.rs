@@ -105,7 +105,7 @@ fn gap_before_a_damaged_header_accepts_only_committed_entries() {
 }
 
 #[test]
-fn entries_of_another_history_are_refused() {
+fn entries_from_a_divergent_log_are_rejected() {
     let (sim, disk, donor) = twins(4);
     let (_, other_disk) = super::sim(9);
     let mut other = create(&other_disk);
@@ -124,7 +124,7 @@ fn entries_of_another_history_are_refused() {
 
 /// The source log has different entries at the start of the gap, and nothing after them.
 #[test]
-fn a_part_of_a_gap_from_another_history_is_refused() {
+fn partial_fill_from_a_divergent_log_is_rejected() {
     let (sim, disk, donor) = twins(6);
     let (_, other_disk) = super::sim(9);
     let mut other = create(&other_disk);

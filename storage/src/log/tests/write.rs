@@ -425,7 +425,7 @@ fn interrupted_truncation_blocks_appends_until_it_is_retried() {
 }
 
 #[test]
-fn a_sync_error_is_returned_and_nothing_counts_as_durable() {
+fn failed_sync_does_not_advance_the_durable_index() {
     let (sim, disk) = sim(1);
     let mut log = create(&disk);
     fill(&mut log, 3, 1);
@@ -436,7 +436,7 @@ fn a_sync_error_is_returned_and_nothing_counts_as_durable() {
 }
 
 #[test]
-fn many_logs_become_durable_in_one_group() {
+fn group_sync_makes_many_logs_durable() {
     let (sim, disk) = sim(1);
     let mut logs: Vec<Log> = (0..5)
         .map(|p| {

@@ -255,8 +255,8 @@ impl Admin {
         self.change_right(user, right, false).await
     }
 
-    /// Withdraws a permission; streams that need it end within seconds. Fails if the user has no
-    /// such rule, or keeps the permission through a wider one.
+    /// Withdraws a permission; streams that need it are closed within seconds. Fails if the user
+    /// has no such rule, or if a broader rule would still grant the permission.
     pub async fn withdraw(&self, user: &str, right: &Right) -> Result<(), AdminError> {
         self.change_right(user, right, true).await
     }
@@ -270,7 +270,8 @@ impl Admin {
         let right = Some(right.0.clone());
         let request = v1::ChangeRightRequest { user: user.to_owned(), right, is_withdrawn };
         let call = async |channel, request| access_service(channel).change_right(request).await;
-        // A repeated grant could undo a withdrawal, and a repeated withdrawal finds no rule.
+        // Not idempotent: a retried grant could undo a concurrent withdrawal, and a retried
+        // withdrawal would fail because the rule is gone.
         self.call(RetryMode::IfNotApplied, request, call).await.map(drop)
     }
 
@@ -301,8 +302,8 @@ impl Admin {
         self.put_quota(quota, None).await
     }
 
-    /// Sets only the limits of `quota` whose fields `names` lists, such as `"connections"`, so that
-    /// concurrent changes of the others are kept. Older brokers replace the whole quota.
+    /// Sets only the limits listed in `names`, such as `"connections"`, to their values in `quota`.
+    /// Concurrent changes to the other limits are preserved. Older brokers replace the whole quota.
     pub async fn set_quota_limits(&self, quota: &Quota, names: &[&str]) -> Result<(), AdminError> {
         // The broker rejects an empty mask, and its error lists the valid names.
         let mask = names.join(",").parse().unwrap_or(AsciiMetadataValue::from_static(""));

@@ -14,9 +14,9 @@ use crate::admin::{Admin, RetryMode};
 use crate::connections::acl_service;
 use crate::error::{AdminError, Refusal};
 
-/// Matches every host, and as a literal name every resource.
+/// Matches every host. As a literal resource name, it matches every resource.
 const WILDCARD: &str = "*";
-/// Checks in one request; the broker accepts no more.
+/// The most checks that a broker accepts in one request.
 const CHECKS_MAX: usize = 1_000;
 
 /// Defines an enum with the conversions to and from its name and its protobuf counterpart.
@@ -161,7 +161,7 @@ impl Acl {
     /// The name of the cluster resource.
     pub const CLUSTER_NAME: &str = "kafka-cluster";
 
-    /// A rule that allows an operation on a literal name, from any host.
+    /// Creates a rule that allows an operation on a literal name, from any host.
     pub fn allow(
         principal: impl Into<String>,
         operation: AclOperation,
@@ -179,7 +179,7 @@ impl Acl {
         }
     }
 
-    /// A rule that denies an operation on a literal name, from any host.
+    /// Creates a rule that denies an operation on a literal name, from any host.
     pub fn deny(
         principal: impl Into<String>,
         operation: AclOperation,
@@ -213,7 +213,8 @@ impl Acl {
         }
     }
 
-    /// Fails on a rule of a later version, because skipping it could hide a denial.
+    /// Converts a rule from protobuf. An unknown operation or resource type is an error, because
+    /// skipping the rule could hide a denial.
     fn from_wire(acl: v1::Acl) -> Result<Self, AdminError> {
         let v1::Acl { principal, host, operation, resource_type, name, is_prefix, is_deny } = acl;
         match (AclOperation::from_wire(operation), AclResourceType::from_wire(resource_type)) {
@@ -245,7 +246,7 @@ pub struct AclCheck {
 }
 
 impl AclCheck {
-    /// A check without a host.
+    /// Creates a check without a host.
     pub fn new(
         principal: impl Into<String>,
         operation: AclOperation,
@@ -299,8 +300,8 @@ impl AclDecision {
 }
 
 impl Right {
-    /// The rules that granting this permission to `user` creates. Empty if the brokers reject the
-    /// permission, as they do `publish group`.
+    /// Returns the rules that granting this permission to `user` creates. The list is empty for a
+    /// permission that brokers reject, such as `publish group`.
     pub fn acls(&self, user: &str) -> Vec<Acl> {
         use AclOperation as Op;
         use AclResourceType::{Cluster, Group, Topic, TransactionalId};
@@ -345,14 +346,14 @@ impl Admin {
         Ok(acls)
     }
 
-    /// Adds all of these rules, or none. A rule that already exists is not an error.
+    /// Adds these rules atomically. A rule that already exists is not an error.
     pub async fn create_acls(&self, acls: &[Acl]) -> Result<(), AdminError> {
         let request = v1::CreateAclsRequest { acls: acls.iter().map(Acl::to_wire).collect() };
         let call = async |channel, request| acl_service(channel).create_acls(request).await;
         self.call(RetryMode::Always, request, call).await.map(drop)
     }
 
-    /// Removes all of these rules, or none. A rule that does not exist is not an error.
+    /// Removes these rules atomically. A rule that does not exist is not an error.
     pub async fn delete_acls(&self, acls: &[Acl]) -> Result<(), AdminError> {
         let request = v1::DeleteAclsRequest { acls: acls.iter().map(Acl::to_wire).collect() };
         let call = async |channel, request| acl_service(channel).delete_acls(request).await;

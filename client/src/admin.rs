@@ -182,8 +182,8 @@ impl Admin {
     pub async fn trim(&self, topic: &str, partition: u32, to: Start) -> Result<i64, AdminError> {
         let name = topic.to_owned();
         let request = v1::TopicServiceTrimRequest { name, partition, to: Some(to.into()) };
-        // An offset or a timestamp means the same in a retry, but the end of the log may have
-        // moved.
+        // A retry with an offset or a timestamp is idempotent. One with `Latest` is not, because
+        // the end of the log may have moved.
         let retry_mode = match to {
             Start::Latest => RetryMode::IfNotApplied,
             Start::Earliest | Start::Offset(_) | Start::Timestamp(_) => RetryMode::Always,
@@ -337,14 +337,14 @@ impl Admin {
         .map(drop)
     }
 
-    /// Cancels the removal of a draining node, or allows any other node to rejoin once with an
-    /// empty data directory and rebuild its replicas.
+    /// Allows a node to rejoin once with an empty data directory and rebuild its replicas. If the
+    /// node is draining, cancels its removal instead.
     ///
     /// A node that was never a member joins without this call.
     pub async fn add_node(&self, node_id: u64) -> Result<(), AdminError> {
         let request = v1::AddNodeRequest { node_id };
-        // Not idempotent: a second call after a cancelled removal would admit an empty data
-        // directory.
+        // Not idempotent: if the first attempt cancelled a removal, a retry would also allow the
+        // node to rejoin with an empty data directory.
         self.call(RetryMode::IfNotApplied, request, async |channel, request| {
             cluster_service(channel).add_node(request).await
         })
@@ -395,7 +395,8 @@ impl Admin {
             bytes_max: options.bytes_max,
             records_max: options.records_max,
             wait_ms_max,
-            // The broker skips the records before the start position, which only it can resolve.
+            // Request records rather than batches: only the broker can resolve the start position,
+            // so it has to skip the records before it.
             format: v1::FetchFormat::Records.into(),
             from_replica: false,
         };
@@ -489,7 +490,8 @@ impl Admin {
             let others = u32::try_from(candidates.len()).unwrap_or(u32::MAX).max(1);
             for address in candidates {
                 let left = deadline.saturating_duration_since(shared.env.now());
-                // If a retry is safe, an unresponsive node must leave time for the others.
+                // If the call can be retried, limit this attempt so that an unresponsive node
+                // leaves time to try the others.
                 let share = match retry_mode {
                     RetryMode::Always => left / others.min(2),
                     RetryMode::IfNotApplied => left,

@@ -6,9 +6,9 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 /// A timer that may fire early, but never late.
 ///
-/// Registering a timer that becomes the runtime's earliest wakes the I/O thread, which would happen
-/// for every record. Deadlines mostly move later, so this timer is reset only when one moves
-/// earlier, at the cost of an occasional spurious wake-up.
+/// Registering the runtime's earliest timer wakes the I/O thread, so a new timer for every record
+/// would be expensive. Deadlines mostly move later, so this timer is reset only when the deadline
+/// moves earlier, at the cost of an occasional spurious wake-up.
 #[derive(Debug, Default)]
 pub(crate) struct Alarm(Option<Pin<Box<Sleep>>>);
 

@@ -202,8 +202,8 @@ impl CircuitBreaker {
     }
 
     /// Records a call's outcome. Returns true if a failure is attributable to the call rather than
-    /// to an outage: the breaker has stayed closed since the call started, or the failure is a
-    /// repeated one.
+    /// to an outage: the breaker has stayed closed since the call started, or the outcome is
+    /// [`CallOutcome::RepeatedFailure`].
     fn record(
         &self,
         generation: u64,
@@ -217,7 +217,7 @@ impl CircuitBreaker {
         }
         let (slow, failed) = (self.is_slow(elapsed), call_outcome != CallOutcome::Success);
         match &mut core.phase {
-            // Already counted.
+            // This item's failure has already been counted.
             Phase::Closed if call_outcome == CallOutcome::RepeatedFailure => true,
             Phase::Closed => {
                 self.count(&mut core.buckets, failed, slow, now);
@@ -228,8 +228,8 @@ impl CircuitBreaker {
                 true
             }
             Phase::HalfOpen { in_flight, .. } if call_outcome == CallOutcome::RepeatedFailure => {
-                // Free the probe for another call, or this item would keep the breaker open
-                // forever.
+                // Release the probe permit for another call. Otherwise one failing item would keep
+                // the breaker open forever.
                 *in_flight = in_flight.saturating_sub(1);
                 self.changed.notify_waiters();
                 true
@@ -292,8 +292,8 @@ impl CircuitBreaker {
 pub(crate) enum CallOutcome {
     Success,
     Failure,
-    /// Another failure of an item that is already counted, while nothing else fails. One item's
-    /// retries are not an outage.
+    /// A further failure of an item (such as an event) that has already been counted, while nothing
+    /// else fails. Retries of a single item do not indicate an outage.
     RepeatedFailure,
 }
 

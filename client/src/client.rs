@@ -24,8 +24,8 @@ pub struct Client {
     pub(crate) shared: Arc<Shared>,
 }
 
-/// The number of rounds (about a third of a second) after which rejected credentials fail
-/// `connect`.
+/// The number of retry rounds (about a third of a second in total) after which `connect` fails if
+/// its credentials are still rejected.
 const AUTH_FAILURES_MAX: u32 = 4;
 
 /// The state that the clones of a client share.

@@ -186,7 +186,7 @@ impl ClientBuilder {
         }
     }
 
-    /// Sets free text that identifies the client in broker logs, such as the service's name.
+    /// Sets a free-form id that identifies the client in broker logs, such as the service's name.
     pub fn client_id(mut self, client_id: impl Into<String>) -> Self {
         self.config.client_id = client_id.into();
         self
@@ -330,7 +330,7 @@ fn concatenate(blocks: &[pem::Block]) -> String {
     blocks.iter().map(pem::Block::to_pem).collect()
 }
 
-/// Reads a file. If that fails, retries with the path interpreted as a shell would.
+/// Reads a file. If that fails, retries with the path normalized, for example with `~` expanded.
 fn read_file(path: &Path) -> Result<Vec<u8>, ConnectError> {
     let read =
         |path: &Path| std::fs::File::open(path).and_then(highwater_proto::bounded::read_config);

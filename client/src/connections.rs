@@ -51,8 +51,9 @@ const MESSAGE_BYTES_MAX: usize = 8 << 20;
 const FRAME_BYTES_MAX: u32 = 2 << 20;
 /// Caps the TCP connect timeout, to leave time for other addresses.
 const TCP_CONNECT_MAX: Duration = Duration::from_secs(5);
-/// While a call is open, a dead peer is detected after the interval plus the timeout. Idle
-/// connections are not pinged, because strict servers close connections that are.
+/// HTTP/2 keepalive settings. While a call is open, a dead peer is detected after the interval plus
+/// the timeout. Idle connections are not pinged, because strict servers would close them in
+/// response.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of unanswered TCP keepalive probes before a connection is dropped. This also covers
@@ -128,7 +129,7 @@ pub(crate) struct Connections {
     connect_timeout: Duration,
     tls: Option<ClientTlsConfig>,
     authorization: Option<AuthHeader>,
-    /// If set, every connection goes through it.
+    /// The admin socket, if configured. Every connection then goes through it.
     socket: Option<AdminSocket>,
     env: Env,
     policy: BreakerPolicy,
@@ -251,7 +252,7 @@ impl Connections {
             let text = format!("'{address}' is not a valid address: {error}");
             Refusal::local(reason::INVALID_ARGUMENT, Code::InvalidArgument, text)
         })?;
-        // The channel spawns a task.
+        // Enter the client's runtime, because creating the channel spawns a task.
         let (runtime, _) = self.env.home();
         let _here = runtime.enter();
         let channel = endpoint.connect_lazy();

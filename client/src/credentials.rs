@@ -37,7 +37,7 @@ impl Credentials {
     /// Builds the value of the `authorization` header.
     pub(crate) fn header(&self) -> Result<HeaderValue, ConnectError> {
         let (what, text) = match self {
-            // Files end with a newline, and `docker --env-file` keeps quotes.
+            // Trim the key: files end with a newline, and `docker --env-file` keeps quotes.
             Self::Key(key) => ("API key", format!("Bearer {}", typed::value(key))),
             Self::KeyFile(path) => {
                 let text =

@@ -40,7 +40,7 @@ pub(crate) struct Env {
 #[derive(Debug)]
 struct RuntimeSlot {
     runtime: Handle,
-    /// Incremented by each move.
+    /// Incremented each time the client moves to another runtime.
     generation: u64,
     has_ended: Arc<AtomicBool>,
     /// Dropping this ends the task that watches the runtime.

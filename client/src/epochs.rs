@@ -8,7 +8,7 @@ use highwater_proto::v1::find_epoch_request::Target;
 use crate::admin::{Admin, RetryMode};
 use crate::error::AdminError;
 
-/// Where a leader epoch ends in a partition; from [`Admin::epoch_end`].
+/// The end of a leader epoch in a partition, as returned by [`Admin::epoch_end`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct EpochEnd {
@@ -21,7 +21,8 @@ pub struct EpochEnd {
 }
 
 impl EpochEnd {
-    /// Reads the result of a lookup of [`last_before_recovery`]`(leader_epoch)`.
+    /// Returns the offset to which a recovery truncated the log, if that is before `position`.
+    /// `self` must be the result of looking up [`last_before_recovery`]`(leader_epoch)`.
     pub(crate) fn truncates(&self, position: i64, leader_epoch: u64) -> Option<i64> {
         let found = v1::FindEpochResponse {
             leader_epoch: self.leader_epoch,
@@ -56,11 +57,12 @@ impl Admin {
         Ok(EpochEnd { leader_epoch, end_offset, current_leader_epoch })
     }
 
-    /// The offset to which a recovery has truncated a partition, if that is before `position`.
+    /// Returns the offset to which a recovery has truncated a partition, if that is before
+    /// `position`.
     ///
     /// `leader_epoch` is an epoch in which the position was valid, such as
-    /// [`Fetched::leader_epoch`](crate::Fetched::leader_epoch). Subscriptions check this by
-    /// themselves; it is for programs that store their own positions.
+    /// [`Fetched::leader_epoch`](crate::Fetched::leader_epoch). Subscriptions check this
+    /// automatically; the call is for programs that store their own positions.
     pub async fn truncated_to(
         &self,
         topic: &str,

@@ -295,8 +295,9 @@ enum Fault {
 /// Classifies a status code without a reason: returns the fault and whether the call may have taken
 /// effect.
 ///
-/// It may have whenever the code could describe the *response*. For example, gRPC libraries report
-/// an oversized response as RESOURCE_EXHAUSTED or OUT_OF_RANGE.
+/// The call may have taken effect whenever the code could refer to the *response* rather than the
+/// request. For example, gRPC libraries report an oversized response as RESOURCE_EXHAUSTED or
+/// OUT_OF_RANGE.
 fn classify_code(code: Code) -> (Fault, bool) {
     match code {
         Code::Unavailable | Code::Unknown | Code::Cancelled => (Fault::Connection, true),
@@ -370,7 +371,7 @@ pub enum ConnectError {
         what: &'static str,
         /// Its value.
         value: String,
-        /// What is wrong, and how to fix it.
+        /// A description of the problem and how to fix it.
         why: String,
     },
     /// A broker rejected the credentials.
@@ -468,8 +469,8 @@ pub enum SendError {
     /// The topic or partition does not exist, or its metadata cannot be fetched.
     #[error("cannot route the event: {0}")]
     Unroutable(Refusal),
-    /// Only from `try_send`: `unacked_bytes_max` is reached, or the topic's metadata has not been
-    /// fetched yet.
+    /// The event cannot be queued yet: `unacked_bytes_max` is reached, or the topic's metadata has
+    /// not been fetched. Only `try_send` returns this.
     #[error("the producer's buffer is full, or its topic lookup is still pending")]
     Full,
     /// The producer was closed before it accepted the event.
@@ -564,7 +565,7 @@ pub enum ConsumeError {
         last: Refusal,
     },
     /// `cluster recover` truncated the log before the position. Reading continues at
-    /// `truncated_to`, so the offsets from there on come again, with other events.
+    /// `truncated_to`, so offsets from there on are delivered again, with different events.
     #[error(
         "partition {partition} of '{topic}' was truncated by a recovery: offsets {truncated_to} to {position} (exclusive) were lost; reading continues at {truncated_to}"
     )]
@@ -574,9 +575,9 @@ pub enum ConsumeError {
         topic: String,
         /// The partition.
         partition: u32,
-        /// The next offset before the truncation was detected.
+        /// The consumer's position before it detected the truncation.
         position: i64,
-        /// The next offset now.
+        /// The offset at which reading continues.
         truncated_to: i64,
     },
     /// A corrupt batch arrived. The partition stops until `seek` restarts it.
@@ -689,7 +690,7 @@ pub enum AdminError {
     /// The response is invalid, for example because a required field is missing.
     #[error("malformed response: {what}")]
     Malformed {
-        /// What is wrong.
+        /// A description of the problem.
         what: String,
     },
 }

@@ -32,7 +32,7 @@ const NEW_TOPIC_ID_GRACE: Duration = Duration::from_secs(2);
 const FRESH_AGE_MAX: Duration = Duration::from_secs(1);
 /// How long a new producer or consumer waits for the refresh of a cached topic.
 const RENEWAL_MAX: Duration = Duration::from_millis(500);
-/// How long a node that did not respond is tried last.
+/// How long an unresponsive node stays at the end of the list of candidates.
 const PENALTY: Duration = Duration::from_secs(5);
 
 /// A partition's leader.
@@ -97,7 +97,8 @@ struct CachedTopic {
     updated_at: Instant,
     /// The ids of deleted topics that had this name. Ids are never reused.
     former: HashSet<String>,
-    /// A different id that a node reported, and since when no node has contradicted it.
+    /// A different topic id that a node reported, and the time since which no node has contradicted
+    /// it.
     unconfirmed_id: Option<(String, Instant)>,
 }
 
@@ -130,9 +131,9 @@ impl Metadata {
 
     /// Returns all known addresses in the order to try them, with recently failed ones last.
     ///
-    /// `RoundRobin` starts at a different node each time, so that a node that is cut off and knows
-    /// only old leaders is not the only one queried. `Sticky` always starts at the same node, so
-    /// that a call sees the previous call's changes.
+    /// `RoundRobin` starts at a different node each time, so that the client does not keep querying
+    /// an isolated node with stale leaders. `Sticky` always starts at the same node, so that a call
+    /// sees the previous call's changes.
     pub(crate) fn candidates(&self, order: NodeOrder) -> Vec<Arc<str>> {
         let now = self.env.now();
         let mut state = self.state.lock();
@@ -152,7 +153,8 @@ impl Metadata {
         };
         let known = state.nodes.len().max(1).min(addresses.len());
         addresses[..known].rotate_left(rotation % known.max(1));
-        // The admin socket's own node is the one that the operator chose, and needs no forwarding.
+        // Try the node that owns the admin socket first: the operator chose it, and calls to it
+        // need no forwarding.
         if order == NodeOrder::Sticky && state.bootstrap.iter().any(|it| it.starts_with(SOCKET)) {
             addresses.sort_by_key(|address| !state.bootstrap.contains(address));
         }
@@ -398,8 +400,8 @@ impl State {
         let mut unknown = Refusal::local(reason::UNKNOWN_TOPIC, Code::NotFound, text);
         unknown.metadata.insert("topic".to_owned(), topic.to_owned());
         let unknown = tally.has_unknown.then_some(unknown);
-        // A name that was never seen is usually a typo. A cached topic counts as deleted only if a
-        // majority of the nodes agrees.
+        // An uncached topic is reported as unknown if any node lacks it, since the name is usually
+        // a typo. A cached topic counts as deleted only if a majority of the nodes agrees.
         let is_confirmed = !self.topics.contains_key(topic) || tally.unknown * 2 > self.nodes.len();
         let refusal =
             if is_confirmed { unknown.or(tally.last_error) } else { tally.last_error.or(unknown) };

@@ -73,7 +73,8 @@ pub enum Lost<'a> {
     Metadata,
 }
 
-/// Derives a health check from the report of a first-release broker, which has no such call.
+/// Derives a health check from a health report, for brokers of the first release, which lack the
+/// `CheckHealth` call.
 impl From<ClusterHealth> for HealthCheck {
     fn from(health: ClusterHealth) -> Self {
         let problem = |text| HealthProblem { text, needs_operator: false };

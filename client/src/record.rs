@@ -138,9 +138,9 @@ pub enum Acks {
     QuorumFsync,
     /// A majority of the replicas holds the event, but may not have fsynced it.
     Quorum,
-    /// The leader has appended the event, and its offset is provisional. As with [`Acks::Quorum`],
-    /// acknowledgements may run up to 32 MiB per partition ahead of the disks, and then wait for
-    /// them.
+    /// The leader has appended the event, and its offset is provisional. With this level and with
+    /// [`Acks::Quorum`], up to 32 MiB per partition may be acknowledged but not yet fsynced.
+    /// Further acknowledgements wait for the disks.
     Leader,
 }
 

@@ -16,7 +16,7 @@ use crate::metadata::with_timeout;
 use crate::record::Event;
 use crate::types::{Start, TopicListing};
 
-/// The end of a batch's length field, which counts only the bytes after it.
+/// The byte offset at which a batch's length field ends. The field counts only the bytes after it.
 const LENGTH_ENDS_AT: usize = 12;
 
 /// A record batch in its stored form, with a verified checksum.
@@ -29,7 +29,7 @@ pub struct StoredBatch(BatchView);
 pub struct FetchedBatches {
     /// The batches, in order. The first may start before the requested offset.
     pub batches: Vec<StoredBatch>,
-    /// Where the next fetch should start.
+    /// The offset at which the next fetch should start.
     pub next_offset: i64,
     /// The first retained offset.
     pub log_start_offset: i64,
@@ -192,7 +192,7 @@ impl Admin {
                     let channel = shared.connections.channel(&Arc::from(leader.address.as_str()));
                     let mut service = topic_service(channel.map_err(AdminError::Refused)?);
                     let list = service.list(v1::TopicServiceListRequest::default());
-                    // Leaves time to try the next leader if this one hangs.
+                    // Use half the timeout, to leave time to try the next leader if this one hangs.
                     match with_timeout(shared.config.request_timeout / 2, list).await {
                         Ok(list) => return Ok(list.topics.into_iter().map(Into::into).collect()),
                         Err(refusal) => refusal,
@@ -229,8 +229,8 @@ impl Admin {
         Ok(response.offsets.into_iter().map(convert).collect())
     }
 
-    /// Commits offsets with their metadata for a group without members. A committed offset that
-    /// is already higher stays.
+    /// Commits offsets with their metadata for a group without members. A committed offset that is
+    /// already higher is left unchanged.
     pub async fn restore_committed_offsets(
         &self,
         group: &str,
@@ -253,8 +253,8 @@ impl Admin {
         .map(drop)
     }
 
-    /// Appends batches at their original offsets. The partition must end at `from`, and ends at
-    /// `to` afterwards. Offsets that no batch covers remain gaps.
+    /// Appends batches at their original offsets. The partition's log end offset must be `from`,
+    /// and is `to` afterwards. Offsets that no batch covers remain gaps.
     ///
     /// The write is atomic, but its outcome may be unknown ([`AdminError::may_have_been_written`]).
     /// It requires the admin permission on the topic. One call accepts about 7 MiB.

@@ -13,7 +13,7 @@ pub(crate) struct StreamEndGuard<H> {
 }
 
 impl<H> StreamEndGuard<H> {
-    /// `what` names the stream in the error that is sent if the task dies.
+    /// Creates the guard. `what` describes the stream in the error that is sent if the task dies.
     pub(crate) fn new(
         id: u64,
         inbound: mpsc::UnboundedSender<(u64, H)>,

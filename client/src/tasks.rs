@@ -1,7 +1,7 @@
 //! The kinds of background task, and what happens when each one dies.
 //!
-//! A task dies when its runtime shuts down or it panics. The rule is that every caller waiting on
-//! it gets an error, and the next operation works again, on whichever runtime it is called. This
+//! A task dies when its runtime shuts down or it panics. Every caller waiting on it must then get
+//! an error, and the next operation must work again, on the runtime from which it is called. This
 //! module's tests abort each kind of task and check the behaviour documented here.
 
 /// A kind of task.
@@ -38,8 +38,8 @@ pub(crate) enum Task {
     /// Reads one topic for a worker. The worker fails with
     /// [`WorkerError::Ended`](crate::worker::WorkerError::Ended).
     WorkerReader,
-    /// Handles a worker's events for one key, or one event without a key. The worker fails in the
-    /// same way, and the events are redelivered.
+    /// Handles a worker's events for one key, or one event without a key. The worker fails with
+    /// [`WorkerError::Ended`](crate::worker::WorkerError::Ended), and the events are redelivered.
     WorkerLane,
 }
 

@@ -10,7 +10,7 @@ use highwater_proto::v1;
 use crate::error::AdminError;
 use crate::record::{Event, Header};
 
-/// Where to start reading.
+/// The position at which reading starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Start {
     /// At the first retained record.
@@ -41,7 +41,7 @@ impl From<Start> for v1::Position {
 /// A topic to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Letters, digits, `.`, `_` and `-`; at most 249.
+    /// The topic's name: at most 249 letters, digits, `.`, `_` and `-`.
     pub name: String,
     /// Number of partitions; 0 means 1.
     pub partitions: u32,
@@ -117,12 +117,13 @@ pub struct TopicDescription {
 }
 
 impl TopicDescription {
-    /// The partitions whose leaders did not respond, so that their offsets and sizes are unknown.
+    /// Returns the partitions whose leaders did not respond. Their offsets and sizes are unknown.
     pub fn unavailable_partitions(&self) -> Vec<u32> {
         self.partitions.iter().filter(|it| it.offsets().is_none()).map(|it| it.partition).collect()
     }
 
-    /// The number of retained offsets in all partitions; `None` if any partition is unavailable.
+    /// Returns the number of retained offsets in all partitions, or `None` if any partition is
+    /// unavailable.
     ///
     /// A compacted topic may hold fewer records than offsets.
     pub fn records(&self) -> Option<i64> {
@@ -157,10 +158,10 @@ impl std::fmt::Display for PartitionState {
     }
 }
 
-/// A partition as its leader sees it.
+/// A partition's state, as reported by its leader.
 ///
-/// If no leader responded, `log_start_offset`, `high_watermark` and `size_bytes` are 0 and mean
-/// nothing, even if `leader` is set. [`PartitionDescription::offsets`] returns `None` then.
+/// If no leader responded, `log_start_offset`, `high_watermark` and `size_bytes` are placeholders
+/// set to 0, even if `leader` is set, and [`PartitionDescription::offsets`] returns `None`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionDescription {
     /// Its number, from 0.
@@ -177,7 +178,7 @@ pub struct PartitionDescription {
     pub log_start_offset: i64,
     /// First offset that is not readable yet.
     pub high_watermark: i64,
-    /// Bytes of the leader's log.
+    /// The size of the leader's log in bytes.
     pub size_bytes: u64,
     /// Its state.
     pub state: PartitionState,
@@ -186,7 +187,8 @@ pub struct PartitionDescription {
 }
 
 impl PartitionDescription {
-    /// The offsets from the log start offset to the high watermark; `None` if no leader responded.
+    /// Returns the range from the log start offset to the high watermark, or `None` if no leader
+    /// responded.
     pub fn offsets(&self) -> Option<Range<i64>> {
         use PartitionState::{Healthy, Leaderless, Quarantined, UnderReplicated, Unknown};
         match self.state {
@@ -212,13 +214,13 @@ pub struct QuarantinedReplica {
 /// A topic configuration key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicOption {
-    /// For example `retention.ms`.
+    /// The key, such as `retention.ms`.
     pub key: String,
     /// Its default.
     pub default_value: String,
     /// A human-readable description of the accepted values.
     pub bounds: String,
-    /// What it does, in a sentence.
+    /// A one-sentence description of its effect.
     pub description: String,
 }
 
@@ -386,7 +388,7 @@ pub struct PartitionRouting {
 /// The options of [`crate::Admin::fetch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchOptions {
-    /// Where to start.
+    /// The start position.
     pub start: Start,
     /// The approximate maximum size of the result. At least one batch is returned.
     pub bytes_max: u32,
@@ -413,7 +415,7 @@ impl Default for FetchOptions {
 pub struct Fetched {
     /// The records, in order.
     pub events: Vec<Event>,
-    /// Where the next fetch should start.
+    /// The offset at which the next fetch should start.
     pub next_offset: i64,
     /// First offset that is not readable yet.
     pub high_watermark: i64,
@@ -423,7 +425,7 @@ pub struct Fetched {
     pub leader_epoch: u64,
 }
 
-/// Node ids on the wire use 0 for "none".
+/// Converts a node id from the wire, where 0 means none.
 fn known(node_id: u64) -> Option<u64> {
     (node_id != 0).then_some(node_id)
 }

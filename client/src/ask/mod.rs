@@ -76,7 +76,7 @@ pub use responder::Responder;
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest timeout that a broker accepts.
 const TIMEOUT_MAX: Duration = Duration::from_secs(300);
-/// How long after the timeout the client still waits for the broker to report it.
+/// The extra time after a request's timeout that the client waits for the broker's timeout error.
 const GRACE: Duration = Duration::from_secs(1);
 /// The default number of requests that an instance handles concurrently.
 const CONCURRENCY: u32 = 16;
@@ -224,8 +224,9 @@ impl Service {
 
     /// Tries each node in turn, for as long as a retry is safe.
     ///
-    /// `call` is not an `AsyncFn`: the compiler cannot prove that one which borrows the request is
-    /// `Send`, so requests could not be made from spawned tasks.
+    /// `call` is not an `AsyncFn`, because the compiler cannot prove that the future of an async
+    /// closure that borrows the request is `Send`. Requests could then not be made from spawned
+    /// tasks.
     async fn call<T, F>(&self, call: impl Fn(GuardedChannel, Duration) -> F) -> Result<T, AskError>
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,

@@ -42,13 +42,13 @@ type CloseReply = oneshot::Sender<()>;
 
 /// A running instance of a service, created by [`Service::answer`].
 ///
-/// It reconnects through another node if its own is lost. Dropping it stops it immediately, and
+/// If its connection is lost, it reconnects through any node. Dropping it stops it immediately, and
 /// requests in progress fail with `RESPONDER_LOST`. [`Responder::close`] finishes them first.
 #[derive(Debug)]
 pub struct Responder {
     id: String,
     is_answering: Arc<AtomicBool>,
-    /// Stops the task when it is used or dropped.
+    /// Sending on this channel, or dropping it, stops the background task.
     closing: oneshot::Sender<CloseReply>,
 }
 
@@ -145,9 +145,9 @@ struct ResponderTask {
 
 /// A stream on which a node delivers requests.
 struct ServeStream {
-    /// Holds at most one response for each request in progress. This is the only sender that keeps
-    /// the stream open, and it must be dropped first: a handler that is aborted because the stream
-    /// ended must not respond.
+    /// The queue of responses, at most one for each request in progress. This is the only strong
+    /// sender, so it keeps the stream open. It must be dropped before `handlers`, so that handlers
+    /// aborted at the end of the stream cannot respond.
     outgoing: mpsc::UnboundedSender<v1::ServeRequest>,
     incoming: Streaming<v1::ServeResponse>,
     handlers: RunningHandlers,
@@ -165,8 +165,8 @@ impl Drop for RunningHandlers {
     }
 }
 
-/// Sends a response when dropped, whatever happened to the handler. Otherwise the instance would
-/// lose one unit of concurrency.
+/// Sends a response when dropped, even if the handler panicked or was aborted. Otherwise the
+/// request would occupy one of the instance's concurrency slots forever.
 struct ResponseGuard {
     question_id: u64,
     outgoing: mpsc::WeakUnboundedSender<v1::ServeRequest>,

@@ -1,7 +1,8 @@
 //! The admin socket that a client was configured with.
 //!
-//! The client uses this path for every node. A path that a broker advertises may mean nothing
-//! here: the client can run in another directory or see the socket through a mount.
+//! The client uses the configured path to reach every node. A path that a broker advertises may not
+//! be valid for the client, which can run in another directory or access the socket through a
+//! mount.
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -11,7 +12,7 @@ use highwater_transport::socket_path::SocketPath;
 use crate::config::{ClientConfig, SOCKET};
 use crate::error::Refusal;
 
-/// The socket's configured path, and its usable form once that is known.
+/// The socket's configured path, and the path to connect to, which is resolved on first use.
 #[derive(Debug)]
 pub(super) struct AdminSocket {
     configured: PathBuf,
@@ -19,13 +20,13 @@ pub(super) struct AdminSocket {
 }
 
 impl AdminSocket {
-    /// Returns `None` if the client connects over the network.
+    /// Returns the configured socket, or `None` if the client connects over the network.
     pub(super) fn of(config: &ClientConfig) -> Option<Self> {
         let path = config.bootstrap.first()?.strip_prefix(SOCKET)?;
         Some(Self { configured: path.into(), resolved: OnceLock::new() })
     }
 
-    /// The address to connect to.
+    /// Returns the address to connect to.
     pub(super) fn address(&self) -> Result<String, Refusal> {
         let resolved = match self.resolved.get() {
             Some(resolved) => resolved,

@@ -1,8 +1,8 @@
 //! A gRPC channel guarded by a circuit breaker.
 //!
 //! A call counts as finished when its response headers arrive, which for a stream is when it opens.
-//! An error from a broker is not a connection failure. A response that is not gRPC is one: it comes
-//! from a proxy, and its body must not be decoded as a message.
+//! An error from a broker does not count as a connection failure, but a non-gRPC response does.
+//! Such a response comes from a proxy, and its body must not be decoded as a message.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,8 +22,8 @@ use crate::credentials::AuthHeader;
 use crate::env::Env;
 use crate::error::reason;
 
-/// A request extension: how long the request asks the broker to wait. This time does not count
-/// towards a slow call.
+/// A request extension with the time that the broker may deliberately wait before it responds, as
+/// in a long poll. This time does not count towards a slow call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BrokerWait(pub(crate) Duration);
 
@@ -36,7 +36,7 @@ pub(crate) struct GuardedChannel {
     env: Env,
     /// The credentials sent with each call.
     authorization: Option<AuthHeader>,
-    /// On the admin socket, the node that is to serve each call.
+    /// The node that the admin socket forwards each call to. `None` on network connections.
     target_node: Option<u64>,
     /// Set when the channel's background task has ended, after which every call fails.
     has_ended: Arc<AtomicBool>,
@@ -188,9 +188,9 @@ impl Service<http::Request<Body>> for GuardedChannel {
             request.headers_mut().insert(TARGET_NODE_KEY, node.into());
         }
         let response = self.channel.call(request);
-        // If the channel's task ended after `poll_ready`, the request may sit in a queue that is
-        // never drained, until it times out. After this check, the response future reports the
-        // task's end.
+        // If the channel's task ended after `poll_ready`, the request could sit in an undrained
+        // queue until it times out, so check again. If the task ends after this check, the response
+        // future reports it.
         let mut now = Context::from_waker(Waker::noop());
         if let Poll::Ready(Err(ended)) = self.poll_ready(&mut now) {
             call.finish(true);

@@ -18,11 +18,12 @@ use crate::types::Start;
 /// to the application's queue.
 #[derive(Debug)]
 pub(crate) struct Cursor {
-    /// Where reading continues: the requested start, until the broker resolves it to an offset.
+    /// The position of the next read: the requested start, until the broker resolves it to an
+    /// offset.
     pub(crate) next: Start,
     /// The latest leader epoch in which `next` is known to be valid.
     pub(crate) leader_epoch: Option<u64>,
-    /// The lookup that must finish before the partition is read again.
+    /// The id of the leader epoch lookup that must finish before the partition is read again.
     pub(crate) validation: Option<u64>,
     /// Incremented by each seek.
     pub(crate) generation: u64,
@@ -33,14 +34,14 @@ pub(crate) struct Cursor {
     pub(crate) awaiting: u32,
     /// Whether the partition has stopped until the next seek.
     pub(crate) ended: bool,
-    /// Since when the partition has not been served; `None` while it is.
+    /// The time since which no broker has served the partition; `None` while one does.
     pub(crate) silent_since: Option<Instant>,
     pub(crate) last_error: Option<Refusal>,
     pub(crate) backoff: Backoff,
     pub(crate) retry_at: Option<Instant>,
     /// The replica in the client's rack that serves the partition instead of the leader.
     pub(crate) rack_replica: Option<Arc<str>>,
-    /// After falling back from such a replica, only the leader is read until this time.
+    /// After a fallback from the rack-local replica, the time until which only the leader is read.
     pub(crate) rack_retry_at: Option<Instant>,
 }
 
@@ -78,7 +79,8 @@ impl Cursor {
         !self.ended && self.validation.is_none()
     }
 
-    /// The epoch of the message's first batch, if a recovery may lie between the position and it.
+    /// Returns the leader epoch of the message's first batch, if it is so far above the cursor's
+    /// epoch that `cluster recover` may have truncated the log in between.
     pub(crate) fn suspect_epoch(&self, message: &v1::FetchedBatch) -> Option<u64> {
         let epoch = epoch_of(&BatchHeader::read(message.batches.first()?).ok()?)?;
         may_span_recovery(self.leader_epoch?, epoch).then_some(epoch)
@@ -99,8 +101,9 @@ impl Cursor {
         }
     }
 
-    /// Handles the broker's report of where reading starts. Returns true if it resolves the
-    /// position, and an error if it is past the requested offset.
+    /// Handles the broker's `Assigned` message, which reports the offset at which reading starts.
+    /// Returns true if it resolves the position, and an error if that offset is past the requested
+    /// one.
     pub(crate) fn on_assigned(&mut self, assigned: &v1::Assigned) -> Result<bool, Gap> {
         self.awaiting = self.awaiting.saturating_sub(1);
         if self.awaiting > 0 {

@@ -2,10 +2,13 @@
 //!
 //! `cursor` checks continuity, and `events` decodes records on the application's task.
 //!
+//! Flow control is credit-based: a broker may send only as many bytes as the driver has granted.
 //! The byte budget (`credit_bytes`) is split evenly among the streams. Outstanding credit plus
-//! buffered bytes stays within it, with two exceptions. Each broker's last message may overshoot. A
-//! stream that received its share when there were fewer streams keeps it until it is used, which at
-//! worst doubles the budget.
+//! buffered bytes stays within the budget, with two exceptions:
+//!
+//! - Each broker's last message may exceed its credit.
+//! - A stream keeps the larger share that it was granted when there were fewer streams until it has
+//!   used it up. At worst, this doubles the budget.
 
 mod metadata;
 mod validation;
@@ -41,8 +44,8 @@ const RECORDS_UNBOUNDED: u64 = 1 << 50;
 const OVERDRAFT_BYTES_MAX: i64 = 8 << 20;
 /// The most stream events handled in one iteration.
 const EVENTS_PER_TICK_MAX: usize = 64;
-/// The silence (more than two broker heartbeats) after which metadata is refreshed to check for a
-/// new leader.
+/// How long a stream may be silent (more than two broker heartbeats) before metadata is refreshed
+/// to check for a new leader.
 const SUSPECT_AFTER: Duration = Duration::from_millis(2_500);
 /// The interval between further refreshes while the silence lasts.
 const SUSPECT_INTERVAL: Duration = Duration::from_millis(500);
@@ -393,8 +396,8 @@ impl Driver {
     /// share.
     fn free_credit(&self, share: u64) -> u64 {
         let held = self.account.poll_buffered((share / 4).max(1));
-        // Credit granted when there were fewer streams counts only up to the current share, so that
-        // an idle stream cannot starve the others.
+        // Credit granted when there were fewer streams is counted only up to the current share, so
+        // that an idle stream cannot starve the others.
         let given: u64 = self
             .streams
             .values()
@@ -409,8 +412,8 @@ impl Driver {
         let mut free = self.free_credit(share);
         for broker in self.streams.values_mut() {
             let lacking = i64::try_from(share).unwrap_or(i64::MAX).saturating_sub(broker.credit);
-            // After an overdraft the broker's count is negative too. Cover that, as far as the
-            // budget allows.
+            // If the broker exceeded its credit, its own counter is negative too. Grant enough to
+            // cover the deficit, as far as the budget allows.
             let bytes = u64::try_from(lacking).unwrap_or(0).min(free);
             if bytes == 0 || (broker.credit > 0 && bytes < share / 4) {
                 continue;
@@ -481,7 +484,7 @@ impl Driver {
     fn on_assigned(&mut self, stream: u64, assigned: &v1::Assigned) {
         let number = assigned.partition;
         let leader = self.leaders.get(number as usize).and_then(Option::as_ref);
-        // 0 stands for a leader that is known only from a hint.
+        // Epoch 0 means that the leader is known only from a hint.
         let leader_epoch = leader.map(|leader| leader.epoch).filter(|epoch| *epoch > 0);
         let Some(cursor) = self.cursor(stream, number) else { return };
         let generation = cursor.generation;
@@ -574,8 +577,8 @@ impl Driver {
         let should_retry =
             cursor.fall_back_to_leader(now + shared.config.metadata_age_max) || should_retry;
         if cursor.awaiting > 1 {
-            // The error concerns the position before a seek. The broker may have ignored that seek,
-            // so resubscribe.
+            // The error refers to the position before a pending seek. The broker may have ignored
+            // that seek, so resubscribe.
             cursor.detach(now, None);
             return;
         }
@@ -751,8 +754,8 @@ impl Driver {
         if std::mem::take(&mut cursor.ended) {
             cursor.detach(now, None);
             if self.settings.group.is_none() {
-                // It may have ended because the topic was deleted, so wait for fresh metadata
-                // before reading.
+                // The partition may have ended because the topic was deleted, so wait for fresh
+                // metadata before reading.
                 self.revived.insert(seek.partition);
                 self.leaders.clear();
                 self.refresher.request_refresh();
@@ -760,7 +763,7 @@ impl Driver {
         }
         let broker = cursor.stream.and_then(|stream| self.streams.get(&stream));
         if let (Some(_), Some(broker)) = (cursor.rack_replica.take(), broker) {
-            // Only the leader can resolve some positions.
+            // Switch back to the leader, because a follower cannot resolve every kind of position.
             broker.stop(&self.settings.topic, seek.partition);
             cursor.detach(now, None);
         }

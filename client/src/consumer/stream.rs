@@ -36,8 +36,8 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
-    /// Opens a stream to `address`, and sends its events to `inbound`, tagged with `id`. The credit
-    /// granted bounds that queue.
+    /// Opens a stream to `address`, and sends its events to `inbound`, tagged with `id`. The size
+    /// of `inbound` is bounded by the credit granted to the broker.
     pub(crate) fn open(
         client: &Client,
         address: Arc<str>,

@@ -204,7 +204,7 @@ pub struct DecodeError {
     pub expected: String,
     /// The type that the record declares, if any.
     pub found: Option<String>,
-    /// What is wrong.
+    /// A description of the problem.
     pub why: String,
 }
 
@@ -264,8 +264,8 @@ impl crate::Event {
         }
         match self.attribute(TYPE)? {
             Cow::Borrowed(name) => Some(name),
-            // A type with JSON escapes cannot be borrowed. None should need them, but `is` and
-            // `decode` accept them.
+            // A type name with JSON escapes cannot be borrowed. Type names should never need
+            // escapes, but `is` and `decode` handle them.
             Cow::Owned(_) => None,
         }
     }
@@ -391,8 +391,8 @@ mod tests {
         assert_eq!(event.header_str("content-type"), Some("application/protobuf"));
     }
 
-    /// The example of the specification's Kafka binding (3.3), and the same event in binary mode
-    /// (3.2).
+    /// Uses the structured-mode example from section 3.3 of the CloudEvents Kafka binding, and the
+    /// same event in binary mode (section 3.2).
     #[test]
     fn an_event_is_the_same_in_structured_and_in_binary_mode() {
         let mut binary =

@@ -35,7 +35,7 @@ impl Admin {
         for topic in topics {
             let found = match self.get_topic(&topic).await {
                 Ok(found) => found,
-                // Deleted just now.
+                // The topic was deleted after the group was described.
                 Err(error) if error.reason() == reason::UNKNOWN_TOPIC => continue,
                 Err(error) => return Err(error),
             };
@@ -144,8 +144,8 @@ impl Admin {
             dry_run,
             partitions: partitions.to_vec(),
         };
-        // An offset or a timestamp means the same in a retry, but the end of the log may have
-        // moved.
+        // A retry with an offset or a timestamp is idempotent. One with `Latest` is not, because
+        // the end of the log may have moved.
         let retry_mode = match to {
             Start::Latest if !dry_run => RetryMode::IfNotApplied,
             _ => RetryMode::Always,

@@ -1,7 +1,9 @@
 //! Lists the consumer groups of the whole cluster, and establishes whether the list is complete.
 //!
 //! Each partition of the offsets topic holds some of the groups, and its leader coordinates them.
-//! Responses from all live nodes prove nothing: during an election no node lists those groups.
+//! While a partition is electing a leader, no node lists its groups, so responses from all live
+//! nodes do not prove that the list is complete. Each node therefore reports its coverage: the
+//! partitions whose groups it has listed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +23,7 @@ use crate::types::{ClusterInfo, NodeDescription, numbered};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-/// The consumer groups that could be listed, and what is missing.
+/// The consumer groups that could be listed, and the coordinators that did not respond.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupList {
@@ -77,7 +79,8 @@ impl Admin {
 
     async fn list_groups_once(&self) -> Result<GroupList, AdminError> {
         let ClusterInfo { nodes, metadata_leader, .. } = self.cluster_info().await?;
-        // A stalled node must leave time for another attempt, after its successor is elected.
+        // Use half the timeout, so that if a node stalls there is time to try again after its
+        // partitions have new leaders.
         let timeout = self.client.shared.config.request_timeout / 2;
         let mut responses: FuturesUnordered<_> =
             nodes.iter().map(|node| self.list_groups_on(node, timeout)).collect();
@@ -104,10 +107,11 @@ impl Admin {
                 break;
             }
         }
-        // Without an offsets topic there are no groups, but a minority may have missed its
-        // creation.
+        // No coverage means that there is no offsets topic, and so no groups. That requires
+        // responses from a majority, because a minority may have missed the topic's creation.
         let mut is_complete = !coverage.is_empty() || unavailable_nodes.len() * 2 < nodes.len();
-        // The metadata leader cannot have missed it. After a recovery, no other node may be left.
+        // A response from the metadata leader is also enough, since it cannot have missed the
+        // creation. After a recovery, it may be the only node left.
         is_complete |= metadata_leader.is_some_and(|id| !unavailable_nodes.contains_key(&id));
         if !older_nodes.is_empty() {
             match self.partitions_led_by(&older_nodes).await? {
@@ -115,7 +119,8 @@ impl Admin {
                     coverage.merge(&led);
                     is_complete |= !led.is_empty();
                 }
-                // All that can be checked without permission to see the topic.
+                // Without permission to see the offsets topic, the only possible check is that
+                // every node responded.
                 None => {
                     coverage = Coverage::default();
                     is_complete = unavailable_nodes.is_empty();
@@ -153,8 +158,8 @@ impl Admin {
         (node.id, response.await)
     }
 
-    /// Infers the coverage of nodes that do not report it from the leaders of the offsets topic.
-    /// Returns `None` if the caller is not allowed to see that topic.
+    /// Infers the coverage of older nodes, which do not report it, from the offsets partitions that
+    /// they lead. Returns `None` if the caller is not allowed to see the offsets topic.
     async fn partitions_led_by(
         &self,
         nodes: &BTreeSet<u64>,

@@ -34,7 +34,7 @@ struct Ownership {
     generation: u64,
     /// Whether events may be delivered.
     is_open: bool,
-    /// Where to start if nothing has been delivered yet.
+    /// The position to start from if nothing has been delivered yet.
     start: Start,
     tracker: Tracker,
     /// The last offset sent to the coordinator.
@@ -112,7 +112,8 @@ impl State {
     }
 }
 
-/// Consecutive events of one partition, each of which is done when the next is requested.
+/// A sequence of consecutive events of one partition, delivered without explicit acknowledgements:
+/// each event is done when the application requests the next.
 ///
 /// The tracker holds a single entry for the whole run, because locking for each event would cost
 /// more than the rest of its delivery.
@@ -122,7 +123,8 @@ struct Run {
     last: AtomicI64,
     /// An offset that the application marked as done before requesting the next event.
     settled: AtomicI64,
-    /// Set if there is no run, or if the state must be checked under the lock before it continues.
+    /// Set if there is no current run, or if the state has changed and must be checked under the
+    /// lock before the next delivery.
     is_over: AtomicBool,
 }
 
@@ -141,9 +143,10 @@ impl Run {
 #[derive(Debug)]
 pub(crate) struct Membership {
     topic: Arc<str>,
-    /// Where partitions without a committed offset start.
+    /// The start position of partitions without a committed offset.
     start: Start,
-    /// The limit on events that are not done, or are done but follow one that is not.
+    /// The limit on tracked events: those that are not done, plus finished ones that cannot be
+    /// committed because an earlier event is not done.
     unacked_events_max: usize,
     state: Mutex<State>,
     run: Run,
@@ -159,16 +162,16 @@ pub(crate) struct Membership {
     pub(super) changed: Notify,
 }
 
-/// What the application's stream yields next.
+/// The next action of the application's stream.
 #[derive(Debug)]
 pub(super) enum Next {
-    /// An event, once one is available.
+    /// Yield an event, once one is available.
     Event,
-    /// An error.
+    /// Yield this error.
     Error(ConsumeError),
-    /// Nothing for now, because `unacked_events_max` is reached.
+    /// Wait, because `unacked_events_max` is reached.
     Later,
-    /// The end of the stream.
+    /// End the stream.
     End,
 }
 
@@ -334,7 +337,8 @@ impl Membership {
         let generation = state.generations;
         let Some(held) = state.held.get_mut(&partition).filter(|held| held.is_open) else { return };
         let start = start(held);
-        // Offsets may come again, so acknowledgements of earlier events must not count for them.
+        // Offsets may be delivered again, so use a new id: acknowledgements from before the restart
+        // must not apply to the new deliveries.
         (held.id, held.generation, held.start) = (generation, generation, start);
         let forgotten = std::mem::take(&mut held.tracker).unacked();
         let topic_id = held.topic_id.clone();

@@ -136,9 +136,9 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Limits the events that are unacknowledged, or acknowledged but after one that is not. The
-    /// stream waits at this limit. Applies with explicit acknowledgements. Minimum: 1. Default:
-    /// 10,000.
+    /// Limits the events that cannot be committed yet: unacknowledged events, and acknowledged ones
+    /// that follow them. The stream waits at this limit. Applies only with explicit
+    /// acknowledgements. Minimum: 1. Default: 10,000.
     pub fn unacked_events_max(mut self, events: usize) -> Self {
         self.unacked_events_max = events.max(1);
         self
@@ -305,8 +305,8 @@ impl GroupEvents {
         })
     }
 
-    /// The fast path: returns the run's next event, if one is buffered and the membership is
-    /// unchanged.
+    /// The fast path: returns the next event of the current run (see `Run` in `membership`), if one
+    /// is buffered and the membership is unchanged.
     fn next_in_run(&mut self) -> Option<Event> {
         let (generation, last) = self.run.zip(self.last)?;
         if !self.membership.run_continues() {
@@ -439,8 +439,8 @@ impl Stream for GroupEvents {
 #[derive(Debug)]
 pub struct Delivery {
     event: Event,
-    /// Set until the event is acknowledged, and only with explicit acknowledgements. Otherwise
-    /// dropping the delivery means nothing, since the application may still be working on a copy.
+    /// Set until the event is acknowledged, and only with explicit acknowledgements. Without them,
+    /// dropping a delivery has no effect, since the application may still be working on a copy.
     unsettled: Option<(DeliveryId, Arc<Membership>)>,
 }
 
@@ -452,15 +452,15 @@ impl Delivery {
         }
     }
 
-    /// Returns the id of the event's topic, which tells re-created topics apart, if it is still
-    /// known.
+    /// Returns the id of the event's topic, if it is still known. The id distinguishes a re-created
+    /// topic from its predecessor.
     pub(crate) fn topic_id(&self) -> Option<Arc<str>> {
         let (it, membership) = self.unsettled.as_ref()?;
         membership.topic_id(*it)
     }
 
-    /// Returns whether the member has owned the partition continuously since the delivery. Only
-    /// then does an acknowledgement count.
+    /// Returns whether the member has owned the partition continuously since the delivery.
+    /// Otherwise an acknowledgement is ignored.
     pub(crate) fn is_held(&self) -> bool {
         self.unsettled.as_ref().is_some_and(|(it, membership)| membership.is_held(*it))
     }

@@ -1,8 +1,9 @@
 //! A member's session with its group coordinator: discovery, heartbeats, the lease and commits.
 //!
-//! The lease lasts for the session timeout from the sending of the last acknowledged heartbeat. The
-//! coordinator counts from that heartbeat's arrival, which is later, so this member always stops
-//! reading before another can start.
+//! A member reads its partitions only while it holds a lease, which expires one session timeout
+//! after the last acknowledged heartbeat was sent. The coordinator measures the same timeout from
+//! that heartbeat's arrival, which is later, so this member always stops reading before another can
+//! start.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -72,7 +73,7 @@ impl JoinStream {
     }
 }
 
-/// Why the session stopped using a stream.
+/// The reason why the session stopped using a stream.
 enum StreamEnd {
     /// The stream failed, and a new one is needed.
     Lost(Refusal),
@@ -111,8 +112,8 @@ pub(super) struct Session {
 }
 
 impl Drop for Session {
-    /// The runtime may drop the task at any time. The application must then neither wait forever
-    /// nor keep reading partitions that may have moved.
+    /// Reports an error and ends the application's stream if the runtime dropped the task early.
+    /// The application must neither wait forever nor keep reading partitions that may have moved.
     fn drop(&mut self) {
         if !self.has_ended {
             self.membership.lost();
@@ -220,8 +221,8 @@ impl Session {
             self.report_lost(refusal);
             return true;
         }
-        // A non-retriable error is fatal only for the first join. Later, even a deleted topic may
-        // come back.
+        // A non-retriable error is fatal only for the first join. After that the member keeps
+        // retrying, since even a deleted topic may be re-created.
         if !refusal.is_retriable() && self.joined.is_some() {
             if let Some(joined) = self.joined.take() {
                 // The receiver may be gone.
@@ -247,7 +248,8 @@ impl Session {
                 () = sleep_until(lease) => self.expire_lease(last),
                 command = self.session_commands.recv() => match command {
                     Some(SessionCommand::Commit(reply)) => _ = reply.send(Err(last.clone())),
-                    // There is no stream to leave on, so the session timeout ends the membership.
+                    // Without a stream the member cannot send `Leave`, so the session timeout ends
+                    // the membership.
                     Some(SessionCommand::Close(reply)) => {
                         _ = reply.send(());
                         return true;
@@ -346,7 +348,7 @@ impl Session {
         self.has_joined = true;
         self.unacked_heartbeats.clear();
         self.note_cluster(joined.broker.map(|broker| broker.cluster_id));
-        // What was sent on an earlier stream may be lost.
+        // Commits sent on an earlier stream may have been lost.
         self.membership.forget_sent();
         if let Some(joined) = self.joined.take() {
             // The receiver may be gone.
@@ -356,7 +358,7 @@ impl Session {
     }
 
     /// Resets the membership if the cluster id changed. A broker that restarted without its data
-    /// forms a new cluster at the same address, where the old offsets mean nothing.
+    /// forms a new cluster at the same address, in which the old offsets are invalid.
     fn note_cluster(&mut self, cluster: Option<String>) {
         let Some(cluster) = cluster.filter(|cluster| !cluster.is_empty()) else { return };
         let known = self.cluster.replace(cluster);

@@ -158,10 +158,11 @@ impl std::fmt::Display for PartitionFlow {
     }
 }
 
-/// A partition of a group.
+/// A group's progress in one partition.
 ///
-/// If its leader did not respond, `log_start_offset`, `high_watermark` and `lag` are 0 and mean
-/// nothing. [`GroupPartition::offsets`] and [`GroupPartition::known_lag`] return `None` then.
+/// If the partition's leader did not respond, `log_start_offset`, `high_watermark` and `lag` are
+/// placeholders set to 0, and [`GroupPartition::offsets`] and [`GroupPartition::known_lag`] return
+/// `None`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupPartition {
     /// The topic.
@@ -189,9 +190,10 @@ pub struct GroupPartition {
 }
 
 impl GroupPartition {
-    /// The offsets that the partition holds; `None` if its leader did not respond.
+    /// Returns the partition's range of retained offsets, or `None` if its leader did not respond.
     pub fn offsets(&self) -> Option<Range<i64>> {
-        // A member that cannot reach a working leader is `LeaderMissing` too, but only with a lag.
+        // `LeaderMissing` also covers a member that cannot reach a healthy leader. In that case the
+        // offsets are known and the lag is above 0.
         let is_unknown = self.flow == PartitionFlow::LeaderMissing && self.lag == 0;
         (!is_unknown).then_some(self.log_start_offset..self.high_watermark)
     }

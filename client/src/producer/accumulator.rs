@@ -11,7 +11,8 @@ use tokio::time::Instant;
 use crate::producer::completion::{Completion, Ticket};
 use crate::record::Record;
 
-/// The approximate encoding overhead of a record, and so the cost of an empty one.
+/// The approximate encoding overhead of a record. It is the minimum that a record counts towards
+/// `unacked_bytes_max`.
 pub(crate) const RECORD_OVERHEAD_BYTES: usize = 24;
 
 /// A batch under construction or waiting to be sent.

@@ -36,8 +36,8 @@ const UNACKED_REFRESH_AFTER: Duration = Duration::from_secs(1);
 /// It is shorter than an election, so that it adds nothing to a failover, and longer than most
 /// fsyncs on a busy disk.
 const SILENT_REFRESH_AFTER: Duration = Duration::from_millis(300);
-/// How long records without a key wait, beyond the linger time, before later ones go to another
-/// partition.
+/// How long keyless records may wait in a partition's queue, beyond the linger time, before later
+/// keyless records go to another partition.
 const KEYLESS_WAIT_MAX: Duration = Duration::from_millis(25);
 /// The idle time after which streams are closed, because a connection's streams are limited.
 const IDLE_MAX: Duration = Duration::from_secs(10);
@@ -77,7 +77,7 @@ pub(crate) struct Driver {
     identity: Option<Identity>,
     /// The fatal error, if any. Requests in flight still complete, but nothing more is sent.
     fatal_error: Option<Refusal>,
-    /// Since when the producer has been idle.
+    /// The time at which the producer became idle.
     idle_since: Option<Instant>,
     /// When throttling was last logged.
     throttle_logged_at: Option<Instant>,
@@ -87,7 +87,8 @@ pub(crate) struct Driver {
 }
 
 impl Drop for Driver {
-    /// The runtime may drop the task at any time, and tickets must not wait forever.
+    /// Fails all unresolved tickets. The runtime may drop the task at any time, and tickets must
+    /// not wait forever.
     fn drop(&mut self) {
         self.shared.stop();
         for partition in &mut self.partitions {
@@ -160,8 +161,8 @@ impl Driver {
             let cached = metadata.cached(&self.shared.settings.topic);
             match cached {
                 Some(view) if !self.active.is_empty() => self.apply_metadata(&view),
-                // The cached view may be of a deleted topic: this producer has not looked the topic
-                // up yet.
+                // This producer has not looked the topic up yet, and the cached view may be of a
+                // deleted topic, so do not apply it.
                 Some(view) => self.refresher.mark_seen(&view),
                 None => {}
             }
@@ -308,7 +309,8 @@ impl Driver {
             self.refresher.request_refresh();
             return Route::NotBefore(*again_at);
         }
-        // Wait for the first stream: it obtains the producer id that the others send.
+        // Open no further streams until the first is ready: it obtains the producer id that the
+        // others must use.
         let first = self.shared.settings.idempotent && self.identity.is_none();
         if !(first && self.streams.values().any(|broker| !broker.ready)) {
             self.open(leader.address, now);
@@ -611,7 +613,7 @@ impl Driver {
         }
     }
 
-    /// Drops a stream. The batches in flight on it are now in doubt.
+    /// Drops a stream. The batches in flight on it are now in doubt: they may have been written.
     fn drop_stream(&mut self, stream: u64, refusal: &Refusal) {
         let Some(broker) = self.streams.remove(&stream) else { return };
         tracing::debug!(address = %broker.address, %refusal, "produce stream lost");
@@ -722,17 +724,17 @@ impl Driver {
         Refusal::local(reason::TOPIC_ID_MISMATCH, Code::FailedPrecondition, text)
     }
 
-    /// Switches to a re-created topic if nothing has been written yet. Returns false if this
-    /// incarnation must end instead.
+    /// Switches to a re-created topic if nothing has been written yet. Otherwise ends this
+    /// incarnation of the producer (see `incarnations`) and returns false.
     ///
-    /// The producer id is discarded too: the topic may be in a new cluster, where another producer
-    /// has that id.
+    /// Switching also discards the producer id: the topic may be in a new cluster, where another
+    /// producer has that id.
     fn change_topic(&mut self, view: &TopicView) -> bool {
         let may_have_written = self.may_have_written();
         if may_have_written || !self.shared.change_topic(view) {
             let refusal = self.topic_recreated_error();
-            // If only the partition count differs, the error is retriable: resent events are
-            // partitioned correctly.
+            // If nothing was written, the switch failed only because the partition count differs.
+            // That error is retriable, since resent events are partitioned correctly.
             self.poison(&if may_have_written { refusal } else { refusal.into_retriable() });
             return false;
         }
@@ -757,12 +759,12 @@ impl Driver {
     }
 }
 
-/// How a partition's leader can be reached.
+/// The availability of a stream to a partition's leader.
 enum Route {
-    /// Through the stream with this id.
+    /// The stream with this id is ready.
     Ready(u64),
-    /// Not before this time.
+    /// The leader was unreachable, and is not tried again before this time.
     NotBefore(Instant),
-    /// Not until metadata arrives or a stream opens.
+    /// The partition must wait for metadata, or for a stream to open.
     Waiting,
 }

@@ -28,7 +28,8 @@ impl Failures {
     pub(crate) fn record(&self, error: &SendError) {
         let mut log = self.0.lock();
         log.count += 1;
-        // While no reader has seen the last kept failure, a later one cannot be any reader's first.
+        // Only each reader's first unseen failure is needed. If no reader has seen the last kept
+        // failure, this one cannot be the first for any of them.
         if log.kept.back().is_some_and(|(number, _)| *number > log.seen) {
             return;
         }

@@ -1,8 +1,8 @@
 //! Restarts a producer after a fatal error, such as a re-created topic or a runtime that shut down.
 //!
-//! Each incarnation has its own task, byte budget and producer id. The error that ends one is
-//! reported to its pending tickets or, if there are none, to the next `send`. The `send` after that
-//! starts a new incarnation.
+//! An incarnation is one run of the producer, with its own task, byte budget and producer id. The
+//! error that ends an incarnation is reported to its pending tickets or, if there are none, to the
+//! next `send`. The `send` after that starts a new incarnation.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -25,7 +25,8 @@ pub(super) struct Incarnations {
     settings: Settings,
     pub(super) failures: Arc<Failures>,
     is_closed: AtomicBool,
-    /// Accessible without a lock, since most producers never need another.
+    /// The first incarnation. It is accessible without a lock, since most producers never need
+    /// another.
     first: Arc<Shared>,
     later: RwLock<Option<Arc<Shared>>>,
     /// Ended incarnations that still have events in flight.

@@ -26,9 +26,9 @@ pub use completion::Ticket;
 use incarnations::Incarnations;
 use settings::Settings;
 
-/// The smallest batch size limit. Less would put every record in its own batch.
+/// The minimum of `batch_bytes_max`. A lower value would put every record in its own batch.
 const BATCH_BYTES_MIN: usize = 1 << 10;
-/// The largest batch size limit: the brokers' limit, minus room for a header.
+/// The maximum of `batch_bytes_max`: the brokers' limit, minus room for a header.
 const BATCH_BYTES_MAX: usize = highwater_proto::batch::BATCH_BYTES_MAX - (4 << 10);
 
 /// Configures a [`Producer`]; created by [`Client::producer`].
@@ -123,8 +123,8 @@ impl ProducerBuilder {
     /// Sets how long an event may take from `send` to its acknowledgement, including retries.
     /// Default: 30 s.
     ///
-    /// Neither this nor the request timeout expires while the broker acknowledges batches at the
-    /// rate of the user's quota.
+    /// This timeout and the request timeout are suspended while the broker throttles the producer
+    /// to enforce the user's quota.
     pub fn delivery_timeout(mut self, timeout: Duration) -> Self {
         self.settings.delivery_timeout = bounded(timeout);
         self

@@ -1,7 +1,7 @@
 //! The batches in flight for one partition: sequence numbers, responses and recovery from failures.
 //!
 //! This state machine does no I/O and takes the time as an argument. Its rules keep events in order
-//! and written once:
+//! and written once. A batch is "in doubt" if an earlier attempt may have written it.
 //!
 //! 1. A batch gets its sequence when it is first sent, and every retry is identical. The broker
 //!    remembers a producer's last five batches and at most five are in flight, so it detects every
@@ -35,7 +35,7 @@ use crate::producer::completion::{BatchAck, Completion, Outcome};
 
 /// The most batches in flight for an idempotent producer: as many as the broker can deduplicate.
 const IN_FLIGHT_MAX: usize = 5;
-/// How often batches in doubt are retried after the broker rejects their sequence.
+/// How many times batches in doubt are retried after the broker rejects their sequence.
 const SEQUENCE_TRIES_MAX: u32 = 5;
 
 /// A batch that has its sequence and is not resolved yet.
@@ -142,8 +142,8 @@ impl Partition {
         self.may_have_written
     }
 
-    /// Switches to a re-created topic. Nothing may have been written to the old one. The pending
-    /// batches are sent once [`Partition::identify`] has restamped them.
+    /// Switches to a re-created topic. Call it only if nothing was written to the old one. The
+    /// pending batches are sent once [`Partition::identify`] has restamped them.
     pub(crate) fn change_topic(&mut self) {
         self.settle();
         self.identity = None;

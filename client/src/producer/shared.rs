@@ -55,7 +55,8 @@ pub(crate) struct Shared {
     /// Whether the fatal error has been reported to the application.
     is_error_reported: AtomicBool,
     failures: Arc<Failures>,
-    /// Nothing times out before this: the broker works through the backlog at the user's quota.
+    /// Timeouts are suspended until this time, because the broker is throttling the producer to
+    /// enforce the user's quota.
     throttled_until: Mutex<Option<Instant>>,
 }
 
@@ -161,7 +162,7 @@ impl Shared {
         cost.min(self.settings.unacked_bytes_max.max(1)).min(u32::MAX as usize)
     }
 
-    /// The time until which timeouts are suspended, if that is after `now`.
+    /// Returns the time until which timeouts are suspended, if that is after `now`.
     pub(crate) fn throttled_until(&self, now: Instant) -> Option<Instant> {
         self.throttled_until.lock().filter(|until| *until > now)
     }
@@ -306,8 +307,8 @@ impl Shared {
         self.keyless.load(Ordering::Relaxed) % count == partition
     }
 
-    /// Moves keyless records on to the next partition if they go to this one, and returns whether
-    /// it did. Only the driver calls this.
+    /// Advances the partition for keyless records if it is currently `partition`, and returns
+    /// whether it did. Only the driver calls this.
     pub(crate) fn move_keyless(&self, partition: u32) -> bool {
         let moves = self.takes_keyless(partition);
         if moves {

@@ -49,7 +49,7 @@ impl Stream {
     ) -> Self {
         let (requests, outbound) = mpsc::unbounded_channel();
         let message = Some(Request::Init(init));
-        // The receiver lives until the task below takes it.
+        // This cannot fail, because the receiver is still in scope.
         _ = requests.send(v1::ProduceStreamRequest { message });
         let for_task = client.clone();
         let guard = StreamEndGuard::new(id, inbound, StreamEvent::Lost, "a produce stream");

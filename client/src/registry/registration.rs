@@ -38,7 +38,7 @@ pub struct Registration {
     id: String,
     /// The time until which the lease is certainly valid.
     held_until: Arc<Mutex<Instant>>,
-    /// Stops the task when it is used or dropped.
+    /// Sending on this channel, or dropping it, stops the background task.
     closing: oneshot::Sender<CloseReply>,
 }
 
@@ -185,8 +185,8 @@ impl LeaseRenewer {
         Ok(())
     }
 
-    /// Extends the lease from the send time. That is conservative: the broker counts from the
-    /// arrival.
+    /// Extends the lease, measured from when the request was sent. That is conservative, because
+    /// the broker measures from its arrival.
     fn hold(&self, sent_at: Instant) {
         *self.held_until.lock() = sent_at + self.lease;
     }

@@ -1,4 +1,4 @@
-//! No-op stand-ins for [`recorded`](super), used without the `opentelemetry` feature.
+//! No-op stand-ins for the spans in `recorded`, used without the `opentelemetry` feature.
 
 use crate::error::SendError;
 use crate::event::CurrentTrace;

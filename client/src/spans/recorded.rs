@@ -90,8 +90,8 @@ fn parent(trace_context: Option<&CurrentTrace>) -> Context {
 pub(crate) struct Publishing(Option<global::BoxedSpan>);
 
 impl Publishing {
-    /// Starts the span and writes it into the record's headers, unless the record brings a trace
-    /// context of its own.
+    /// Starts the span and writes its context into the record's headers, unless the record already
+    /// has its own trace context.
     pub(crate) fn begin(topic: &str, record: &mut Record) -> Self {
         let from_headers = event::trace_of(&record.headers);
         let current = event::current_trace();
@@ -194,8 +194,8 @@ impl Processing {
     }
 }
 
-/// Records the delivery of a batch to the application. The span has no duration, because waiting
-/// for events is not work.
+/// Records the delivery of a batch to the application. The span has no duration, so that time spent
+/// waiting for events does not appear as processing time.
 pub(crate) fn received(topic: &str, number: u32, events: &[Event]) {
     let count = i64::try_from(events.len()).unwrap_or(i64::MAX);
     let more = [partition(number), KeyValue::new("messaging.batch.message_count", count)];

@@ -29,8 +29,8 @@ pub(super) struct Attempts<'a> {
     /// The number of failures while the breaker was closed. Only these grow the backoff, so that
     /// retries resume promptly after an outage.
     pub(super) backoff_steps: u32,
-    /// When the breaker last counted a failure. While other events succeed, this event counts once
-    /// per window.
+    /// When the breaker last counted a failure of this event. While other events succeed, it counts
+    /// at most one such failure per window.
     counted: Option<Instant>,
     tracked: TrackedEvent<'a>,
 }
@@ -96,7 +96,8 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
             history.counted = Some(now);
         }
         let counts = match outcome {
-            // These outcomes are no evidence of the handlers' health.
+            // These outcomes do not indicate whether the handlers are healthy, so the breaker
+            // ignores them.
             Outcome::RetryAfter(_) | Outcome::Fatal(_) => false,
             Outcome::Retry(_) => {
                 let is_closed = permit.finish(call_outcome, now - started, now);
@@ -113,7 +114,8 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
     async fn call(&self, event: &Arc<Event>, number: u32) -> Outcome {
         let state = Arc::clone(&self.state);
         let context = Context::new(state, Arc::clone(event), number, self.client.clone());
-        // Keep the received parent span: an unrecorded span would leave a gap in the trace.
+        // Propagate the received parent span unchanged: the id of a span that is never recorded
+        // would leave a gap in the trace.
         let received = event.trace_context();
         let span = tracing::info_span!(
             "handle",

@@ -134,7 +134,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
     pub(super) async fn reserve(&self) -> OwnedSemaphorePermit {
         if let Some(breaker) = &self.breaker {
             let env = &self.client.shared.env;
-            // Only the wait matters, so the breaker's permit is dropped.
+            // Wait until the breaker allows calls. The permit itself is not needed.
             drop(breaker.permit(|| env.now()).await);
         }
         let permit = Arc::clone(&self.in_progress).acquire_owned().await;

@@ -114,7 +114,7 @@ pub struct WorkerBuilder<S> {
 
 /// The default timeout of an attempt: the longest that a group waits for a member.
 const HANDLING_MAX: Duration = Duration::from_secs(86_400);
-/// Services often start before their topics.
+/// The default of `topic_wait`. It is long because services often start before their topics exist.
 const TOPIC_WAIT: Duration = Duration::from_secs(30);
 
 impl<S> std::fmt::Debug for WorkerBuilder<S> {
@@ -227,9 +227,10 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
 
     /// Sets the number of failed attempts after which an event is dead-lettered. Default: 10.
     ///
-    /// Failures during an outage do not count: those that open the breaker or occur while it is not
-    /// closed, and those while other events fail too and none succeeds. The value must therefore
-    /// exceed [`BreakerPolicy::calls_min`].
+    /// Failures during an outage do not count. That covers failures that open the breaker, failures
+    /// while it is not closed, and failures while other events also fail and none succeeds. The
+    /// value must exceed [`BreakerPolicy::calls_min`], so that the breaker can open before an event
+    /// is dead-lettered.
     pub fn failures_max(mut self, failures: u32) -> Self {
         self.failures_max = failures;
         self
@@ -435,7 +436,7 @@ struct KeepAlive<'a, S> {
 }
 
 impl<'a, S: Send + Sync + 'static> KeepAlive<'a, S> {
-    /// A quarter of the extension.
+    /// The interval between extensions: a quarter of [`EXTENSION`].
     const INTERVAL: Duration = Duration::from_secs(EXTENSION.as_secs() / 4);
 
     fn new(executor: &'a KeyedExecutor<S>) -> Self {
@@ -592,7 +593,7 @@ pub enum WorkerError {
     /// The configuration is invalid.
     #[error("invalid worker configuration: {why}")]
     Misconfigured {
-        /// What is wrong, and how to fix it.
+        /// A description of the problem and how to fix it.
         why: String,
     },
     /// The dead-letter topic could not be found or created.

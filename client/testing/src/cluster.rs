@@ -471,11 +471,12 @@ impl Cluster {
         join_all(self.nodes.iter().map(Node::wait_ready)).await;
     }
 
-    /// Advances the brokers' clocks, so that retention, sessions of silent group members and
-    /// deadlines expire.
+    /// Advances the brokers' clocks, which expires retention periods, deadlines and the sessions of
+    /// silent group members.
     ///
-    /// Leaders and service instances are unaffected: a node does not count its own stall against
-    /// others. The clocks of the test and its clients do not change.
+    /// Leaders and service instances are unaffected: a node treats the jump as its own stall, and
+    /// does not time others out because of it. The clocks of the test and its clients do not
+    /// change.
     pub fn advance(&self, time: Duration) {
         self.clock.advance(time);
     }

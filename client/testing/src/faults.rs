@@ -151,8 +151,8 @@ async fn forward(
             if count == 0 {
                 break;
             }
-            // Not reading applies backpressure to the sender. An error means that the test has
-            // ended.
+            // While stalled, stop reading, which applies backpressure to the sender. An error means
+            // that the test has ended.
             let Ok(state) = state_rx.wait_for(|state| !state.stalls).await.map(|it| *it) else {
                 break;
             };

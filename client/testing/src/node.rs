@@ -35,11 +35,11 @@ pub(crate) struct Node {
     clock: Arc<TestClock>,
     refusals: Arc<InjectedErrors>,
     process: tokio::sync::Mutex<Option<Process>>,
-    /// Where the broker listens for clients, while it runs.
+    /// The address of the broker's client listener, while the broker runs.
     listening: watch::Sender<Option<SocketAddr>>,
     pub(crate) address: SocketAddr,
     pub(crate) faults: Faults,
-    /// Last, so that it outlives the process.
+    /// Declared last, so that the directory is deleted after the process is dropped.
     dir: TempDir,
 }
 

@@ -1,7 +1,7 @@
-//! Validates a partition's position when `cluster recover` may have truncated the log under it.
+//! Validates a partition's position when `cluster recover` may have truncated the log before it.
 //!
-//! The partition is not read while the lookup is in flight. [`highwater_proto::epochs`] has the
-//! rule for when a lookup is needed.
+//! The driver looks up where the position's leader epoch ends, and does not read the partition
+//! while that lookup is in flight. [`highwater_proto::epochs`] defines when a lookup is needed.
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -22,9 +22,9 @@ pub(super) struct Validations {
     last_id: u64,
 }
 
-/// Why a position is in doubt.
+/// The reason for validating a position.
 pub(super) enum Trigger {
-    /// A batch of this much later epoch arrived.
+    /// A batch arrived with this leader epoch, which is far enough ahead to suggest a recovery.
     Epoch(u64),
     /// The log ends before the position.
     BeyondEnd(Refusal),
@@ -70,7 +70,7 @@ impl Driver {
     pub(super) fn on_validated(&mut self, validated: Validated) {
         let Validated { id, partition, position, leader_epoch, trigger, found } = validated;
         let shared = &self.client.shared;
-        // A seek has made the lookup obsolete unless the ids match.
+        // If the ids differ, a seek has made the lookup obsolete.
         let cursor = self.cursors.get_mut(&partition);
         let Some(cursor) = cursor.filter(|cursor| cursor.validation == Some(id)) else { return };
         cursor.validation = None;
@@ -101,7 +101,8 @@ impl Driver {
                 );
                 cursor.leader_epoch = Some(seen);
             }
-            // The lookup failed, or a deposed leader served it. The same batch triggers another.
+            // The lookup failed, or a deposed leader served it. When reading resumes, the same
+            // batch triggers another lookup.
             (Trigger::Epoch(_), found) => {
                 if let Err(AdminError::Refused(refusal)) = found {
                     cursor.last_error = Some(refusal);

@@ -191,7 +191,7 @@ fn partition_of_a_recreated_topic_is_distinct_even_at_the_same_epoch() {
         Some(0),
         "finishing the old event does not finish the new one"
     );
-    // The same topic and epoch in another cluster.
+    // Release the partition, then assign the same topic and epoch from another cluster.
     membership.assigned(&[v1::AssignedPartition { is_wanted_back: true, ..new.clone() }]);
     membership.dropped(DeliveryId { partition: 0, held: 2, first: 0 });
     assert_eq!(membership.take_released().len(), 1);

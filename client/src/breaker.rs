@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn opens_only_after_enough_failures() {
+    fn breaker_opens_only_after_enough_failures() {
         let case = Case::new();
         assert!(case.call(true), "three failures could be three bad events");
         assert!(case.call(true));
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn repeated_failures_of_one_item_neither_open_it_nor_keep_it_open() {
+    fn repeated_failures_of_one_item_do_not_open_the_breaker_or_keep_it_open() {
         let mut case = Case::new();
         assert!(case.call(true));
         for _ in 0..50 {
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_among_successes_do_not_open_it() {
+    fn failure_rate_below_the_threshold_keeps_the_breaker_closed() {
         let case = Case::new();
         for _ in 0..50 {
             assert!(case.call(false) && case.call(false) && case.call(true));
@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_calls_open_it_too() {
+    fn slow_calls_open_the_breaker() {
         let case = Case::new();
         for _ in 0..4 {
             case.permit().finish(CallOutcome::Success, Duration::from_secs(2), case.now);
@@ -480,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn half_open_opens_again_with_one_failure() {
+    fn failed_probe_reopens_the_breaker() {
         let mut case = Case::new();
         case.open();
         case.later(5);

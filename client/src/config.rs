@@ -483,7 +483,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn address_lists_are_read_with_and_without_scheme_and_ports() {
+    fn address_lists_parse_with_and_without_scheme_and_ports() {
         let read = |text: &str| parse_servers(text).unwrap().1;
         assert_eq!(read("highwater://h1:7420,h2:7421"), ["h1:7420", "h2:7421"]);
         assert_eq!(read("h1, h2:1 ,h1"), ["h1:7420", "h2:1"]);

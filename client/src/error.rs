@@ -743,7 +743,7 @@ mod tests {
     use tonic_types::ErrorDetails;
 
     #[test]
-    fn a_status_with_error_info_gives_its_reason_and_leader_hint() {
+    fn reason_and_leader_hint_are_decoded_from_error_info() {
         let facts = [("leader_node_id", "3"), ("leader_address", "h3:7420")];
         let facts = facts.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let mut details = ErrorDetails::new();
@@ -785,7 +785,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_hint_without_a_leader_is_none() {
+    fn leader_hint_requires_a_valid_node_id() {
         let mut detail = v1::ErrorDetail { reason: "NOT_LEADER".into(), ..Default::default() };
         assert_eq!(Refusal::from_detail(&detail).leader_hint(), None);
         detail.metadata.insert("leader_node_id".into(), "0".into());

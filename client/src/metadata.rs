@@ -592,7 +592,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_without_an_address_or_beyond_the_count_is_none() {
+    fn unknown_leaders_and_out_of_range_partitions_are_ignored() {
         let nodes = BTreeMap::from([(1, Arc::from("h1:1"))]);
         let mut odd = topic(&[(1, 1), (9, 1), (0, 1)]);
         odd.partitions[0].partition = 4_000_000_000;

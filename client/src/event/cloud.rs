@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_are_spelled_as_the_kafka_binding_of_cloudevents_does() {
+    fn headers_follow_the_cloudevents_kafka_binding() {
         let mut attributes = Attributes::new("e-1", "/shop/orders");
         attributes.time_ms = Some(1_700_000_000_123);
         attributes.subject = Some("o-1".into());

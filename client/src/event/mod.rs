@@ -394,7 +394,7 @@ mod tests {
     /// Uses the structured-mode example from section 3.3 of the CloudEvents Kafka binding, and the
     /// same event in binary mode (section 3.2).
     #[test]
-    fn an_event_is_the_same_in_structured_and_in_binary_mode() {
+    fn structured_and_binary_mode_decode_to_the_same_event() {
         let mut binary =
             read(crate::Record::of(&Placed { order: "o-1".into() }, &attributes()).unwrap());
         binary.headers.push(Header::new("ce_traceparent", TRACE));

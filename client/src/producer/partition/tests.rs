@@ -189,7 +189,7 @@ fn a_lost_stream_puts_only_its_own_batches_in_doubt() {
 }
 
 #[test]
-fn expired_batch_in_doubt_fails_later_batches_in_doubt() {
+fn expiry_of_a_batch_also_fails_later_batches_that_may_have_been_written() {
     let mut bench = Bench::new(true);
     (0..2).for_each(|_| _ = bench.send_new(1));
     bench.partition.on_stream_lost(1, &Refusal::connection("broken"));
@@ -261,7 +261,7 @@ fn a_fenced_producer_stays_fenced() {
 }
 
 #[test]
-fn without_idempotence_one_batch_is_in_flight_and_an_unknown_outcome_ends_it() {
+fn without_idempotence_one_batch_is_in_flight_and_unknown_outcomes_fail() {
     let mut bench = Bench::new(false);
     bench.send_new(1);
     assert!(!bench.partition.has_room());

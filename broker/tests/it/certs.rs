@@ -7,7 +7,7 @@ use rcgen::{
     SanType,
 };
 
-/// A CA whose own certificate is in `file`.
+/// A CA. Its root certificate is stored in `file`.
 pub(crate) struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     pub(crate) file: PathBuf,

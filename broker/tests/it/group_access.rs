@@ -27,7 +27,7 @@ const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 const GROUP_AUTHORIZATION_FAILED: i16 = 30;
 
-/// A broker with both topics, and its administrator.
+/// Starts a broker with both topics. Returns it and an administrator.
 async fn start() -> (SecuredBroker, User) {
     let secured =
         SecuredBroker::start_with(|config| config.groups.session_timeout_ms = 300_000).await;
@@ -42,7 +42,7 @@ async fn start() -> (SecuredBroker, User) {
     (secured, admin)
 }
 
-/// Creates a group, or moves it back, to [`COMMITTED`] in both topics.
+/// Sets a group's offsets in both topics to [`COMMITTED`], creating the group if necessary.
 async fn seed(secured: &SecuredBroker, group: &str) {
     let to = highwater_client::Start::Offset(COMMITTED);
     for topic in BOTH {
@@ -50,13 +50,14 @@ async fn seed(secured: &SecuredBroker, group: &str) {
     }
 }
 
-/// A group's offsets in both topics.
+/// Returns a group's committed offsets in both topics.
 async fn committed(secured: &SecuredBroker, group: &str) -> [Option<i64>; 2] {
     let all: Vec<GroupOffset> = secured.local.admin().group_offsets(group).await.unwrap();
     BOTH.map(|topic| all.iter().find(|it| it.topic == topic).map(|it| it.offset))
 }
 
-/// A user's one permission on all groups, and on `salaries`. Everyone may consume `orders`.
+/// A user's permission on all groups and its permission on `salaries`. Every user may consume
+/// `orders`.
 #[derive(Clone, Copy, Debug)]
 struct Permissions {
     group: &'static str,
@@ -310,7 +311,7 @@ async fn member_that_replaces_another_does_not_inherit_hidden_topics() {
     assert!(inherited.iter().all(|it| it.topic == ORDERS), "{inherited:?}");
     let salaries = owned.iter().find(|it| it.topic == SALARIES).unwrap();
     assert_eq!(second.commit(salaries, END).await.error.unwrap().reason, "NOT_ALLOWED");
-    // The broker has released the partition that the new member was not shown.
+    // The broker has released the `salaries` partition, which the new member may not see.
     assert_eq!(payroll.assigned(1, 0).await[0].committed_offset, Some(COMMITTED));
 }
 
@@ -377,7 +378,7 @@ async fn describe_on_the_cluster_lists_all_groups_to_kafka_clients() {
     let mut user = User::add(&secured, "monitor", &["see cluster"]).await;
     assert_eq!(user.kafka_list().await, ["billing"]);
     assert_eq!(user.kafka_describe("billing", false).await.error_code, GROUP_AUTHORIZATION_FAILED);
-    // A backup reads every group in this list.
+    // The gRPC list stays empty, because a backup must be able to read every group in it.
     assert!(user.client.admin().list_groups().await.unwrap().is_empty());
 }
 
@@ -387,7 +388,8 @@ async fn classic_member_is_not_sent_the_hidden_topics_of_other_members() {
     seed(&secured, "billing").await;
     let mut user = User::add(&secured, "shop", &["consume group *", "consume topic orders"]).await;
 
-    // Alone, it leads even with a topic that it may not see: the name is its own input.
+    // As the only member, the user can lead even with a subscription to a hidden topic, since it
+    // supplied that name itself.
     let first = user.join_classic("billing", "", &BOTH).await;
     assert_eq!((first.error_code, &first.leader), (0, &first.member_id));
     let (rejoined, joined) = tokio::join!(

@@ -24,7 +24,7 @@ async fn fetch_offsets(clients: &Clients, group: &str) -> Vec<(u32, i64)> {
         loop {
             match clients.groups().fetch_offsets(request.clone()).await {
                 Ok(fetched) => return fetched.into_inner(),
-                // Right after a start the partition may have no leader yet.
+                // Right after startup, the offsets partition may have no leader yet.
                 Err(status) => assert_eq!(reason(&status), "NOT_COORDINATOR", "{status}"),
             }
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;

@@ -324,7 +324,7 @@ impl Member {
         let _ = self.sender.send(v1::JoinRequest { message: Some(message) }).await;
     }
 
-    /// The next message; `None` at the end of the stream.
+    /// Returns the next message, or `None` at the end of the stream.
     pub(crate) async fn next(&mut self) -> Option<Result<v1::join_response::Message, Status>> {
         let item = soon("a message", self.inbound.next()).await?;
         Some(item.map(|response| response.message.expect("a known message")))
@@ -419,7 +419,7 @@ impl Subscription {
         self.send(v1::subscribe_request::Message::Credit(v1::Credit { bytes, records })).await;
     }
 
-    /// The next message that is not a heartbeat; `None` at the end of the stream.
+    /// Returns the next message that is not a heartbeat, or `None` at the end of the stream.
     pub(crate) async fn next(&mut self) -> Option<Result<v1::subscribe_response::Message, Status>> {
         loop {
             let item = soon("a message", self.inbound.next()).await?;
@@ -469,7 +469,7 @@ pub(crate) fn start() -> v1::position::At {
     v1::position::At::Start(v1::position::Start {})
 }
 
-/// An encoded batch of these values.
+/// Encodes a batch of these values.
 pub(crate) fn batch(values: &[&str]) -> Bytes {
     batch_of(values, None)
 }

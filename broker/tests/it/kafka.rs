@@ -159,7 +159,8 @@ impl KafkaConnection {
         self.try_fetch(topic, offset, wait_ms).await.unwrap()
     }
 
-    /// Returns `None` if the broker closes the connection instead of responding.
+    /// Fetches from partition 0. Returns `None` if the broker closes the connection instead of
+    /// responding.
     pub(crate) async fn try_fetch(
         &mut self,
         topic: &str,

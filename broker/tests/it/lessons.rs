@@ -233,7 +233,7 @@ async fn cluster_bootstrapped_with_auth_on_rejects_anonymous_clients() {
         crate::web::send_request(address, "GET", "/topics", "host: localhost\r\n", "").await;
     assert_eq!(refused.code, 401);
     let mut stranger = TcpStream::connect(broker.broker.kafka_addr().unwrap()).await.unwrap();
-    // Metadata, version 0, of all topics.
+    // A Metadata v0 request for all topics.
     stranger
         .write_all(&[0, 0, 0, 14, 0, 3, 0, 0, 0, 0, 0, 1, 0xff, 0xff, 0, 0, 0, 0])
         .await

@@ -1,4 +1,4 @@
-//! The throttle on wrong passwords, through each protocol.
+//! Throttling of failed password attempts on every protocol.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::kafka::sasl::{Failure, Sasl};
 
 const PROTOCOLS: [&str; 5] = ["gRPC", "HTTP", "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 
-/// Whether a password is accepted on a new connection. A retriable error fails the test.
+/// Returns whether a password is accepted on a new connection. A retriable error fails the test.
 async fn is_accepted(
     secured: &SecuredBroker,
     protocol: &'static str,
@@ -54,7 +54,8 @@ async fn parallel_guesses_are_slowed_down_on_every_protocol() {
         let clock = SystemClock::new();
         let guesses = guesses.iter().map(|guess| is_accepted(secured, protocol, protocol, guess));
         assert_eq!(join_all(guesses).await, [false; 12]);
-        // Five at once, then two a second. A slow machine only adds to this.
+        // The throttle allows a burst of five attempts, then two per second. A slow machine only
+        // takes longer.
         assert!(clock.monotonic() >= Duration::from_millis(3_500), "{protocol}");
         assert!(is_accepted(secured, protocol, protocol, PASSWORD).await, "{protocol}");
     };
@@ -65,7 +66,7 @@ async fn parallel_guesses_are_slowed_down_on_every_protocol() {
 async fn one_wrong_password_counts_once_however_often_it_is_repeated() {
     let secured = SecuredBroker::start().await;
     for protocol in ["gRPC", "HTTP", "PLAIN"] {
-        // As guesses, most of these would time out in the queue.
+        // If each repetition counted as a new guess, most would time out in the throttle's queue.
         let repeats = (0..60).map(|_| is_accepted(&secured, protocol, "ada", protocol));
         assert_eq!(join_all(repeats).await, [false; 60]);
         assert!(is_accepted(&secured, protocol, "ada", PASSWORD).await, "{protocol}");

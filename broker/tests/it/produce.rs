@@ -168,7 +168,8 @@ async fn retried_idempotent_batch_gets_its_original_offset() {
     stream.send_batch(to("orders", 0, 5, gap)).await;
     let error = stream.failure(5).await;
     assert_eq!((error.reason.as_str(), error.retriable), ("OUT_OF_ORDER_SEQUENCE", false));
-    // The same producer on another stream is recognised; another init gets another id.
+    // Duplicates are also recognised on a new stream with the same producer id. A stream that
+    // supplies no id gets a new one.
     let known = v1::ProduceInit { producer_id, ..init.clone() };
     let mut again = clients.produce_stream(known).await;
     assert_eq!(again.initialized().await.producer_id, producer_id);

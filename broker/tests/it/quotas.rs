@@ -1,7 +1,9 @@
-//! Every protocol is wired to the rate limiter, whose accuracy is tested on a simulated clock.
+//! Tests that every protocol enforces quotas. The rate limiter's accuracy is tested separately, on
+//! a simulated clock.
 //!
-//! A limit of one byte per second turns one event into hours of debt. A request that completes
-//! despite that debt, or does not complete once the limit is lifted, is thus no matter of timing.
+//! With a limit of one byte per second, a single event throttles its user for hours. The tests
+//! therefore do not depend on timing: a request must block until the limit is lifted, and then
+//! complete.
 
 use std::time::Duration;
 
@@ -26,10 +28,11 @@ use crate::web;
 const EVENTS: &str = "/v1/topics/orders/events";
 const ASK: &str = "/v1/services/pricing/ask";
 const EVENT_BYTES: usize = 10_000;
-/// How long requests get to slip through. A slow machine can only hide a failure.
+/// How long a test checks that throttled requests stay blocked. A slow machine can hide a failure,
+/// but cannot cause one.
 const GRACE: Duration = Duration::from_millis(500);
 
-/// A broker with the topic `orders`, and a key of the user `shop`.
+/// Starts a broker with the topic `orders`. Returns it and an API key of the user `shop`.
 async fn setup() -> (SecuredBroker, String) {
     let secured = SecuredBroker::start().await;
     let rights = ["publish topic orders", "consume topic orders", "consume group pricing"];
@@ -141,7 +144,7 @@ async fn reading_waits_until_the_quota_is_removed() {
     // A search is charged for what it reads, even if it finds nothing.
     assert_eq!(http(&secured, &key, "GET", "/topics/orders?search=none", "").await.code, 200);
 
-    // Kafka's clients get an empty response in time.
+    // A throttled Kafka client gets an empty response rather than a timeout.
     let response = conn.fetch("orders", 0, 60_000).await;
     let partition = &response.responses[0].partitions[0];
     assert_eq!((response.throttle_time_ms, partition.error_code), (1_000, 0));
@@ -204,7 +207,7 @@ async fn responses_are_cut_to_the_quota() {
         let response = secured.broker.clients().consumer().fetch(request).await.unwrap();
         assert_cut("Fetch", response.get_ref().records.len() + response.get_ref().batches.len());
     }
-    // Short pages skip nothing.
+    // Pages that the quota shortens skip no events.
     let (mut from, mut offsets) = ("start".to_owned(), Vec::new());
     while offsets.len() < 20 {
         let page = http(&secured, &key, "GET", &format!("{EVENTS}?from={from}"), "").await.json();
@@ -382,7 +385,7 @@ async fn requests_of_all_protocols_share_a_queue_that_heartbeats_bypass() {
     assert!(listed.iter().all(Result::is_ok), "{listed:?}");
 }
 
-/// Decodes with an independent implementation, so a value in the wrong place shows.
+/// Decodes the responses with an independent codec, which exposes a misplaced throttle time.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_kafka_response_reports_the_request_quota() {
     let secured = SecuredBroker::start().await;
@@ -421,7 +424,8 @@ async fn drain_bucket(conn: &mut KafkaConnection) {
     .await;
 }
 
-/// From the message definitions in Kafka's sources.
+/// Returns the first version of an API whose response has a throttle time, according to Kafka's
+/// message definitions.
 fn first_version_with_throttle_time(key: ApiKey) -> i16 {
     use ApiKey::*;
     match key {

@@ -127,7 +127,7 @@ async fn every_ca_in_a_bundle_is_trusted_by_broker_and_client() {
     let first = Authority::new(dir.path(), "first");
     let second = Authority::new(dir.path(), "second");
     let pem = |authority: &Authority| std::fs::read_to_string(&authority.file).unwrap();
-    // What `cat` produces from a file without a final newline and a file saved on Windows.
+    // Simulate `cat` of a file without a final newline and a file saved on Windows.
     let joined =
         format!("{}\u{feff}{}", pem(&first).trim_end(), pem(&second).replace('\n', "\r\n"));
     std::fs::write(dir.path().join("both.pem"), joined).unwrap();

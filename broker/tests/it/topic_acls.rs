@@ -1,5 +1,5 @@
-//! ACLs for single operations on topics and the cluster mean the same in every protocol, and the
-//! same as in Kafka.
+//! Tests that per-operation ACLs on topics and the cluster have Kafka's semantics in every
+//! protocol.
 
 mod disclosure;
 mod matrix;
@@ -46,9 +46,9 @@ enum Op {
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Rule {
-    /// Allows an operation on the topics whose names start with the user's.
+    /// Allows an operation on the topics whose names start with the user name.
     Topic(Op),
-    /// Denies an operation on those topics.
+    /// Denies an operation on the topics whose names start with the user name.
     Deny(Op),
     /// Allows an operation on the cluster.
     Cluster(Op),
@@ -111,7 +111,7 @@ impl Session {
         web::send_request(self.web, method, path, &head, form).await
     }
 
-    /// The ID of a topic, which is created if it does not exist.
+    /// Returns the ID of a topic, creating the topic if it does not exist.
     async fn ensure_topic(&mut self, name: &str) -> Uuid {
         let response = kafka!(self.kafka, Metadata, 12, metadata(by_name(name), true));
         assert_eq!(response.topics[0].error_code, 0);

@@ -80,7 +80,7 @@ impl Site {
     }
 }
 
-/// Opens a stream, after the event `last` unless that is empty.
+/// Opens an SSE stream. Sends `last` as the `Last-Event-ID` unless it is empty.
 pub(crate) async fn follow(address: SocketAddr, path: &str, last: &str) -> Stream {
     let last = if last.is_empty() { String::new() } else { format!("last-event-id: {last}\r\n") };
     open_stream(address, path, &last).await
@@ -121,7 +121,7 @@ pub(crate) async fn send_request(
     HttpResponse { code, head: head.to_owned(), body: body.to_owned() }
 }
 
-/// Server-sent events.
+/// A stream of server-sent events (SSE).
 pub(crate) struct Stream {
     lines: BufReader<TcpStream>,
 }

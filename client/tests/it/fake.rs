@@ -66,7 +66,7 @@ pub(crate) struct Log {
     pub(crate) epoch: u64,
     pub(crate) start: i64,
     pub(crate) next: i64,
-    /// Stamped batches by base offset.
+    /// The stored batches, by base offset.
     pub(crate) batches: BTreeMap<i64, Bytes>,
     producers: HashMap<i64, Producer>,
 }
@@ -74,7 +74,7 @@ pub(crate) struct Log {
 #[derive(Debug, Default)]
 struct Producer {
     epoch: i16,
-    /// First and last sequence and base offset of the last five batches.
+    /// The first sequence, last sequence and base offset of each of the last five batches.
     batches: VecDeque<(i32, i32, i64)>,
 }
 
@@ -132,7 +132,7 @@ impl Log {
         }
     }
 
-    /// Every record's value as text, in order.
+    /// Returns every record's value as text, in order.
     pub(crate) fn values(&self) -> Vec<String> {
         let mut values = Vec::new();
         for batch in self.batches.values() {
@@ -170,7 +170,7 @@ pub(crate) struct World {
     pub(crate) exists: bool,
     /// Faults for the next batches, in order of arrival at any node. `None` means no fault.
     pub(crate) produce_faults: VecDeque<Option<ProduceFault>>,
-    /// Faults of the next messages to consumers.
+    /// Faults for the next messages to consumers.
     pub(crate) consume_faults: VecDeque<Option<ConsumeFault>>,
     /// Whether `NOT_LEADER` errors include a leader hint.
     pub(crate) hints: bool,
@@ -322,7 +322,7 @@ impl Fake {
         highwater_client::Client::builder().servers(servers).seed(7).connect().await.unwrap()
     }
 
-    /// Puts records into a log, as another producer would.
+    /// Appends records to a log in batches of three, as another producer would.
     pub(crate) fn fill(&self, partition: usize, values: impl IntoIterator<Item = String>) {
         use highwater_proto::batch::{BatchBuilder, Compression};
         {

@@ -282,7 +282,7 @@ async fn evicted_producer_in_doubt_fails_rather_than_duplicates() {
     sent.extend(send_numbered(&producer, 5..8).await);
     until("two are written", || fake.world.lock().logs[0].next == 7).await;
     fake.world.lock().logs[0].forget_producers();
-    // Break the stream, leaving the in-flight batches in doubt.
+    // Break the stream, so that the outcome of the in-flight batches is unknown.
     fake.kill(0);
     fake.revive(0).await;
     let mut history = outcomes(sent).await;

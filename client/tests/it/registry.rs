@@ -55,7 +55,7 @@ async fn instances_are_listed_from_registration_to_deregistration() {
     let found = soon("an instance", seen.wait_for_any()).await.unwrap();
     assert_eq!((found.id.as_str(), found.address.as_str(), found.lease), (first.id(), "h1", LEASE));
     assert_eq!(found.attribute("requests"), Some("pricing.requests"));
-    // If dropping did not deregister it, this lease would outlast the test.
+    // This lease outlasts the test, so only dropping the registration can remove the instance.
     let long = at("h2").lease(Duration::from_secs(3_600));
     let second = here.registry().announce(SERVICE, long).await.unwrap();
     wait_for_addresses(&mut seen, &["h1", "h2"]).await;
@@ -94,7 +94,7 @@ async fn crashed_instance_is_removed_when_its_lease_expires() {
     });
     let victim = soon("announcing", victim).await.unwrap();
     wait_for_addresses(&mut seen, &["survivor", "victim"]).await;
-    // Renewals keep it registered beyond its lease duration.
+    // Renewals keep the instances registered beyond their lease duration.
     tokio::time::sleep(LEASE + LEASE / 2).await;
     assert_eq!(addresses(&seen.current()), ["survivor", "victim"]);
     runtime.shutdown_background();

@@ -52,8 +52,8 @@ async fn flush_reports_failures_to_every_task() {
         for number in 0..3 {
             drop(producer.send((key, number.to_string())).await.unwrap());
         }
-        // Otherwise the second flush would report failures of events that another task sent after
-        // the first.
+        // Wait for all tasks. Otherwise a task's second flush could report failures of events that
+        // another task sent after the first flush.
         all_sent.wait().await;
         // Two tasks flush while their events are in flight, and one after all have failed.
         if key == "late" {
@@ -209,7 +209,7 @@ fn runtime() -> tokio::runtime::Runtime {
     builder.worker_threads(1).enable_all().build().unwrap()
 }
 
-/// For example, a client in a `static` that several `#[tokio::test]` functions share.
+/// This happens, for example, when several `#[tokio::test]` functions share a client in a `static`.
 #[test]
 fn client_outlives_the_runtime_that_created_it() {
     let (brokers, first, second) = (runtime(), runtime(), runtime());

@@ -178,7 +178,7 @@ async fn behind_a_proxy() -> (Fake, Proxy, Client) {
 #[tokio::test(flavor = "multi_thread")]
 async fn proxy_responses_map_to_the_right_errors() {
     let (_fake, proxy, client) = behind_a_proxy().await;
-    // The script, then the expected reason, `is_retriable` and `may_have_been_written`.
+    // Each case has a script and the expected reason, `is_retriable` and `may_have_been_written`.
     let mut cases = vec![
         (Script::Page(403), "PERMISSION_DENIED", false, false),
         (Script::Page(404), "UNIMPLEMENTED", false, false),
@@ -263,7 +263,7 @@ async fn stalled_produce_streams_do_not_block_other_calls() {
         soon(async { producer.send("first").await?.await }).await.unwrap();
     }
     fake.world.lock().held = Some(0);
-    // More than the connection's flow-control window.
+    // Send more than the connection's flow-control window.
     let mut tickets = Vec::new();
     for number in 0..42 {
         let large = vec![7; 1 << 20];

@@ -359,7 +359,7 @@ async fn database_outage_loses_no_events() {
     let worker = start(case.builder().on(handler).breaker(policy).failures_max(4)).await;
     let mut states = worker.breaker().unwrap();
     soon("opening", states.wait_for(|state| *state == BreakerState::Open)).await.unwrap();
-    // Several rounds of open and half-open.
+    // Let the breaker cycle between open and half-open several times.
     until("more calls", async || case.log.calls.load(Ordering::SeqCst) > 20).await;
     assert_eq!((case.log.count(), worker.stats().dead_lettered), (0, 0));
     case.log.is_down.store(false, Ordering::SeqCst);

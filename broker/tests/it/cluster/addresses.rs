@@ -25,7 +25,8 @@ async fn nodes_that_all_have_new_addresses_find_one_another_by_their_seeds() {
     create(&nodes, 1, 3).await;
     nodes.clients(0).publish("orders", 0, &["kept"]).await;
     let cluster = nodes.cluster_id(0);
-    // First all nodes are seeds, then only one, which learns the others' addresses from them.
+    // In the first round all nodes are seeds. In the second only one is, and it learns the other
+    // nodes' addresses when they contact it.
     for seeds in [3, 1] {
         nodes.stop_all().await;
         let addresses = readdress(&mut nodes, 3);
@@ -113,7 +114,7 @@ async fn restarted_node_serves_no_stale_metadata() {
     nodes.clients(0).create_topic("again", 1).await;
     let id = nodes.broker(0).node().view().topics["again"].id.clone();
     nodes.stop_all().await;
-    // On its own, the node cannot know what it missed.
+    // Restarted without its peers, the node cannot know which metadata changes it missed.
     nodes.run(2).await;
     for name in ["orders", "again", "never"] {
         assert_eq!(get_topic_error(&nodes, 2, name).await, "NOT_READY", "{name}");

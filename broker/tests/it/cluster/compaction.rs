@@ -1,5 +1,5 @@
-//! A follower that needs entries which were compacted away fetches the compacted segments and ends
-//! up with the same live records.
+//! Compaction on three nodes. A follower that needs entries removed by compaction fetches the
+//! compacted segments and ends up with the same live records as the leader.
 
 use std::collections::BTreeMap;
 

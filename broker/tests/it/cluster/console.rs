@@ -64,7 +64,7 @@ async fn console_of_any_node_lists_and_resets_every_group() {
     three.stop().await;
 }
 
-/// Commits at whichever node coordinates the group.
+/// Tries the commit at each node. Returns whether one of them, the coordinator, accepted it.
 async fn stored(three: &ThreeNodes, commit: &v1::CommitOffsetsRequest) -> bool {
     for index in 0..3 {
         if three.clients(index).groups().commit_offsets(commit.clone()).await.is_ok() {

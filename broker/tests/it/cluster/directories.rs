@@ -1,5 +1,6 @@
-//! Startup on a wrong, stale or damaged data directory. An unusable one makes the process exit with
-//! the right code and message. A replica that lost events waits for one that has them.
+//! Startup on a wrong, stale or damaged data directory. If the directory is unusable, the process
+//! exits with the right code and message. A replica that lost events waits for a replica that has
+//! them.
 
 use std::fs::File;
 use std::path::Path;
@@ -106,7 +107,8 @@ async fn directory_of_another_cluster_exits_with_2_and_names_both_clusters() {
     let cluster = nodes.cluster_id(0);
     nodes.clients(0).create_topic("orders", 1).await;
     nodes.stop(2).await;
-    // Start a node of another cluster with the same id at its address.
+    // At the stopped node's address, start a node that has the same id but belongs to another
+    // cluster.
     let mut others = Nodes::start(|_| {}).await;
     let other = others.cluster_id(2);
     others.stop_all().await;
@@ -202,7 +204,8 @@ async fn truncated_and_lagging_replicas_wait_for_the_complete_one() {
     let short = used_bytes(&segment);
     cluster.nodes[1].kill();
     publish(&client, 30..100).await;
-    // One entry per event, after the group's five initial entries and the leader's first.
+    // The log has the Raft group's five initial entries, the leader's first entry, and one entry
+    // per event.
     until("the durable index being recorded", || async {
         durable_index(&cluster.nodes[0].data_dir, group) >= 5 + 1 + 100
     })

@@ -1,4 +1,4 @@
-//! A deposed leader that has not noticed yet must not report a stale end offset.
+//! A leader that has not yet noticed that it was deposed must not report a stale end offset.
 
 use std::time::Duration;
 

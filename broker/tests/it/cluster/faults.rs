@@ -50,7 +50,8 @@ impl Publisher {
         outcomes
     }
 
-    /// Like `outcomes`, and asserts that every event was acknowledged and can be read.
+    /// Returns the outcome of each event, after asserting that all were acknowledged and can be
+    /// read.
     async fn all_kept(self, client: &Client) -> BTreeMap<u32, Result<Ack, SendError>> {
         let outcomes = self.outcomes().await;
         let failed: Vec<_> = outcomes.iter().filter(|(_, outcome)| outcome.is_err()).collect();

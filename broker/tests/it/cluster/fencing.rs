@@ -1,4 +1,4 @@
-//! After `cluster recover` no id is issued again, and returning nodes cannot split the cluster.
+//! After `cluster recover`, no id is reused, and returning nodes cannot cause a split brain.
 
 use std::path::Path;
 
@@ -18,7 +18,8 @@ async fn try_recover(clients: &Clients, topic: &str, from_node_id: u64) -> Resul
     clients.cluster().recover(request).await.map(drop)
 }
 
-/// Retries until the old leader has noticed that it has no majority.
+/// Retries the recovery until it succeeds. It is rejected until the old leader notices that it has
+/// no majority.
 async fn recover(clients: &Clients, topic: &str, from: u64) {
     until("the recovery", || async { try_recover(clients, topic, from).await.is_ok() }).await;
 }
@@ -92,7 +93,7 @@ async fn assert_holds(clients: &Clients, topic: &str, expected: &[String]) {
     .await;
 }
 
-/// Waits until a replica of a Raft group has been set aside with `value` in its log.
+/// Waits until the `set-aside` directory holds a replica of the Raft group with `value` in its log.
 async fn assert_set_aside(data_dir: &Path, raft_group: u64, value: &str) {
     let entries = |dir: &Path| std::fs::read_dir(dir).into_iter().flatten().flatten();
     let contains = |bytes: Vec<u8>| bytes.windows(value.len()).any(|it| it == value.as_bytes());
@@ -119,7 +120,7 @@ async fn old_majority_that_restarts_acknowledges_nothing_that_is_lost() {
     nodes.run(2).await;
     recover(&nodes.clients(2), METADATA, 3).await;
     recover(&nodes.clients(2), "orders", 3).await;
-    // The fences must come from the recovered node's disk.
+    // Restart the recovered node, so that it must load the fences from its disk.
     nodes.stop(2).await;
     nodes.run(2).await;
 
@@ -180,7 +181,8 @@ async fn partition_recovered_without_the_metadata_fences_its_old_replicas() {
     let is_alive = |node| nodes.broker(0).node().is_alive(node);
     until("the loss being noticed", || async { !is_alive(4) && !is_alive(5) }).await;
     recover(&nodes.clients(0), "orders", 3).await;
-    // From here on the metadata lists the old replicas as removed, which otherwise deletes them.
+    // After this wait the metadata lists the old replicas as removed. Their nodes would normally
+    // delete them, but must set them aside instead.
     let partition = || nodes.broker(0).node().view().topics["orders"].partitions[0].clone();
     until("the new replicas", || async { partition().target.is_empty() }).await;
 

@@ -145,7 +145,7 @@ async fn data_directory_of_the_first_release_opens_with_its_state() {
     }
 }
 
-/// Rewrites a small file with format version 2 and the same payload.
+/// Rewrites a file in the `write_small_file` format with version 2 and the same payload.
 fn make_newer(path: &Path) {
     let bytes = fs::read(path).unwrap();
     let magic = bytes[..8].try_into().unwrap();

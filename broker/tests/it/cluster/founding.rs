@@ -220,7 +220,7 @@ async fn node_recognises_its_own_seed_under_any_host_name() {
         let mut config = quick_config(&dir);
         config.node.seeds.clone_from(&seeds);
         config.listen.internal.clone_from(&own);
-        // It is the same node after a restart.
+        // The second iteration checks that the node keeps its id after a restart.
         for _ in 0..2 {
             let broker = Broker::start(config.clone()).await.unwrap();
             soon("a cluster of one", broker.wait_ready()).await;

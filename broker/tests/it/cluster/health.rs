@@ -1,4 +1,5 @@
-//! Health checks and readiness are true at the moment when an operator's script relies on them.
+//! Health checks and readiness reflect the current state, so that an operator's script can act on
+//! them immediately.
 
 use std::sync::Arc;
 
@@ -106,7 +107,8 @@ async fn partition_without_a_majority_does_not_keep_a_node_unready() {
     let raft_group = create_in_small_segments(&nodes, 3).await;
     until_safe(&nodes.clients(0)).await;
     nodes.stop_all().await;
-    // Most nodes of `orders` run but have lost its data, and two partitions of `pairs` need node 3.
+    // `orders` has no majority: node 3 stays down, and node 2 runs but has lost its replica. Two
+    // partitions of `pairs` also need node 3.
     std::fs::remove_dir_all(nodes.group_dir(1, raft_group)).unwrap();
     nodes.run(0).await;
     nodes.run(1).await;

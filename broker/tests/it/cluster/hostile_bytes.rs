@@ -37,7 +37,7 @@ const CONTINUATION: u8 = 9;
 const END_HEADERS: u8 = 4;
 const PADDED: u8 = 8;
 
-/// A frame whose header claims `claimed` bytes of payload.
+/// Encodes a frame whose header declares `claimed` bytes, regardless of the payload's length.
 fn lying_frame(claimed: u32, kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let mut frame = claimed.to_be_bytes()[1..].to_vec();
     frame.extend([kind, flags]);
@@ -50,8 +50,8 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     lying_frame(u32::try_from(payload.len()).unwrap(), kind, flags, stream, payload)
 }
 
-/// Literal header fields without indexing (RFC 7541, 6.2.2); names and values of less than 127
-/// bytes.
+/// Encodes literal header fields without indexing (RFC 7541, 6.2.2). Names and values must be
+/// shorter than 127 bytes.
 fn fields(of: &[(&str, &str)]) -> Vec<u8> {
     let mut block = Vec::new();
     for text in of.iter().flat_map(|(name, value)| [("\0", *name), ("", *value)]) {

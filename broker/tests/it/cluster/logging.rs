@@ -1,4 +1,4 @@
-//! What the binary writes to its log.
+//! Filtering of the broker's log output with `RUST_LOG`.
 
 use highwater_testing::free_address;
 

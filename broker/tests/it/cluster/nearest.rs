@@ -42,7 +42,7 @@ async fn create(cluster: &Processes, client: &Client, replicas: u32) -> (usize, 
 }
 
 async fn subscribe(client: &Client, index: usize) -> Events {
-    // As short as the broker's heartbeat interval of a few seconds allows.
+    // The heartbeat timeout is as short as the broker's heartbeat interval (a few seconds) allows.
     let consumer = client.consumer(TOPIC).rack(format!("rack-{index}"));
     soon("subscribing", consumer.heartbeat_timeout(Duration::from_secs(12)).subscribe())
         .await

@@ -281,7 +281,7 @@ pub(crate) struct Stamp {
     pub(crate) sequence: i32,
 }
 
-/// A batch of one record from an idempotent producer.
+/// Builds a batch of one record from an idempotent producer.
 pub(crate) fn stamped(stamp: Stamp, value: &[u8]) -> bytes::Bytes {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.set_producer(stamp.id, stamp.epoch, stamp.sequence);
@@ -306,8 +306,8 @@ impl ProduceStream {
     }
 }
 
-/// For tests that keep publishing large batches to one leader: on a busy machine, syncing a full
-/// segment can outlast the short election timeout.
+/// Raises the election timeout, for tests that keep publishing large batches to one leader. On a
+/// busy machine, syncing a full segment can outlast the usual short timeout.
 pub(crate) fn stable_leaders(config: &mut Config) {
     config.raft.election_ticks = 30;
 }

@@ -128,7 +128,8 @@ async fn send(cluster: &Processes, client: &Client, stamp: Stamp) -> Result<i64,
     .await
 }
 
-/// Breaks with the offset or the reason of a final error. Continues if the attempt can be retried.
+/// Sends the batch once. Returns `Break` with the offset or the reason code of a permanent error,
+/// and `Continue` if the attempt can be retried.
 async fn try_send(
     clients: &Clients,
     batch: v1::ProduceBatch,
@@ -299,7 +300,8 @@ async fn nodes_starting_with_stale_metadata_fail_no_producer_or_consumer() {
     let mut cluster = Processes::start(&[]).await;
     let client = cluster.client().await;
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(1)).await.unwrap();
-    // A node starts with the metadata of an earlier start. Make that contain the old topic.
+    // A node starts from the metadata saved during an earlier run. Restart all nodes twice, so that
+    // this metadata contains the topic that is deleted below.
     for _ in 0..2 {
         (0..3).for_each(|index| restart(&mut cluster, index));
         cluster.run_all().await;

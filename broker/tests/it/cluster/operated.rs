@@ -1,4 +1,4 @@
-//! What operations tools see of a node: scraped metrics and service manager notifications.
+//! Integration with operations tools: scraped metrics and service manager notifications.
 
 use highwater_client::{Client, GroupOffset};
 use highwater_testing::free_address;

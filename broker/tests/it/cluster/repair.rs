@@ -109,8 +109,8 @@ async fn damaged_replica_does_not_lead_though_its_log_is_the_longest() {
     let corrupted = &files[files.len() - 2];
     corrupt(corrupted, 128 + 200_000);
     std::fs::remove_file(corrupted.with_extension("index")).unwrap();
-    // On a busy machine a summary may already cover the segment. The log would then open without
-    // scanning it, and only the scrubber would find the corruption.
+    // On a busy machine, the summary file `sealed` may already cover the segment. The log would
+    // then open without scanning the segment, and only the scrubber would find the corruption.
     _ = std::fs::remove_file(dir.join("sealed"));
     nodes.run(victim).await;
     nodes.run(behind).await;
@@ -118,7 +118,8 @@ async fn damaged_replica_does_not_lead_though_its_log_is_the_longest() {
         nodes.broker(behind).node().replica(group).is_some()
     })
     .await;
-    // Its longer log would win an election, so check for a while that no leader emerges.
+    // The damaged replica's longer log would win an election, so check for a while that no leader
+    // emerges.
     for _ in 0..30 {
         for index in [victim, behind] {
             let replica = nodes.broker(index).node().replica(group);

@@ -1,4 +1,5 @@
-//! Access changes on a cluster: nodes that miss them, and changes that race.
+//! Changes to users and permissions on a cluster, including concurrent changes and nodes that miss
+//! a change.
 
 mod model;
 mod rig;
@@ -71,7 +72,7 @@ async fn node_that_missed_auth_on_does_not_stay_open() {
     let anonymous = async |rig: &Rig| {
         rig.access(2).get_auth(v1::GetAuthRequest {}).await.map(drop).map_err(|it| it.code())
     };
-    // It is down before the first user exists.
+    // Case 1: the node goes down before the first user exists.
     rig.nodes.stop(2).await;
     rig.set_reachable(2, false);
     rig.enforce("ada").await;
@@ -80,7 +81,7 @@ async fn node_that_missed_auth_on_does_not_stay_open() {
     rig.set_reachable(2, true);
     until("the denial", || async { anonymous(&rig).await == Err(Code::Unauthenticated) }).await;
 
-    // It is cut off while the cluster is open and has an administrator.
+    // Case 2: the node is cut off while authorization is off but an administrator exists.
     let admin = rig.socket(0).await;
     admin.set_auth(Auth::Open).await.unwrap();
     until("the open cluster", || async { anonymous(&rig).await.is_ok() }).await;

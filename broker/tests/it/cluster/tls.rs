@@ -214,7 +214,7 @@ async fn only_a_node_itself_can_send_raft_messages_in_its_name() {
     };
     let _stream = intruder(Some(&second)).exchange_as(own, evil()).await.expect("it is a member");
 
-    // Calls in the name of another node, and of another cluster.
+    // Calls that claim to come from another node or another cluster are rejected.
     let channel = intruder(Some(&second)).connect().await.unwrap();
     let mut calls = NodeServiceClient::new(channel);
     for (cluster, node, is_accepted) in [

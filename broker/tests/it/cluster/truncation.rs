@@ -1,5 +1,5 @@
-//! A recovery from a replica that lacks the last events: no reader skips the events that then take
-//! their offsets.
+//! Recovery from a replica that lacks the last events. New events then reuse the lost offsets, and
+//! no reader may skip them.
 
 mod http;
 
@@ -138,7 +138,7 @@ async fn subscription_beyond_the_new_end_continues_there() {
 #[test]
 fn subscription_that_returns_after_the_log_has_grown_past_it_rereads_those_offsets() {
     let cluster = Runtime::new().unwrap();
-    // Runs only within `block_on`, so the consumer is suspended during the recovery.
+    // This runtime runs only within `block_on`, so the consumer is suspended during the recovery.
     let consumer = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let mut scenario = cluster.block_on(Scenario::start());
     let mut events = consumer.block_on(subscribe_and_read_ten(scenario.servers()));
@@ -195,7 +195,7 @@ async fn running_group_member_gets_the_events_that_took_its_offsets() {
     scenario.nodes.stop_all().await;
 }
 
-/// OffsetForLeaderEpoch: the error code, the epoch and its end offset.
+/// Sends OffsetForLeaderEpoch. Returns the error code, the epoch and its end offset.
 async fn epoch_end(conn: &mut KafkaConnection, current: i32, epoch: i32) -> (i16, i32, i64) {
     let partition = OffsetForLeaderPartition::default()
         .with_current_leader_epoch(current)
@@ -234,7 +234,7 @@ async fn kafka_client_is_fenced_and_finds_where_its_epoch_ends() {
     assert_eq!(epoch_end(&mut conn, new, new + 1).await, (0, -1, -1));
     assert_eq!(epoch_end(&mut conn, new + 1, old).await.0, 6, "this node may be deposed");
     assert_eq!(conn.produce_as(producer, 1).await, (0, 12), "the recovery lost this producer");
-    // Any node forwards the native request.
+    // The equivalent gRPC request works at any node, which forwards it to the leader.
     for index in 0..3 {
         let servers = scenario.nodes.config(index).listen.client.clone();
         let admin = Client::builder().servers(servers).connect().await.unwrap().admin();

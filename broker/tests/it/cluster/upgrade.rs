@@ -49,7 +49,7 @@ async fn nodes_are_upgraded_one_after_the_other_and_the_level_rises_with_the_las
     assert!(!acknowledged.is_empty());
     let found = values(&nodes.fetch_all(0, "orders").await);
     let mut rest = found.iter();
-    // An event whose acknowledgement was lost may lie between them.
+    // The log may also contain events whose acknowledgement was lost.
     for value in &acknowledged {
         assert!(rest.any(|found| found == value), "{value} is lost or out of order: {found:?}");
     }

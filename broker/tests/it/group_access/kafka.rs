@@ -1,4 +1,4 @@
-//! A user's Kafka requests about groups. Each concerns partition 0 of its topics.
+//! Kafka requests about consumer groups, sent as one user. All use partition 0 of their topics.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
@@ -37,7 +37,7 @@ fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
 }
 
-/// Encodes version 0 of a message that consumers exchange.
+/// Encodes version 0 of a consumer protocol message: a subscription or an assignment.
 fn encode(message: &impl Encodable) -> Bytes {
     let mut encoded = BytesMut::new();
     encoded.put_i16(0);
@@ -45,7 +45,7 @@ fn encode(message: &impl Encodable) -> Bytes {
     encoded.freeze()
 }
 
-/// User data that names the topics, as the sticky assignor's does.
+/// Returns user data that contains the topic names, like that of Kafka's sticky assignor.
 fn user_data(topics: &[&str], is_present: bool) -> Option<Bytes> {
     is_present.then(|| topics.join(",").into())
 }
@@ -110,7 +110,8 @@ impl User {
         response.topics.iter().map(|topic| topic.partitions[0].error_code).collect()
     }
 
-    /// Returns the group's error code, and each topic's name, offset and error code.
+    /// Sends OffsetFetch. Returns the group's error code, and each topic's name, offset and error
+    /// code.
     pub(super) async fn kafka_fetch(
         &mut self,
         version: i16,
@@ -150,7 +151,8 @@ impl User {
         (response.error_code, rows.collect())
     }
 
-    /// Returns each topic's error code, or the group's.
+    /// Sends OffsetDelete. Returns each topic's error code, or the group's if the whole request
+    /// fails.
     pub(super) async fn kafka_delete_offsets(
         &mut self,
         group: &str,
@@ -234,7 +236,8 @@ impl User {
         call!(self, ConsumerGroupHeartbeat, 1, request)
     }
 
-    /// Sends each request of a member with an ID that the group never issued; returns the codes.
+    /// Sends every kind of member request with a member ID that the group never issued. Returns the
+    /// error codes.
     pub(super) async fn requests_of_an_unknown_member(
         &mut self,
         group: &str,

@@ -40,7 +40,7 @@ impl User {
         request
     }
 
-    /// Returns the status code and the body.
+    /// Sends an HTTP request. Returns the status code and the body.
     pub(super) async fn http(&self, method: &str, path: &str, body: &str) -> (u16, String) {
         let mut head = format!("host: localhost\r\nauthorization: {}\r\n", self.authorization);
         if path.starts_with("/v1/") {

@@ -19,7 +19,8 @@ use crate::access::{PASSWORD, SecuredBroker};
 const SHA_256: i8 = 1;
 pub(crate) const SHA_512: i8 = 2;
 
-/// The request that sets a password for some mechanisms and deletes others.
+/// Builds a request that sets passwords for the mechanisms in `set` and deletes the credentials of
+/// those in `deleted`.
 pub(crate) fn alter_scram_request(
     user: &str,
     set: &[(i8, &str)],
@@ -66,7 +67,8 @@ async fn alter_scram(admin: &mut KafkaConnection, set: &[(i8, &str)], deleted: &
     response.results[0].error_code
 }
 
-/// A session of "shop" for each of PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512 that takes `password`.
+/// Logs in as "shop" with PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512. Returns a connection for each
+/// mechanism that accepts `password`.
 async fn sessions(secured: &SecuredBroker, password: &str) -> [Option<KafkaConnection>; 3] {
     let mut sessions = [None, None, None];
     for (session, mechanism) in sessions.iter_mut().zip(PASSWORD_MECHANISMS) {

@@ -1,4 +1,4 @@
-//! Fetch: when a wait ends, and that every partition's position is validated.
+//! Kafka's Fetch API: long polling, size limits and the validation of every partition's offset.
 
 use super::*;
 
@@ -33,7 +33,7 @@ impl KafkaConnection {
     }
 }
 
-/// The base offsets of a partition's batches.
+/// Returns the base offsets of a partition's batches.
 fn base_offsets(found: &PartitionData) -> Vec<i64> {
     assert_eq!(found.error_code, 0);
     let (mut rest, mut offsets) = (found.records.clone().unwrap(), Vec::new());

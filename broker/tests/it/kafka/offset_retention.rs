@@ -1,4 +1,4 @@
-//! How long committed offsets are kept for a consumer that uses `assign()` and never joins.
+//! Retention of committed offsets for a consumer that uses `assign()` and never joins its group.
 
 use std::time::Duration;
 

@@ -12,16 +12,16 @@ use crate::access::{PASSWORD, SecuredBroker};
 
 pub(crate) const PASSWORD_MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 
-/// How a login failed.
+/// The ways in which a login can fail.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// With SASL_AUTHENTICATION_FAILED and this message.
+    /// The broker returned SASL_AUTHENTICATION_FAILED with this message.
     Rejected(String),
     /// The broker closed the connection without a response.
     Closed,
 }
 
-/// A connection that has chosen a mechanism.
+/// A connection that has completed the SASL handshake.
 pub(crate) struct Sasl {
     pub(crate) conn: KafkaConnection,
     mechanism: &'static str,
@@ -50,7 +50,7 @@ impl Sasl {
         Self { conn, mechanism, handshake_version }
     }
 
-    /// Sends a token and returns the broker's.
+    /// Sends a SASL token and returns the token in the broker's response.
     pub(crate) async fn exchange(&mut self, token: &str) -> Result<String, Failure> {
         let conn = &mut self.conn;
         if self.handshake_version == 0 {
@@ -231,7 +231,8 @@ async fn clients_that_retry_an_old_password_do_not_lock_out_the_new_one() {
     let log_in = async |mechanism, password| {
         Sasl::start(&secured.broker, mechanism, 1).await.log_in("shop", password).await
     };
-    // Each retries often enough to empty the bucket of this address, and then keeps retrying.
+    // Each old client retries until it has used up this address's allowance of failed logins, and
+    // then keeps retrying.
     let (failures, mut counted) = tokio::sync::watch::channel([0; 3]);
     let retry = async |index: usize| {
         loop {

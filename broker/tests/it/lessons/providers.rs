@@ -1,4 +1,4 @@
-//! Identity providers, and the tokens that they sign.
+//! Authentication with tokens from an OIDC identity provider.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ struct Provider {
     authority: Authority,
     pair: Ed25519KeyPair,
     pages: Arc<Mutex<Pages>>,
-    /// The heads of the requests received.
+    /// The request line and headers of each request received.
     received: Arc<Mutex<Vec<String>>>,
     dir: TempDir,
 }
@@ -104,7 +104,7 @@ impl Provider {
         self.sign("one", &claims)
     }
 
-    /// A token that is valid for a long time.
+    /// Signs a long-lived token for "shop" with the key id `kid`.
     fn token_of_key(&self, kid: &str) -> String {
         let claims = json!({"iss": self.issuer, "aud": "highwater", "sub": "shop", "exp": NEVER});
         self.sign(kid, &claims)
@@ -226,7 +226,8 @@ enum Outcome {
     Retriable,
 }
 
-/// Presents a token over gRPC, HTTP and Kafka's protocol, which must agree.
+/// Presents a token over gRPC, HTTP and Kafka. Asserts that all have the same outcome, and returns
+/// it.
 async fn present(secured: &SecuredBroker, token: &str) -> Outcome {
     let grpc = async {
         let mut request = tonic::Request::new(highwater_proto::v1::GetClusterRequest::default());

@@ -1,4 +1,4 @@
-//! What responses reveal about topics, and about the caller's permissions.
+//! Tests what responses reveal about hidden topics and about the caller's permissions.
 
 use futures::StreamExt;
 use highwater_client::Start;

@@ -1,4 +1,4 @@
-//! Every operation on topics and the cluster, under every ACL for a single operation.
+//! Runs every request about topics and the cluster under each single-operation ACL.
 
 use highwater_proto::v1;
 use highwater_proto::v1::topic_service_plan_request::Change;
@@ -25,9 +25,10 @@ use crate::harness::{position, record, start};
 /// Requests that need the same permission.
 struct Row {
     calls: &'static [Call],
-    /// The rules of which each alone allows them.
+    /// Any one of these rules allows the calls.
     allowed_by: &'static [Rule],
-    /// The operations whose denial overrides ALL on the topic. `None` if ALL is not enough.
+    /// Denying any of these operations blocks the calls despite ALL on the topic. `None` if ALL on
+    /// the topic does not allow them.
     blocked_by: Option<&'static [Op]>,
 }
 
@@ -148,7 +149,7 @@ const TOPIC_OPERATIONS: [Op; 8] =
 const CLUSTER_OPERATIONS: [Op; 6] =
     [Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs];
 
-/// Kinds of resources in requests for configuration.
+/// Kafka's resource types in configuration requests.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const INVALID_REQUEST: i16 = 42;
@@ -264,7 +265,7 @@ enum Call {
     ConsoleNodes,
 }
 
-/// The response to a gRPC call, or `None` if it was denied. Any other error fails the test.
+/// Returns the response to a gRPC call, or `None` if it was denied. Any other error fails the test.
 #[track_caller]
 fn unless_denied<T>(outcome: Result<tonic::Response<T>, Status>) -> Option<T> {
     match outcome {
@@ -274,12 +275,13 @@ fn unless_denied<T>(outcome: Result<tonic::Response<T>, Status>) -> Option<T> {
     }
 }
 
-/// Whether a call that makes no sense on a single node got past authorization.
+/// Returns whether a call passed authorization. Used for calls that cannot succeed on a single
+/// node.
 fn was_considered<T>(outcome: Result<T, Status>) -> bool {
     !outcome.is_err_and(|status| status.code() == Code::PermissionDenied)
 }
 
-/// Whether a result is `allowed`. Unless it is that or `denied`, the test fails.
+/// Returns whether `found` equals `allowed`. Panics if it is neither `allowed` nor `denied`.
 #[track_caller]
 fn is<T: PartialEq + std::fmt::Debug + Copy>(found: T, allowed: T, denied: T) -> bool {
     assert!(found == allowed || found == denied, "{found:?}");

@@ -1,4 +1,4 @@
-//! Structured reads of batches that expand a lot.
+//! Reading highly compressed batches as structured records, which the broker must decompress.
 
 use highwater_proto::batch::{BatchBuilder, Compression};
 

@@ -24,7 +24,7 @@ impl Site {
     }
 }
 
-/// The text of a page without its markup.
+/// Returns the text of a page without its markup.
 fn text(page: &str) -> String {
     let parts = page.split('<').filter_map(|part| part.split_once('>')).map(|(_, text)| text);
     parts.collect::<Vec<_>>().join(" ").split_whitespace().collect::<Vec<_>>().join(" ")

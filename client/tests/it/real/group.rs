@@ -115,8 +115,8 @@ async fn batch_is_acknowledged_only_when_the_next_is_requested() {
         last = batch.events().iter().map(number_of).collect();
         assert!(last.is_disjoint(&done), "{last:?} came twice");
     }
-    // Dropping commits and leaves. The last batch is not committed, because no later one was
-    // requested.
+    // Dropping the stream commits and leaves the group. The last batch is not committed, because no
+    // later one was requested.
     drop(events);
     let mut again = join(member(&client)).await;
     assert_eq!(take(&mut again, last.len()).await, last);
@@ -147,7 +147,7 @@ async fn explicit_acks_commit_up_to_the_first_unacknowledged_event() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client().await;
     create(&client, PARTITIONS).await;
-    // All in partition 0.
+    // Publish all events to partition 0.
     let producer = client.producer(TOPIC).build();
     for number in 0..10u32 {
         let ticket = soon(producer.send_to_partition(0, number.to_string())).await.unwrap();
@@ -213,7 +213,8 @@ async fn partition_is_not_reassigned_while_its_event_is_being_handled() {
     event.ack();
     soon(a.commit()).await.unwrap();
     soon(a.close()).await;
-    // A static member does not leave. The other member gets the partition once the session expires.
+    // A static member does not leave the group on close. The other member gets the partition once
+    // the static member's session expires.
     soon(async {
         while b.partitions().is_empty() {
             assert_eq!(drain(&mut b).await, BTreeSet::new(), "it is done");

@@ -1,5 +1,5 @@
-//! Tests workers whose handlers are slow, hang, panic or always fail, and dead letters that are
-//! hard to write.
+//! Tests workers whose handlers are slow, hang, panic or always fail, and failures to write dead
+//! letters.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -36,7 +36,7 @@ fn placed(order: &str) -> Placed {
 
 /// State shared by the handlers.
 struct Shop {
-    /// Calls so far.
+    /// The number of handler calls so far.
     calls: AtomicU32,
     /// Orders handled successfully.
     done: Mutex<Vec<String>>,

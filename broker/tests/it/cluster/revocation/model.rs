@@ -25,7 +25,7 @@ const ACCOMPLICE: &str = "accomplice";
 enum Fault {
     None,
     CutOff,
-    /// The node is down during the round's changes, and returns without reaching the others.
+    /// The node is down during the round's changes, and is still cut off when it restarts.
     Restart,
 }
 
@@ -48,7 +48,7 @@ struct User {
     /// The valid password and API keys.
     password: Option<String>,
     keys: Vec<String>,
-    /// Those that the current round has revoked.
+    /// The passwords and API keys revoked in the current round.
     revoked: Vec<String>,
 }
 
@@ -62,7 +62,7 @@ impl User {
         let revoked = self.keys.iter().filter(|_| random.random_bool(0.7));
         changes.extend(revoked.cloned().map(Change::RevokeKey));
         match random.random_range(0..8) {
-            // Whatever else happens at the same time, nothing of the user may remain.
+            // Removing a user must leave nothing behind, even with concurrent changes to it.
             0 => changes.extend([Change::SetPassword(password), Change::RemoveUser]),
             1 | 2 => changes.push(Change::SetPassword(password)),
             3 | 4 => changes.push(Change::SetPasswordThroughKafka(password)),
@@ -75,7 +75,8 @@ impl User {
         changes
     }
 
-    /// `new_key` is the key that an `AddKey` returned. `RemoveUser` must come last.
+    /// Applies a change to the model. `new_key` is the key that an `AddKey` returned. `RemoveUser`
+    /// must be applied last.
     fn apply(&mut self, change: Change, new_key: Option<String>) {
         match change {
             Change::AddUser(password) => {
@@ -201,7 +202,8 @@ impl World {
         self.users.iter().flat_map(User::expectations).collect()
     }
 
-    /// No response of the node may contradict the model. A healthy node must also give one.
+    /// Asserts that no response from the node contradicts the model. An unhealthy node may instead
+    /// fail retriably; a healthy one must eventually return the expected outcome.
     async fn check(&self, index: usize, is_healthy: bool) {
         for (credential, expected) in &self.expectations() {
             for protocol in PROTOCOLS {
@@ -218,8 +220,8 @@ impl World {
         }
     }
 
-    /// Administrative commands get no delay at all: they fail as soon as the revocation has
-    /// returned.
+    /// Asserts that no denied API key can grant a permission. Administrative requests have no grace
+    /// period: they must fail as soon as the revocation call has returned.
     async fn abuse_revoked_keys(&self, index: usize) {
         let denied = self.expectations().into_iter().filter(|it| it.1 == Outcome::Denied);
         let keys = denied.filter(|(credential, _)| credential.secret.starts_with("hwk_"));
@@ -261,7 +263,7 @@ impl World {
             self.check(victim, false).await;
         }
 
-        // The commands are still waiting at the faulty node if it rejoins before they time out.
+        // Reconnect the faulty node while those requests may still be pending on it.
         let heal = async {
             tokio::time::sleep(DELAY).await;
             self.check(victim, false).await;
@@ -293,7 +295,7 @@ async fn run_seed(seed: u64) {
     let mut random = SmallRng::seed_from_u64(seed);
     let mut rig = Rig::start(|_| {}).await;
     let root = rig.enforce("root").await;
-    // Every node knows the administrator after this.
+    // Wait until the administrator has propagated to every node.
     tokio::time::sleep(DELAY).await;
     let user = |number| User { name: format!("user-{number}"), ..User::default() };
     let mut world = World { rig, root, users: (0..USERS).map(user).collect() };

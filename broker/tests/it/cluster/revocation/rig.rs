@@ -1,4 +1,5 @@
-//! Three nodes with internal TLS that can be cut off, and clients for all of their protocols.
+//! A test harness: three nodes with internal TLS, each of which can be cut off from the others, and
+//! clients for every protocol.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -27,11 +28,11 @@ use crate::cluster::tls::TestPki;
 use crate::harness::*;
 use crate::kafka::text;
 
-/// `auth.metadata_age_ms_max` of the nodes.
+/// The nodes' `auth.metadata_age_ms_max`: how long a node may serve with stale permissions.
 pub(super) const DELAY: Duration = Duration::from_millis(1_500);
 pub(super) const ADMIN: &str = "admin cluster";
 
-/// A user, and its password or one of its API keys.
+/// A user name with a password or an API key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Credential {
     pub(super) user: String,
@@ -59,7 +60,7 @@ pub(super) enum Protocol {
 
 pub(super) const PROTOCOLS: [Protocol; 3] = [Protocol::Grpc, Protocol::Kafka, Protocol::Http];
 
-/// The response to a request that needs `admin cluster`.
+/// The outcome of a request that needs the `admin cluster` permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Accepted,
@@ -71,14 +72,14 @@ pub(super) enum Outcome {
 
 pub(super) struct Rig {
     pub(super) nodes: Nodes,
-    /// Whether the other nodes reach each node.
+    /// For each node, whether the other nodes can reach it.
     links: Vec<watch::Sender<bool>>,
     _relays: JoinSet<()>,
     _pki: TestPki,
 }
 
 impl Rig {
-    /// Three nodes that are not started yet.
+    /// Configures three nodes without starting them.
     pub(super) async fn prepare(change: impl Fn(&mut Config)) -> Self {
         let mut nodes = Nodes::prepare(|config| {
             config.kafka.listen = Some("127.0.0.1:0".into());
@@ -101,7 +102,7 @@ impl Rig {
         Self { nodes, links, _relays: relays, _pki: pki }
     }
 
-    /// A running cluster without users.
+    /// Starts a cluster without users.
     pub(super) async fn start(change: impl Fn(&mut Config)) -> Self {
         let mut rig = Self::prepare(change).await;
         rig.nodes.run_all().await;
@@ -117,7 +118,7 @@ impl Rig {
         Credential { user: user.to_owned(), secret }
     }
 
-    /// A node that is cut off receives no Raft traffic. Its clients still reach it.
+    /// Cuts a node off from incoming Raft traffic, or reconnects it. Clients can still reach it.
     pub(super) fn set_reachable(&self, index: usize, is_reachable: bool) {
         self.links[index].send_replace(is_reachable);
     }
@@ -127,12 +128,12 @@ impl Rig {
         Client::connect(&format!("unix:{}", path.display())).await.unwrap().admin()
     }
 
-    /// A client that neither retries nor turns to another node.
+    /// Returns a client for one node, without retries or failover.
     pub(super) fn access(&self, index: usize) -> AccessServiceClient<Channel> {
         AccessServiceClient::new(self.nodes.clients(index).channel())
     }
 
-    /// Lists the users through one node.
+    /// Tests a credential by listing the users through one node and protocol.
     pub(super) async fn probe(&self, index: usize, protocol: Protocol, by: &Credential) -> Outcome {
         let broker = self.nodes.broker(index);
         match protocol {
@@ -164,7 +165,7 @@ impl Rig {
         }
     }
 
-    /// Waits until every protocol of a node gives this outcome.
+    /// Waits until `probe` returns `expected` for every protocol of a node.
     pub(super) async fn until(&self, index: usize, by: &Credential, expected: Outcome) {
         for protocol in PROTOCOLS {
             let what = format!("{expected:?} through {protocol:?} on node {}", index + 1);
@@ -204,7 +205,7 @@ async fn kafka_probe(address: SocketAddr, by: &Credential) -> Result<i16, Outcom
     }
 }
 
-/// A connection that has logged in with SASL PLAIN.
+/// Connects and logs in with SASL PLAIN.
 pub(super) async fn kafka_login(
     address: SocketAddr,
     by: &Credential,
@@ -223,7 +224,8 @@ pub(super) async fn kafka_login(
     }
 }
 
-/// Fails if the broker closes the connection.
+/// Sends a Kafka request and returns the response, or `Unavailable` if the broker closes the
+/// connection.
 pub(super) async fn kafka_call(
     stream: &mut TcpStream,
     key: ApiKey,

@@ -1,4 +1,4 @@
-//! HTTP cursors across a recovery. Each is used at all nodes, so also where reads are forwarded.
+//! HTTP cursors across a recovery. Each cursor is used at every node, to cover forwarded reads too.
 
 use serde_json::{Value, json};
 
@@ -13,7 +13,7 @@ impl Scenario {
         self.nodes.broker(index).web_addr().unwrap()
     }
 
-    /// Sends a request until no election is in its way.
+    /// Sends a request, retrying on status 503, which occurs during elections.
     async fn request(
         &self,
         index: usize,
@@ -106,7 +106,7 @@ async fn cursors_report_a_truncation_and_continue_there() {
     assert_eq!(stored.code, 204, "{stored:?}");
     assert_eq!(values_of(&scenario.page(1, "group=billing").await), new_values());
 
-    // A cursor of the released version has no epoch.
+    // Cursors issued by earlier releases contain no leader epoch.
     let (topic_id, _) = lost.split_once('.').unwrap();
     assert_eq!(values_of(&scenario.page(2, &format!("from={topic_id}.11")).await), ["new 11"]);
     scenario.nodes.stop_all().await;

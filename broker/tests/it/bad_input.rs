@@ -167,7 +167,7 @@ async fn oversized_records_batches_and_requests_fail_without_closing_the_connect
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn streams_that_do_not_begin_with_init_end_with_an_error() {
+async fn stream_fails_unless_it_starts_with_exactly_one_init() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -194,7 +194,7 @@ async fn streams_that_do_not_begin_with_init_end_with_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reading_as_a_group_and_too_many_partitions_are_rejected() {
+async fn subscription_with_a_group_or_too_many_partitions_is_rejected() {
     let broker = TestBroker::start_with(|config| config.limits.subscribe_partitions = 2).await;
     let clients = broker.clients();
     clients.create_topic("orders", 3).await;

@@ -166,7 +166,7 @@ async fn nothing_is_sent_without_credit_for_both_bytes_and_records() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stored_batches_overdraw_once_and_may_begin_before_the_position() {
+async fn raw_batch_may_exceed_the_credit_and_start_before_the_position() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -191,7 +191,7 @@ async fn stored_batches_overdraw_once_and_may_begin_before_the_position() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_partitions_of_a_subscription_get_their_turn() {
+async fn subscription_serves_its_partitions_round_robin() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 3).await;

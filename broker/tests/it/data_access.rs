@@ -91,7 +91,7 @@ async fn auto_creation_needs_create_over_kafka_and_publish_elsewhere() {
 }
 
 #[tokio::test]
-async fn long_polls_end_with_the_permission() {
+async fn long_polls_fail_when_the_permission_is_revoked() {
     let secured = SecuredBroker::start().await;
     secured.user("billing", &["consume topic orders"]).await;
     secured.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
@@ -121,7 +121,7 @@ async fn long_polls_end_with_the_permission() {
 }
 
 #[tokio::test]
-async fn http_stream_ends_with_a_problem_only_when_its_own_permission_is_revoked() {
+async fn http_stream_fails_only_when_its_own_permission_is_revoked() {
     let guarded = SecuredBroker::start().await;
     guarded.user("billing", &["consume topic orders", "consume topic bills"]).await;
     let credentials = format!("authorization: Bearer {}\r\n", new_key(&guarded, "billing").await);

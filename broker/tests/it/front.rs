@@ -309,7 +309,7 @@ async fn silent_connection_times_out_and_frees_its_slot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_published_is_there_after_a_restart() {
+async fn published_records_survive_a_restart() {
     let TestBroker { broker, dir } = TestBroker::start().await;
     let clients = Clients::of(broker.client_addr());
     clients.create_topic("orders", 1).await;

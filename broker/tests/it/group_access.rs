@@ -108,7 +108,7 @@ fn join(group: &str, member_id: &str, topics: &[&str]) -> v1::JoinInit {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn response_names_a_topic_exactly_if_the_caller_sees_the_group_and_the_topic() {
+async fn responses_include_a_topic_only_if_the_caller_may_see_group_and_topic() {
     let (secured, mut admin) = start().await;
     let users = users_with_all_combinations(&secured).await;
     let groups = ["idle", "stream", "classic", "kip-848"];
@@ -251,7 +251,7 @@ impl Change {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn offset_changes_exactly_if_the_caller_has_permission_on_the_group_and_the_topic() {
+async fn changing_an_offset_requires_permission_on_group_and_topic() {
     let (secured, admin) = start().await;
     let mut users = users_with_all_combinations(&secured).await;
     seed(&secured, "billing").await;
@@ -316,7 +316,7 @@ async fn member_that_replaces_another_does_not_inherit_hidden_topics() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kafka_offset_requests_succeed_or_fail_by_topic() {
+async fn kafka_offset_requests_are_authorized_per_topic() {
     let (secured, _) = start().await;
     let rules = ["consume group billing", "admin group billing", "consume topic orders*"];
     let mut user = User::add(&secured, "shop", &rules).await;
@@ -438,7 +438,7 @@ async fn consumer_heartbeat_subscribes_to_and_returns_only_visible_topics() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dead_letters_return_only_with_every_permission_and_their_group_hides_with_their_topic() {
+async fn requeuing_dead_letters_needs_all_permissions_and_hidden_topics_hide_their_group() {
     const TOPIC: &str = "payroll.dead-letter";
     const GROUP: &str = "payroll.dead-letter.returned";
     let (secured, mut admin) = start().await;

@@ -121,7 +121,7 @@ async fn member_keeps_its_partitions_across_reconnects_until_its_session_expires
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn second_stream_of_a_member_and_a_second_process_with_its_static_id_fence_the_first() {
+async fn member_is_fenced_by_a_new_stream_with_its_member_id_or_static_id() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 2).await;

@@ -63,7 +63,7 @@ async fn parallel_guesses_are_slowed_down_on_every_protocol() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_wrong_password_counts_once_however_often_it_is_repeated() {
+async fn repeated_wrong_password_counts_as_one_attempt() {
     let secured = SecuredBroker::start().await;
     for protocol in ["gRPC", "HTTP", "PLAIN"] {
         // If each repetition counted as a new guess, most would time out in the throttle's queue.

@@ -13,7 +13,7 @@ fn to(topic: &str, partition: u32, request_id: u64, batch: bytes::Bytes) -> v1::
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn structured_records_come_back_as_they_were_published() {
+async fn structured_records_round_trip() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;

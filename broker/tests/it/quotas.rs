@@ -88,7 +88,7 @@ async fn assert_held_until(requests: Vec<Request<'_>>, release: impl AsyncFnOnce
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn publishing_waits_before_it_writes_until_the_quota_is_raised() {
+async fn throttled_publish_writes_nothing_until_the_quota_is_raised() {
     let (secured, key) = setup().await;
     let echo = |payload: Payload| async move { Ok::<_, ServiceError>(payload) };
     let _pricing = secured.local.service("pricing").answer_raw(echo).await.unwrap();
@@ -191,7 +191,7 @@ async fn event_stream_stops_at_the_quota() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn responses_are_cut_to_the_quota() {
+async fn response_size_is_limited_by_the_quota() {
     const RATE: usize = 10 * EVENT_BYTES;
     let (secured, key) = setup().await;
     fill(&secured, 50).await;
@@ -250,7 +250,7 @@ async fn batch_larger_than_the_quota_is_delivered_in_parts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_long_polls_leave_the_quota_to_other_readers() {
+async fn idle_long_polls_do_not_use_up_the_quota() {
     let (secured, key) = setup().await;
     fill(&secured, 1).await;
     set_quota(&secured, "shop", |it| it.consume_bytes_per_s = Some(1 << 20)).await;
@@ -332,7 +332,7 @@ async fn throttled_request_has_no_effect_once_its_key_is_revoked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn throttled_producer_outlasts_its_timeouts() {
+async fn throttled_producer_does_not_time_out() {
     let (secured, _) = setup().await;
     let (client, _) = secured.with_key("shop").await;
     let timeout = Duration::from_secs(6);

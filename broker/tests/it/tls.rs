@@ -58,7 +58,7 @@ async fn only_a_client_that_trusts_the_ca_connects() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn listener_may_stay_plain_beside_encrypted_ones() {
+async fn plaintext_and_tls_listeners_can_coexist() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new(dir.path(), "authority");
     let issued = authority.issue(dir.path(), "broker", &local());
@@ -146,7 +146,7 @@ async fn every_ca_in_a_bundle_is_trusted_by_broker_and_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn private_key_is_never_part_of_a_message() {
+async fn private_key_never_appears_in_an_error() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new(dir.path(), "authority");
     let issued = authority.issue(dir.path(), "broker", &local());

@@ -12,7 +12,7 @@ fn config(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topic_lives_from_create_to_delete() {
+async fn topic_is_created_described_listed_and_deleted() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     let request = v1::TopicServiceCreateRequest {
@@ -49,7 +49,7 @@ async fn topic_lives_from_create_to_delete() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topic_created_again_is_another_topic() {
+async fn recreated_topic_is_empty_and_has_a_new_id() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     let first = clients.create_topic("orders", 1).await;
@@ -136,7 +136,7 @@ async fn lower_record_size_limit_applies_immediately() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn trim_moves_the_start_and_only_forward() {
+async fn trim_advances_the_log_start_offset() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
@@ -174,7 +174,7 @@ async fn options_list_every_key_with_default_and_bounds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topic_of_many_partitions_is_there_again_after_a_restart() {
+async fn topic_with_many_partitions_survives_a_restart() {
     const PARTITIONS: u32 = 100;
     let TestBroker { broker, dir } = TestBroker::start().await;
     let clients = Clients::of(broker.client_addr());

@@ -5,7 +5,7 @@ use highwater_client::Quota;
 use crate::access::{PASSWORD, SecuredBroker};
 
 #[tokio::test]
-async fn withdrawal_fails_unless_the_permission_is_gone() {
+async fn revoking_a_permission_fails_if_no_rule_matches_or_another_still_grants_it() {
     let secured = SecuredBroker::start().await;
     secured.user("shop", &["consume topic orders.*", "consume topic orders.eu"]).await;
     let admin = secured.local.admin();

@@ -176,7 +176,7 @@ struct Placed {
 const EVENTS: &str = "/v1/topics/orders/events";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn event_is_the_same_through_http_and_for_the_rust_client() {
+async fn http_and_the_rust_client_publish_identical_events() {
     let site = Site::start().await;
     site.broker.clients().create_topic("orders", 1).await;
     let placed = Placed { order: "o-1".into(), note: "Café \"A\"".into() };

@@ -122,7 +122,7 @@ async fn wait_for_compaction(client: &Client, live: &mut Live) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_last_value_of_each_key_stays_through_restarts_and_with_every_codec() {
+async fn compaction_keeps_the_last_value_per_key_across_restarts_and_codecs() {
     let dir = tempfile::tempdir().unwrap();
     let (mut broker, mut client) = start(&dir).await;
     let topic = NewTopic::new(TOPIC)

@@ -84,7 +84,7 @@ async fn each_start_position_resolves_to_the_right_offset() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_partitions_asked_for_are_read() {
+async fn only_the_requested_partitions_are_read() {
     let fake = Fake::start(2, 3).await;
     for partition in 0..3 {
         fake.fill(partition, numbers(0..5));
@@ -101,7 +101,7 @@ async fn only_the_partitions_asked_for_are_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_fault_of_a_stream_leaves_no_gap_and_no_repeat() {
+async fn stream_faults_cause_no_gaps_or_duplicates() {
     let faults = [
         ConsumeFault::Break,
         ConsumeFault::FallSilent,
@@ -164,7 +164,7 @@ async fn consumer_leaves_a_silent_leader_once_another_is_elected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_without_a_leader_is_reported_and_read_when_it_has_one_again() {
+async fn leaderless_partition_is_reported_and_resumes_with_a_new_leader() {
     let fake = Fake::start(2, 1).await;
     fake.fill(0, numbers(0..5));
     let consumer = fake.client().await.consumer(TOPIC).stall_timeout(Duration::from_millis(100));
@@ -270,7 +270,7 @@ async fn buffered_bytes_stay_within_the_credit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_one_by_one_and_in_batches_can_be_mixed() {
+async fn next_and_next_batch_can_be_mixed() {
     let fake = Fake::start(1, 1).await;
     fake.fill(0, numbers(0..30));
     let consumer = fake.client().await.consumer(TOPIC).start(Start::Offset(1));
@@ -286,7 +286,7 @@ async fn events_one_by_one_and_in_batches_can_be_mixed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_that_is_added_is_read_from_its_start() {
+async fn added_partition_is_read_from_its_start() {
     let fake = Fake::start(1, 1).await;
     fake.fill(0, numbers(0..3));
     let servers = fake.servers();
@@ -365,7 +365,7 @@ async fn soak(seed: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_mixture_of_faults_leaves_no_gap_and_no_repeat() {
+async fn random_faults_cause_no_gaps_or_duplicates() {
     for seed in 0..8 {
         println!("seed {seed}");
         soon(soak(seed)).await;

@@ -67,7 +67,7 @@ fn producer_of_small_batches(client: &Client) -> highwater_client::ProducerBuild
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_are_acknowledged_at_their_offsets_and_keys_keep_to_their_partitions() {
+async fn events_with_the_same_key_stay_in_one_partition_and_in_order() {
     let fake = Fake::start(2, 3).await;
     let client = fake.client().await;
     for compression in Compression::ALL {
@@ -93,7 +93,7 @@ async fn events_are_acknowledged_at_their_offsets_and_keys_keep_to_their_partiti
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_fault_of_a_stream_leaves_each_event_in_the_log_once_and_in_order() {
+async fn stream_faults_keep_events_once_and_in_order() {
     let faults = [
         ProduceFault::BreakAfterWrite,
         ProduceFault::BreakBeforeWrite,
@@ -140,7 +140,7 @@ async fn permanently_rejected_batch_fails_alone_and_order_is_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leaders_that_move_are_followed_with_and_without_hints() {
+async fn producer_follows_leader_changes_with_and_without_hints() {
     for hints in [true, false] {
         let fake = Fake::start(3, 1).await;
         fake.world.lock().hints = hints;
@@ -157,7 +157,7 @@ async fn leaders_that_move_are_followed_with_and_without_hints() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_leader_is_replaced_and_a_restarted_one_is_found_again() {
+async fn producer_follows_leader_failure_and_restart() {
     let fake = Fake::start(2, 1).await;
     let producer = producer_of_small_batches(&fake.client().await).build();
     let mut sent = send_numbered(&producer, 0..10).await;
@@ -197,7 +197,7 @@ async fn producer_leaves_a_silent_leader_once_another_is_elected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn send_blocks_at_the_bound_and_resumes_when_there_is_room() {
+async fn send_blocks_at_unacked_bytes_max_and_resumes_when_there_is_room() {
     let fake = Fake::start(1, 1).await;
     let client = fake.client().await;
     let producer = producer_of_small_batches(&client).unacked_bytes_max(10_000).build();
@@ -218,7 +218,7 @@ async fn send_blocks_at_the_bound_and_resumes_when_there_is_room() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_event_larger_than_the_bound_is_admitted_alone() {
+async fn single_event_may_exceed_unacked_bytes_max() {
     let fake = Fake::start(1, 1).await;
     let producer = fake.client().await.producer(TOPIC).unacked_bytes_max(100).build();
     let ack = producer.send("x".repeat(50_000)).await.unwrap();
@@ -256,7 +256,7 @@ async fn timed_out_events_report_their_outcome_and_later_ones_succeed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn evicted_producer_continues_when_nothing_is_in_doubt() {
+async fn evicted_producer_continues_if_all_outcomes_are_known() {
     let fake = Fake::start(1, 1).await;
     let producer = producer_of_small_batches(&fake.client().await).build();
     let mut sent = send_numbered(&producer, 0..10).await;
@@ -269,7 +269,7 @@ async fn evicted_producer_continues_when_nothing_is_in_doubt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn evicted_producer_in_doubt_fails_rather_than_duplicates() {
+async fn evicted_producer_fails_batches_with_unknown_outcome_rather_than_duplicating() {
     let fake = Fake::start(1, 1).await;
     let producer = producer_of_small_batches(&fake.client().await).build();
     let mut sent = send_numbered(&producer, 0..5).await;
@@ -495,7 +495,7 @@ async fn soak(seed: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_mixture_of_faults_keeps_events_once_and_in_order() {
+async fn random_faults_keep_events_once_and_in_order() {
     for seed in 0..8 {
         println!("seed {seed}");
         soon(soak(seed)).await;

@@ -340,7 +340,7 @@ async fn three_nodes_keep_events_once_and_in_order_while_leaders_move() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_nodes_keep_events_once_and_in_order_when_a_leader_vanishes_and_another_restarts() {
+async fn three_nodes_keep_events_once_and_in_order_when_a_leader_crashes_and_another_restarts() {
     let mut cluster = Cluster::start(3).await;
     let client = cluster.client().await;
     create(&client, 2).await;
@@ -366,7 +366,7 @@ async fn three_nodes_keep_events_once_and_in_order_when_a_leader_vanishes_and_an
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_come_back_as_they_were_sent_with_every_codec_and_level_of_acks() {
+async fn events_round_trip_with_every_codec_and_acks_level() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client().await;
     create(&client, 1).await;
@@ -439,7 +439,7 @@ async fn each_start_position_resolves_to_the_right_offset_on_a_real_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_are_administered_and_read_once_from_any_node() {
+async fn admin_calls_and_unary_fetches_work_on_three_nodes() {
     let cluster = Cluster::start(3).await;
     let client = cluster.client().await;
     let admin = client.admin();

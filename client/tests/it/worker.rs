@@ -109,7 +109,7 @@ async fn note(event: Placed, context: Context<Log>) {
 }
 
 #[tokio::test]
-async fn events_with_a_key_are_handled_in_order_and_others_do_not_wait_for_them() {
+async fn events_with_the_same_key_are_handled_in_order_despite_retries() {
     let case = Case::start().await;
     let orders = ["a", "b", "c", "d", "e", "f", "g"];
     case.publish(&orders, 0..30).await;

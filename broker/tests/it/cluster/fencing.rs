@@ -107,7 +107,7 @@ async fn assert_set_aside(data_dir: &Path, raft_group: u64, value: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_majority_that_restarts_acknowledges_nothing_that_is_lost() {
+async fn restarted_old_majority_loses_no_write_acknowledged_after_recovery() {
     let mut nodes = Nodes::start(|_| {}).await;
     let orders = create_on(&nodes, "orders", &[1, 2, 3]).await;
     create_on(&nodes, "untouched", &[1, 2, 3]).await;
@@ -197,7 +197,7 @@ async fn partition_recovered_without_the_metadata_fences_its_old_replicas() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn recovery_from_older_metadata_issues_no_id_again() {
+async fn recovery_from_older_metadata_reuses_no_id() {
     let mut nodes = Nodes::start(|_| {}).await;
     let moved = create_on(&nodes, "moved", &[1]).await;
     settled(&nodes.clients(0)).await;

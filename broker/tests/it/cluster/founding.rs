@@ -232,7 +232,7 @@ async fn node_recognises_its_own_seed_under_any_host_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn seed_lists_that_differ_in_spelling_alone_are_one_list() {
+async fn seed_lists_with_different_names_for_the_same_hosts_match() {
     let mut nodes = Nodes::prepare(|_| {});
     let seeds = nodes.seeds();
     nodes.config(1).node.seeds = seeds.iter().map(|seed| as_localhost(seed)).collect();

@@ -40,7 +40,7 @@ async fn node_that_has_just_died_or_frozen_is_reported_by_the_next_check() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cluster_is_unhealthy_from_a_write_rejected_for_a_full_disk_until_there_is_room() {
+async fn disk_full_error_makes_the_cluster_unhealthy_until_space_is_freed() {
     let (dir, disk) = (tempfile::tempdir().unwrap(), SimDisk::new(1));
     let mut config = quick_config(&dir);
     config.storage.reserve_bytes = 8 << 20;

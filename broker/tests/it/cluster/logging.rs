@@ -16,7 +16,7 @@ async fn logged_with(directives: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn directive_for_a_span_or_a_field_leaves_other_lines_alone() {
+async fn span_and_field_directives_affect_only_matching_lines() {
     let logged = logged_with("info,[Connection]=off").await;
     assert!(logged.contains("stopped"), "{logged}");
     let logged = logged_with("off,[{file_system}]=info").await;

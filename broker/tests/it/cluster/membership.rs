@@ -223,7 +223,7 @@ async fn wiped_node_is_rejected_until_add_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topic_gets_more_partitions_but_never_fewer() {
+async fn partition_count_can_increase_but_not_decrease() {
     let nodes = Nodes::start(|_| {}).await;
     create(&nodes, 1, 2).await;
     let mut watch = nodes.clients(1).cluster();

@@ -140,7 +140,7 @@ async fn add_node_is_rejected_for_a_live_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whether_a_node_may_be_stopped_depends_on_the_others() {
+async fn node_is_unsafe_to_stop_while_another_is_down() {
     let mut nodes = Nodes::start(|_| {}).await;
     create_in_small_segments(&nodes, 3).await;
     safe(&nodes, 0).await;

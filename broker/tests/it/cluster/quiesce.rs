@@ -31,7 +31,7 @@ async fn publish(client: &Client, events: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sleeping_groups_wake_for_publishers_and_when_their_leader_is_gone() {
+async fn quiesced_groups_wake_on_publish_and_on_leader_failure() {
     // Without node-level heartbeats, followers would sleep for 60 election timeouts, 72 seconds
     // here.
     let mut cluster =

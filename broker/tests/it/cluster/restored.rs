@@ -41,7 +41,7 @@ fn offsets(partition: &[(i64, String, String)]) -> Vec<i64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_come_back_at_their_offsets_on_every_replica() {
+async fn restored_records_keep_their_offsets_on_every_replica() {
     let mut cluster = Processes::start(&["--set=raft.tick_ms=30"]).await;
     let client = cluster.client().await;
     let admin = client.admin();

@@ -67,7 +67,7 @@ async fn node_that_is_cut_off_stops_serving_until_it_rejoins() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_that_missed_auth_on_does_not_stay_open() {
+async fn node_that_missed_enabling_auth_rejects_anonymous_clients() {
     let mut rig = Rig::start(|_| {}).await;
     let anonymous = async |rig: &Rig| {
         rig.access(2).get_auth(v1::GetAuthRequest {}).await.map(drop).map_err(|it| it.code())
@@ -106,7 +106,7 @@ async fn cluster_without_users_serves_without_a_metadata_majority() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn concurrent_changes_through_all_nodes_keep_every_limit() {
+async fn limits_hold_under_concurrent_changes_through_all_nodes() {
     let mut rig = Rig::start(|config| {
         config.limits.topics = 4;
         config.auth_metadata_age_ms_max = 60_000;

@@ -169,7 +169,7 @@ fn vote(nodes: &Nodes, from: u64, to: u64, term: u64) -> internal::PeerBatch {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_node_itself_can_send_raft_messages_in_its_name() {
+async fn raft_messages_that_impersonate_a_node_are_rejected() {
     let pki = TestPki::new();
     let foreign = TestPki::new();
     let mut nodes = pki.three().await;

@@ -125,7 +125,7 @@ async fn expect_truncation(events: &mut Events) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn subscription_beyond_the_new_end_continues_there() {
+async fn subscription_beyond_the_new_end_resumes_at_the_truncation_point() {
     let mut scenario = Scenario::start().await;
     let mut events = subscribe_and_read_ten(scenario.servers()).await;
     scenario.recover().await;
@@ -176,7 +176,7 @@ async fn committed_offsets_beyond_the_truncation_are_rewound_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn running_group_member_gets_the_events_that_took_its_offsets() {
+async fn running_group_member_receives_new_events_at_reused_offsets() {
     let mut scenario = Scenario::start().await;
     let client = Client::builder().servers(scenario.servers()).connect().await.unwrap();
     let mut events = client.consumer("orders").group("billing").subscribe().await.unwrap();
@@ -246,7 +246,7 @@ async fn kafka_client_is_fenced_and_finds_where_its_epoch_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn late_commit_of_a_truncated_record_counts_only_up_to_the_truncation() {
+async fn late_commit_of_a_truncated_offset_is_clamped_to_the_truncation_point() {
     let mut scenario = Scenario::start().await;
     let (_, old) = scenario.connect_to_leader().await;
     scenario.recover().await;

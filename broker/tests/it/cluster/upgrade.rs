@@ -24,7 +24,7 @@ async fn restart(nodes: &mut Nodes, index: usize, level: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_are_upgraded_one_after_the_other_and_the_level_rises_with_the_last() {
+async fn feature_level_rises_after_the_last_node_is_upgraded() {
     let mut nodes = Nodes::start(|_| {}).await;
     create(&nodes, 1, 3).await;
     let mut acknowledged = Vec::new();

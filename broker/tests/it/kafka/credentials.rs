@@ -88,7 +88,7 @@ async fn assert_ends(session: Option<KafkaConnection>) {
 }
 
 #[tokio::test]
-async fn password_change_for_one_mechanism_ends_the_old_password_everywhere() {
+async fn password_change_for_one_mechanism_revokes_the_old_password_for_all() {
     let secured = SecuredBroker::start().await;
     secured.user("shop", &[]).await;
     let mut admin = as_admin(&secured).await;
@@ -118,7 +118,7 @@ async fn both_mechanisms_are_set_together_and_deleted_separately() {
 }
 
 #[tokio::test]
-async fn invalid_acls_fail_one_by_one_and_a_filter_returns_what_it_removed() {
+async fn invalid_acls_fail_individually_and_deletion_returns_the_removed_acls() {
     let secured = SecuredBroker::start().await;
     let mut admin = as_admin(&secured).await;
     let valid = AclCreation::default()

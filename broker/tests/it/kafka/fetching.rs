@@ -83,7 +83,7 @@ async fn backlog_is_returned_immediately_even_if_whole_batches_fall_short_of_min
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wait_gathers_batches_of_all_partitions_until_min_bytes() {
+async fn fetch_waits_for_min_bytes_across_all_partitions() {
     let broker = start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 2).await;

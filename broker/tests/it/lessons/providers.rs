@@ -305,7 +305,7 @@ async fn logins_with_unknown_keys_share_a_refresh() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_are_fetched_as_kubernetes_requires_with_the_current_token() {
+async fn key_requests_send_the_current_bearer_token_as_kubernetes_requires() {
     let provider = Provider::start().await;
     let token_file = provider.dir.path().join("token");
     std::fs::write(&token_file, "first\n").unwrap();
@@ -324,7 +324,7 @@ async fn keys_are_fetched_as_kubernetes_requires_with_the_current_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_are_fetched_through_the_proxy_of_the_environment() {
+async fn keys_are_fetched_through_the_proxy_in_https_proxy() {
     let provider = Provider::start().await;
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let settings = [

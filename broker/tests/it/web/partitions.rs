@@ -66,7 +66,7 @@ async fn group_that_started_at_the_end_misses_nothing_in_added_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cursor_grows_beyond_the_limit_for_new_cursors() {
+async fn existing_cursor_may_exceed_the_partition_limit_for_new_cursors() {
     let site = site_with_one_partition().await;
     let next = site.page_of(EVENTS).await["next"].as_str().unwrap().to_owned();
     grow(&site, 257).await;

@@ -125,7 +125,7 @@ async fn batch_is_acknowledged_only_when_the_next_is_requested() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_share_and_a_member_that_leaves_hands_over_without_repetition() {
+async fn members_share_partitions_and_leaving_causes_no_redelivery() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client().await;
     create(&client, PARTITIONS).await;

@@ -78,7 +78,7 @@ async fn running_member_reads_a_recreated_topic_from_its_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_commit_includes_the_event_that_was_just_handled() {
+async fn commit_includes_the_event_that_was_just_handled() {
     let (_broker, client) = one_broker(1).await;
     publish(&client, "event", 10).await;
     let mut events = join(&client).await;

@@ -96,7 +96,7 @@ async fn handle_order(event: Placed, context: Context<Shop>) -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_handler_may_take_longer_than_the_progress_timeout_and_runs_once() {
+async fn handler_that_outlasts_the_progress_timeout_runs_once() {
     let (_broker, client) = one_broker(2).await;
     publish(&client, &placed("job")).await;
     let shop = Shop::new();
@@ -242,7 +242,7 @@ fn large(order: &str, room: usize) -> Record {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_event_near_the_size_limit_becomes_a_dead_letter_with_fewer_headers() {
+async fn event_near_the_size_limit_is_dead_lettered_with_fewer_headers() {
     let (broker, client) = one_broker(1).await;
     let rooms = [0, 60, 100, 200, 4_400];
     let producer = client.producer(TOPIC).build();

@@ -70,7 +70,7 @@ async fn expect_new_values(stream: &mut Stream) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cursors_report_a_truncation_and_continue_there() {
+async fn cursors_report_a_truncation_and_resume_at_the_truncation_point() {
     let mut scenario = Scenario::start().await;
     let (kept, lost) = (scenario.cursor_after(5).await, scenario.cursor_after(10).await);
     scenario.recover().await;

@@ -67,7 +67,7 @@ struct Buckets {
 #[derive(Clone, Copy)]
 struct Rate {
     burst: u32,
-    /// The time in which one token is added.
+    /// The time it takes to refill one token.
     interval: Duration,
 }
 

@@ -138,7 +138,7 @@ pub struct TopicConfig {
     pub segment_ms: u64,
     /// Largest record, in bytes.
     pub record_bytes_max: u32,
-    /// Codec to store with; `None`: the publisher's.
+    /// The codec of stored batches; `None` keeps the publisher's codec.
     pub compression: Option<Compression>,
     /// Whether only the last record of each key is kept.
     pub compact: bool,

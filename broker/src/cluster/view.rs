@@ -80,7 +80,7 @@ pub struct PartitionView {
 }
 
 impl PartitionView {
-    /// Returns the replica assigned to a node. Of several, the newest supersedes the others.
+    /// Returns the replica assigned to a node, or the newest one if there are several.
     pub fn assigned_to(&self, node: NodeId) -> Option<ReplicaId> {
         let all = self.replicas.iter().chain(&self.target).chain(&self.leaving);
         all.filter(|(_, on)| *on == node).map(|(id, _)| *id).max()

@@ -33,11 +33,11 @@ pub(super) struct Key {
     pub(super) get: fn(&Config) -> String,
 }
 
-/// What a bound address takes.
+/// The accepted values of a bind address.
 pub(super) const ADDRESS_VALUES: &str = "HOST:PORT; port 0 picks a free port";
-/// What an advertised address takes.
+/// The accepted values of an advertised address.
 pub(super) const ADVERTISE_VALUES: &str = "HOST:PORT, or auto: the bound address";
-/// What `listeners.NAME.tls` takes.
+/// The accepted values of `listeners.NAME.tls`.
 pub(super) const LISTENER_TLS_VALUES: &str = "auto: as tls.* says, or off";
 
 macro_rules! number {
@@ -563,7 +563,7 @@ fn parse_plain(text: &str) -> Result<bool, String> {
     }
 }
 
-/// What [`parse_plain`] reads.
+/// Formats a listener's TLS setting; the inverse of [`parse_plain`].
 pub(super) fn show_tls(listener: &NamedListener) -> &'static str {
     if listener.is_plain { "off" } else { "auto" }
 }
@@ -644,7 +644,7 @@ fn parse_listen(text: &str) -> Option<String> {
     }
 }
 
-/// What [`parse_listen`] reads.
+/// Formats an optional bind address; the inverse of [`parse_listen`].
 fn show_listen(value: &Option<String>) -> String {
     value.clone().unwrap_or_else(|| "off".to_owned())
 }

@@ -4,7 +4,7 @@ use super::{Config, addresses};
 
 /// The web listener's name. Configured names cannot contain a colon, so it is unique.
 pub(crate) const WEB_LISTENER: &str = "web:default";
-/// Where browsers on this machine find the console.
+/// The console's default address, reachable only from the local host.
 pub(super) const WEB_ADDRESS: &str = "127.0.0.1:7424";
 
 /// `web.*`: the console and the HTTP API.
@@ -13,7 +13,7 @@ pub struct WebSection {
     /// The bind address; `None` disables the listener. If the default port is in use, the broker
     /// runs without it.
     pub listen: Option<String>,
-    /// Where others reach them; `None`: the bound address.
+    /// The advertised address; `None` uses the bound address.
     pub advertise: Option<String>,
     /// Additional host names accepted in requests, without a port.
     pub hosts: Vec<String>,

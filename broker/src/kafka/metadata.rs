@@ -154,7 +154,8 @@ impl Kafka {
         match self.service.topic_name_by_id(&self.caller, id) {
             Ok(name) => {
                 let TopicResult { name, id, topic } = self.topic_by_name(name, id, false).await;
-                // READ or WRITE resolves an ID even where DESCRIBE is denied.
+                // READ or WRITE permission is enough to resolve an ID, so hide the name if DESCRIBE
+                // is denied.
                 TopicResult { name: name.filter(|_| topic.is_ok()), id, topic }
             }
             Err(error) => TopicResult { name: None, id, topic: Err(names::code_of(error)) },

@@ -1,11 +1,11 @@
-//! What the guard, the metrics and the health service know about each gRPC method.
+//! The table of gRPC methods that the guard, the metrics and the health service use.
 //!
 //! [`Calls`](super::calls::Calls) fills the table as handlers are registered, so a method is
 //! declared only once. Permissions are not listed here: the service checks them.
 
 use std::collections::{BTreeSet, HashMap};
 
-/// What a call must pass before its handler runs.
+/// The checks that a call must pass before its handler runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Admission {
     /// Authentication and the caller's request quota.

@@ -1,5 +1,5 @@
-//! The gRPC front end: a server per client listener, one for other nodes, and this node's calls to
-//! them.
+//! The gRPC front end: a server for each client listener, a server for other nodes, and the client
+//! that calls other nodes.
 //!
 //! All use of tonic in this crate is here. The broker's rules are in [`crate::service`].
 
@@ -83,7 +83,8 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout for a ping's acknowledgement.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-// A request must fit a batch and its envelope. A response may exceed the fetch limit by one batch.
+// The message size limit must allow a request with the largest batch and its envelope, and a
+// response that exceeds the fetch limit by one batch.
 const _: () = {
     use highwater_proto::batch::BATCH_BYTES_MAX;
     assert!(BATCH_BYTES_MAX + (1 << 20) <= MESSAGE_BYTES_MAX);

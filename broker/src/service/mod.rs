@@ -133,8 +133,8 @@ use crate::net::{ConnectionCounts, KeyedLogThrottle};
 pub(crate) use crate::replica::EpochEnd;
 use crate::traces::Traces;
 
-/// Maximum record bytes in a response before its last batch. With that batch, the response still
-/// fits into the largest message.
+/// The limit on record bytes in a response. The last batch may exceed it; the response then still
+/// fits within the message size limit.
 pub(crate) const FETCH_BYTES_MAX: u64 = 3 << 20;
 
 /// How long a request that any node accepts waits for a leader before it fails.

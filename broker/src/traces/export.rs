@@ -18,7 +18,7 @@ const BACKOFFS: [Duration; 3] =
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 /// The statuses that OTLP/HTTP defines as retriable.
 const RETRIABLE: [u16; 4] = [429, 502, 503, 504];
-/// Where collectors take spans, unless the address has a path.
+/// The collector's URL path for spans, used if the configured address has no path.
 const PATH: &str = "/v1/traces";
 /// OTLP's numbers for "a server's side of a call" and "it failed".
 const SERVER: u8 = 2;

@@ -1,5 +1,5 @@
-//! Extracts a smaller batch from a stored one, for a reader that is not yet allowed to receive the
-//! whole batch.
+//! Extracts a smaller batch from a stored one, for a reader whose quota does not cover the whole
+//! batch.
 
 use bytes::Bytes;
 

@@ -137,7 +137,7 @@ fn a_crash_at_any_point_of_a_compaction_loses_nothing() {
                 journal.put(&[(1, state(4))]).unwrap();
                 journal.sync_point().sync().unwrap();
                 sim.fail_after(op, skip, io::ErrorKind::Other);
-                // Opening compacts. With a larger `skip` it succeeds before the crash.
+                // `open` compacts the journal. With a larger `skip`, it finishes before the crash.
                 let _ = HardStateJournal::open(Arc::clone(&disk), Path::new("node"));
                 sim.crash();
                 assert_eq!(open(&disk).1[&1], state(4), "{op:?} {skip} {seed}");

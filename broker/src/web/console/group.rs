@@ -1,4 +1,4 @@
-//! The page of a consumer group: its lag and the causes, and offset resets with a preview.
+//! A consumer group's page: shows its lag and why it lags, and previews and applies offset resets.
 //!
 //! The coordinator rejects a reset while the group has members.
 

@@ -148,7 +148,8 @@ fn compaction_during_a_run_neither_loses_a_key_nor_brings_one_back() {
     assert_eq!(restored, ["updated=2"]);
 }
 
-/// Whether a segment below `directory` may contain `key`; true if it changes while it is read.
+/// Whether a segment below `directory` may contain `key`. Also returns true if a read fails,
+/// because the broker may be replacing files.
 fn has_key(directory: &std::path::Path, key: &[u8]) -> bool {
     let Ok(entries) = fs::read_dir(directory) else { return true };
     entries.flatten().map(|entry| entry.path()).any(|path| match path.is_dir() {

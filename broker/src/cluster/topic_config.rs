@@ -542,7 +542,7 @@ mod tests {
     }
 
     #[test]
-    fn unsupported_value_is_reported_as_planned() {
+    fn log_append_time_is_rejected_as_not_supported_yet() {
         let error = checked(one("message.timestamp.type", "LogAppendTime")).unwrap_err();
         assert!(error.to_string().contains("not supported yet"), "{error}");
     }

@@ -29,7 +29,7 @@ async fn commands_reach_partitions_and_groups_on_other_nodes() {
             let produced = produce(secured.folder.path(), &arguments, b"x\n");
             assert!(produced.status.success(), "{}", stderr(&produced));
         }
-        let expected = "x\n".repeat(3 * node as usize);
+        let expected = "x\n".repeat(3 * usize::try_from(node).unwrap());
         assert_eq!(secured.run_ok(node, &["consume", "orders"]), expected);
 
         // Each iteration resumes at the offsets that the previous one committed.
@@ -88,7 +88,7 @@ async fn forwarded_streams_survive_the_loss_of_the_leader() {
         let event = soon("the event", events.next()).await.unwrap().unwrap();
         assert_eq!(event.value_str(), Some(value));
         if offset == 0 {
-            secured.cluster.kill(leader as usize - 1).await;
+            secured.cluster.kill(usize::try_from(leader).unwrap() - 1).await;
         }
     }
 }

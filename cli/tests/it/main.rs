@@ -1,4 +1,5 @@
 //! End-to-end tests of the `broker-cli` binary: standard output, standard error and exit codes.
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod acls;
 mod admin_socket;

@@ -301,7 +301,7 @@ async fn throttled_uploads_hold_no_memory_that_other_users_need() {
         body.len()
     );
     let mut uploads = Vec::new();
-    for request in [declared, chunked].iter().cycle().take(20).cloned() {
+    for request in [declared, chunked].iter().cycle().take(20) {
         let mut socket =
             TcpStream::connect(secured.broker.broker.web_addr().unwrap()).await.unwrap();
         // The write may block, because the broker does not read the body.

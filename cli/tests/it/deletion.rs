@@ -1,7 +1,5 @@
 //! Changes that delete records report the record count, and prompt first on a terminal.
 
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
-
 use std::fs;
 
 use serde_json::Value;

@@ -23,10 +23,11 @@ struct State {
     overflow: Repeats,
 }
 
+/// The occurrences of one message since it was last logged.
 #[derive(Debug, Default)]
-struct Repeats {
+pub(super) struct Repeats {
     logged_at: Option<Duration>,
-    unlogged: u64,
+    pub(super) unlogged: u64,
 }
 
 impl Repeats {
@@ -34,7 +35,8 @@ impl Repeats {
         self.logged_at.is_none_or(|at| now >= at + INTERVAL)
     }
 
-    fn count(&mut self, now: Duration) -> Option<u64> {
+    /// Counts an occurrence. If it should be logged, returns the number since the last line.
+    pub(super) fn count(&mut self, now: Duration) -> Option<u64> {
         self.unlogged += 1;
         self.is_due(now).then(|| {
             self.logged_at = Some(now);

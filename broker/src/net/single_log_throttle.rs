@@ -1,23 +1,20 @@
 //! Rate limiting for one frequent log message.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::log_throttle::Repeats;
 use crate::env::Clock;
 
 /// Lets a log message through at most once a minute.
 #[derive(Debug)]
 pub(crate) struct LogThrottle {
     clock: Arc<dyn Clock>,
-    /// The time of the last log line, and the occurrences since.
-    state: Mutex<(Option<Duration>, u64)>,
+    state: Mutex<Repeats>,
 }
 
 impl LogThrottle {
-    const INTERVAL: Duration = Duration::from_secs(60);
-
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
         Self { clock, state: Mutex::default() }
     }
@@ -26,16 +23,11 @@ impl LogThrottle {
     /// one.
     pub(crate) fn log(&self, write_line: impl FnOnce(u64)) {
         let now = self.clock.monotonic();
-        let times = {
-            let mut state = self.state.lock();
-            state.1 += 1;
-            if state.0.is_some_and(|last| now < last + Self::INTERVAL) {
-                return;
-            }
-            state.0 = Some(now);
-            std::mem::take(&mut state.1)
-        };
-        write_line(times);
+        // The lock is released before the line is written.
+        let times = self.state.lock().count(now);
+        if let Some(times) = times {
+            write_line(times);
+        }
     }
 }
 
@@ -52,6 +44,6 @@ mod tests {
             throttle.log(|times| logged.push(times));
         }
         assert_eq!(logged, [1]);
-        assert_eq!(throttle.state.lock().1, 999, "the others are counted for the next time");
+        assert_eq!(throttle.state.lock().unlogged, 999, "the others are counted for the next time");
     }
 }

@@ -259,17 +259,7 @@ pub(crate) fn to_permissions(tuples: &[RightImage]) -> (Vec<v1::Right>, Vec<Stri
 /// Formats an ACL rule in Kafka's terms.
 pub(crate) fn format_rule(right: &RightImage) -> String {
     let operation = match right.operation {
-        2 => "ALL",
-        3 => "READ",
-        4 => "WRITE",
-        5 => "CREATE",
-        6 => "DELETE",
-        7 => "ALTER",
-        8 => "DESCRIBE",
-        9 => "CLUSTER_ACTION",
-        10 => "DESCRIBE_CONFIGS",
-        11 => "ALTER_CONFIGS",
-        12 => "IDEMPOTENT_WRITE",
+        2..=12 => Operation(right.operation).name(),
         13 => "CREATE_TOKENS",
         14 => "DESCRIBE_TOKENS",
         _ => "an unknown operation",

@@ -168,7 +168,7 @@ mod tests {
     fn acquiring_an_earlier_rank_panics() {
         let replicas = Ordered::new(Rank::Replicas, RwLock::new(()));
         let worker = Ordered::new(Rank::Worker, Mutex::new(()));
-        let _held = worker.try_lock().expect("it is free");
+        let _held = worker.try_lock().expect("the lock is free");
         drop(replicas.read());
     }
 

@@ -63,7 +63,7 @@ pub(super) fn run(
                 Err(PassError::Stopped) => return,
                 Err(error) => {
                     let group = replica.shared.group;
-                    tracing::warn!(group, %error, "a compaction failed; trying again later");
+                    tracing::warn!(group, %error, "compaction failed; will retry");
                 }
             }
         }

@@ -140,7 +140,11 @@ fn the_last_record_of_each_key_stays_at_its_offset_with_every_codec() {
         let reader = partition.reader();
         let kept = reader.read_offsets(5, 7, 1).unwrap().entries[0].payload.clone();
         assert_eq!(kept, untouched, "an unchanged batch is byte-identical");
-        assert_eq!(reader.read_offsets(0, 8, 1).unwrap().next_offset, 3, "spans stay as well");
+        assert_eq!(
+            reader.read_offsets(0, 8, 1).unwrap().next_offset,
+            3,
+            "offset spans are preserved"
+        );
         assert!(!partition.is_due(100), "nothing new is sealed");
     }
 }
@@ -158,9 +162,9 @@ fn tombstone_is_kept_until_it_expires() {
             p.records().into_iter().map(|(offset, time, key, _)| (offset, time, key)).collect()
         };
         let owned = |(offset, time, key): (u64, i64, &str)| (offset, time, key.to_owned());
-        assert_eq!(brief(&partition), expected.map(owned), "with the timestamps they had");
+        assert_eq!(brief(&partition), expected.map(owned), "timestamps are preserved");
         assert!(!partition.is_due(6_000_000 + RETENTION_MS - 1));
-        assert!(partition.is_due(6_000_000 + RETENTION_MS), "only because its time is up");
+        assert!(partition.is_due(6_000_000 + RETENTION_MS), "the tombstone has expired");
         partition.pass(6_000_000 + RETENTION_MS);
         assert_eq!(partition.offsets(), [1, 3]);
         assert!(!partition.is_due(1 << 60));
@@ -231,7 +235,7 @@ fn small_key_map_reaches_the_same_result_in_more_passes() {
         partition.pass(100);
         passes += 1;
         let now = partition.part.manifest().unwrap().cleaned_to;
-        assert!(now > cleaned_to, "every pass gets further");
+        assert!(now > cleaned_to, "every pass makes progress");
         cleaned_to = now;
         let live = |p: &Partition| -> BTreeMap<String, Option<String>> {
             p.records().into_iter().map(|(.., key, value)| (key, value)).collect()
@@ -253,7 +257,7 @@ fn small_key_map_reaches_the_same_result_in_more_passes() {
     assert_eq!(partition.offsets(), expected);
     let part = Compacted::open(Arc::clone(&partition.disk), Path::new(DIR), OpenSealed::default())
         .unwrap();
-    assert_eq!(part.manifest(), partition.part.manifest(), "and it is all on disk");
+    assert_eq!(part.manifest(), partition.part.manifest(), "the manifest is persisted");
 }
 
 #[test]
@@ -268,7 +272,7 @@ fn data_below_the_log_start_is_dropped_once_it_is_half_of_the_bytes() {
     let bytes = partition.part.manifest().unwrap().bytes();
     // No new records: only retention has moved the log start.
     partition.log_start = 2;
-    assert!(!partition.is_due(100), "the file that they are in holds others, too");
+    assert!(!partition.is_due(100), "their segment still holds retained records");
     partition.log_start = 4;
     assert!(partition.is_due(100));
     partition.pass(100);

@@ -103,10 +103,13 @@ pub(crate) fn from_wire(wire: RaftMessage) -> Result<Message, InvalidMessage> {
         )));
     }
     if wire.entries.len() > ENTRIES_MAX {
-        return Err(InvalidMessage(format!("{} entries in one message", wire.entries.len())));
+        return Err(InvalidMessage(format!(
+            "too many entries in one message: {}",
+            wire.entries.len()
+        )));
     }
     if msg_type != MessageType::MsgAppend && !wire.entries.is_empty() {
-        return Err(InvalidMessage(format!("{msg_type:?} with entries")));
+        return Err(InvalidMessage(format!("{msg_type:?} must not have entries")));
     }
     if (msg_type == MessageType::MsgSnapshot) != wire.snapshot.is_some() {
         return Err(InvalidMessage(format!("{msg_type:?} has a missing or unexpected snapshot")));
@@ -171,9 +174,7 @@ fn entry_from_wire(wire: RaftEntry) -> Result<Entry, InvalidMessage> {
         [EntryType::EntryNormal, EntryType::EntryConfChange, EntryType::EntryConfChangeV2]
             .into_iter()
             .find(|known| *known as i32 == wire.entry_type)
-            .ok_or_else(|| {
-                InvalidMessage(format!("entry type {} is not known", wire.entry_type))
-            })?;
+            .ok_or_else(|| InvalidMessage(format!("unknown entry type {}", wire.entry_type)))?;
     let entry = Entry {
         entry_type,
         term: wire.term,
@@ -209,7 +210,7 @@ fn snapshot_from_wire(wire: RaftSnapshot) -> Result<Snapshot, InvalidMessage> {
     let made_up = |number: u64| number == 0 || number > NUMBER_MAX;
     if made_up(metadata.index) || made_up(metadata.term) {
         return Err(InvalidMessage(format!(
-            "snapshot at index {} of term {}",
+            "snapshot has an out-of-range index or term: index {}, term {}",
             metadata.index, metadata.term
         )));
     }

@@ -413,7 +413,7 @@ impl Core {
                 false => RoomFor::Control,
             };
             self.make_room(bytes, message.entries.len(), room_for, effects)
-                .map_err(|error| format!("no room to append: {error}"))?;
+                .map_err(|error| format!("cannot reserve log space for the append: {error}"))?;
         }
         let last = message.entries.last();
         let request = AppendAckRequest {
@@ -459,9 +459,9 @@ impl Core {
                 self.quarantine(why.clone());
                 Err(why)
             }
-            MessageType::MsgAppendResponse if !message.reject && message.index > last_index => {
-                Err(format!("acknowledges entry {} beyond {last_index}", message.index))
-            }
+            MessageType::MsgAppendResponse if !message.reject && message.index > last_index => Err(
+                format!("acknowledges entry {}, but the log ends at {last_index}", message.index),
+            ),
             MessageType::MsgAppend if current => {
                 let conflict = message.entries.iter().find(|entry| {
                     entry.index <= raft_log.committed
@@ -649,7 +649,7 @@ impl Core {
             let before = std::mem::replace(&mut self.role_term, now);
             if before.0 == StateRole::Leader {
                 self.waiters.fail_all(effects, || BrokerError::OutcomeUnknown {
-                    why: "this replica lost the leadership before the batch was committed",
+                    why: "this replica lost leadership before the batch was committed",
                 });
                 self.fail_reads(effects);
             }

@@ -86,7 +86,10 @@ mod tests {
         assert!(held.pass(1, append(2, 5, 0), Duration::ZERO).is_none());
         assert!(held.pass(1, append(3, 5, 0), Duration::ZERO).is_none());
         assert!(held.pass(9, append(2, 70, 0), Duration::ZERO).is_none(), "another group");
-        assert!(held.pass(1, append(2, 5, 1), Duration::ZERO).is_some(), "entries go at once");
+        assert!(
+            held.pass(1, append(2, 5, 1), Duration::ZERO).is_some(),
+            "entries are sent immediately"
+        );
         assert!(held.pass(1, append(3, 6, 0), HOLD / 2).is_none());
         assert!(held.take_due(HOLD / 2).is_empty());
         assert_eq!(commits(held.take_due(HOLD)), [(1, 3, 6), (9, 2, 70)], "the latest of each");

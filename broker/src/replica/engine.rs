@@ -526,7 +526,7 @@ impl Engine {
             // Join the worker first: it submits its final hard states before the syncer stops.
             for (n, thread) in threads.drain(..).enumerate() {
                 if thread.join().is_err() {
-                    tracing::error!("a thread of the engine panicked");
+                    tracing::error!("a replica engine thread panicked");
                 }
                 if n == 0 {
                     worker.syncer.stop();
@@ -536,7 +536,7 @@ impl Engine {
         self.inner.file_tasks.stop();
         for thread in self.inner.file_threads.lock().drain(..) {
             if thread.join().is_err() {
-                tracing::error!("a thread of the engine panicked");
+                tracing::error!("a replica engine thread panicked");
             }
         }
         if let Err(error) = self.inner.appends.settle_all() {

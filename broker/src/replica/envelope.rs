@@ -89,10 +89,10 @@ impl Envelope {
             return Err(format!("its envelope has {} bytes, not {ENVELOPE_BYTES}", bytes.len()));
         };
         if fixed[0] != VERSION {
-            return Err(format!("envelope version {} is not known to this broker", fixed[0]));
+            return Err(format!("envelope version {} is not supported by this broker", fixed[0]));
         }
         let Some(kind) = EntryKind::from_number(fixed[1]) else {
-            return Err(format!("entry kind {} is not known to this broker", fixed[1]));
+            return Err(format!("entry kind {} is not supported by this broker", fixed[1]));
         };
         let mut time = [0; 8];
         time.copy_from_slice(&fixed[4..12]);
@@ -144,13 +144,16 @@ pub(crate) fn describe(
     meta.append_time_ms = envelope.append_time_ms;
     let is_members = entry.entry_type != EntryType::EntryNormal;
     if is_members != (envelope.kind == EntryKind::Members) {
-        return Err(malformed(format!("{:?} in an entry of another type", envelope.kind)));
+        return Err(malformed(format!(
+            "envelope kind {:?} does not match the entry type",
+            envelope.kind
+        )));
     }
     let mut header = None;
     if envelope.kind == EntryKind::Batch {
         let read = BatchHeader::read(&entry.data).map_err(|error| malformed(error.to_string()))?;
         if read.total_bytes() != entry.data.len() {
-            return Err(malformed("its batch and its data differ in length".into()));
+            return Err(malformed("the length in its batch header does not match its data".into()));
         }
         meta.offset_span = read.offset_span();
         meta.max_timestamp_ms = read.max_timestamp_ms;

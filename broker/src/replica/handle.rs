@@ -232,7 +232,7 @@ impl PartitionHandle {
         let last_index = reader.last_index();
         let missing = |why: String| BrokerError::NotReady { why };
         if first_index >= end_index || first_index > last_index {
-            return Err(missing(format!("entry {first_index} is not here yet")));
+            return Err(missing(format!("entry {first_index} has not reached this replica yet")));
         }
         let entries = match reader.entries(first_index, end_index.min(last_index + 1), bytes_max) {
             Err(error @ StorageError::Compacted { .. }) => return Err(missing(error.to_string())),
@@ -248,7 +248,9 @@ impl PartitionHandle {
             Some(last) if reader.term(last.meta.index) == Some(last.meta.term) => {
                 Ok((entries, origin))
             }
-            _ => Err(missing(format!("entry {first_index} was replaced just now"))),
+            _ => Err(missing(format!(
+                "entry {first_index} was overwritten by a new leader during the read"
+            ))),
         }
     }
 
@@ -310,7 +312,7 @@ impl PartitionHandle {
             Ok(other) => Err(unexpected(other)),
             Err(_) => Err(BrokerError::NotReady {
                 why: format!(
-                    "this node may not lead the partition any more: no majority of the replicas has confirmed it within {PROOF_MAX:?}"
+                    "this node may no longer be the partition's leader: a majority of replicas did not confirm its leadership within {PROOF_MAX:?}"
                 ),
             }),
         }

@@ -91,7 +91,7 @@ mod tests {
         for (offset, key) in (0..).zip(keys.iter().chain(&keys)) {
             assert!(map.insert(key.as_bytes(), offset));
         }
-        assert!(!map.insert(b"another", 150), "three quarters of a hundred slots");
+        assert!(!map.insert(b"another", 150), "the map is full at 75 of 100 slots");
         assert!(map.insert(b"key-3", 151));
         assert_eq!(map.get(b"key-3"), Some(151));
         assert_eq!(map.get(b"key-74"), Some(149));

@@ -31,7 +31,7 @@ pub struct SegmentTransfer {
 /// The former name of [`PeerSender`]. It is a re-export because traits cannot be aliased.
 pub use self::PeerSender as Outbox;
 /// The former name of [`SegmentTransfer`].
-#[deprecated(note = "it is called SegmentTransfer")]
+#[deprecated(note = "renamed to `SegmentTransfer`")]
 pub type Pull = SegmentTransfer;
 
 /// The topic settings that apply to a partition. `None` means no limit.

@@ -127,7 +127,7 @@ impl raft::Storage for RaftLog {
 /// Decodes a snapshot built by [`RaftLog::snapshot`], and checks it against its metadata.
 pub(crate) fn decode_snapshot(snapshot: &Snapshot) -> Result<ReplicaCheckpoint, String> {
     let checkpoint = ReplicaCheckpoint::decode(Bytes::clone(&snapshot.data))
-        .map_err(|error| format!("snapshot does not decode: {error}"))?;
+        .map_err(|error| format!("the snapshot cannot be decoded: {error}"))?;
     let metadata = snapshot.get_metadata();
     if (checkpoint.index, checkpoint.term) != (metadata.index, metadata.term) {
         return Err(format!(

@@ -119,7 +119,7 @@ impl Engine {
         self.take_out(group).await;
         let best = self.copies(group)?.into_iter().find(|copy| copy.damage.is_none());
         let Some(best) = best else {
-            return Err(ReplicaError::State("this node has no copy that can be read".into()));
+            return Err(ReplicaError::State("this node has no readable copy of the log".into()));
         };
         if let Some(from) = &best.set_aside {
             if !self.lacks_directory(group) {

@@ -54,7 +54,7 @@ pub(crate) fn check(
         && let Err(error) = core.roll(effects)
     {
         // Continue: on a full disk, the following steps may free the space that the roll needs.
-        tracing::warn!(group = core.group(), %error, "a segment could not be rolled; trying again later");
+        tracing::warn!(group = core.group(), %error, "a segment could not be rolled; will retry");
     }
     core.begin_discard(effects);
     let visible = core.visible();

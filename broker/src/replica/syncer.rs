@@ -223,7 +223,7 @@ impl Syncer {
         let Err(error) = self.sync(journal, points) else { return true };
         // Retrying is unsafe ("fsyncgate"): the failed pages may already be marked clean.
         (self.fatal)(format!(
-            "fsync failed: {error}. The node stops, so that it acknowledges nothing that may be lost. Replace or repair the disk, then start again"
+            "fsync failed: {error}. The node is stopping to avoid acknowledging writes that may be lost. Replace or repair the disk, then restart the node"
         ));
         false
     }
@@ -322,7 +322,7 @@ mod tests {
         for fails in [true, false] {
             let disk = SimDisk::new(1);
             let (syncer, ended, synced) = start(&disk);
-            let here = syncer.try_begin_inline().expect("nothing else is synced");
+            let here = syncer.try_begin_inline().expect("no other sync is running");
             assert!(syncer.try_begin_inline().is_none(), "one at a time");
             if fails {
                 disk.fail_next(SimOp::Sync, std::io::ErrorKind::Other);
@@ -335,7 +335,7 @@ mod tests {
             syncer.remove(1, done);
             assert!(removed.blocking_recv().is_err(), "the waiter is released");
             syncer.stop();
-            ended.recv_timeout(Duration::from_secs(60)).expect("the thread ends");
+            ended.recv_timeout(Duration::from_secs(60)).expect("the thread exits");
             assert!(syncer.try_begin_inline().is_none());
         }
     }

@@ -440,7 +440,7 @@ impl Worker {
             Ok(()) if was_whole => {}
             Ok(()) => tracing::info!("the disk space reserve is restored"),
             Err(error) if was_whole => {
-                tracing::warn!(%error, "the disk is nearly full; publishing stops until there is room");
+                tracing::warn!(%error, "the disk is nearly full; publishing is paused until space is freed");
             }
             Err(error) => tracing::debug!(%error, "the disk is still full"),
         }

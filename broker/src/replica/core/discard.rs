@@ -234,7 +234,7 @@ impl Core {
                 return self.advance(effects);
             }
             Err(error) => {
-                tracing::warn!(group = self.group, %error, "old segments could not be dropped; trying again later");
+                tracing::warn!(group = self.group, %error, "old segments could not be dropped; will retry");
                 return;
             }
         };

@@ -275,7 +275,7 @@ fn new_log_start_reaches_followers_with_full_disks() {
             break;
         }
     }
-    let waiting = waiting.expect("followers stop taking batches");
+    let waiting = waiting.expect("followers stop accepting batches");
     group.assert_in_service();
     group.make_room(2);
     group.ticks(20);

@@ -155,7 +155,7 @@ fn forged_messages_never_cause_a_panic() {
         }
     }
     // The test is only meaningful if every outcome is common.
-    let seen = format!("{refused} refused, {taken} taken, {quarantined} quarantined");
+    let seen = format!("{refused} rejected, {taken} accepted, {quarantined} quarantined");
     println!("{seen}");
     assert!(refused > 1_000 && taken > 1_000 && quarantined > 5, "{seen}");
 }

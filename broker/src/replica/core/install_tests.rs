@@ -68,7 +68,7 @@ fn snapshot(core: &Core) -> (Message, highwater_storage::StagedCompaction) {
         append_time_ms: 1,
         max_timestamp_ms: 1,
     };
-    let payload = Bytes::from_static(b"what stayed");
+    let payload = Bytes::from_static(b"retained");
     writer.append(&StoredEntry { meta, base_offset: 400, payload }).unwrap();
     let staged = writer.finish(END, 500, i64::MAX).unwrap();
     let members = ConfState { voters: vec![101, 102, 103], ..ConfState::default() };
@@ -100,7 +100,7 @@ fn is_new(core: &mut Core) -> bool {
     }
     assert_eq!(core.log_mut().start(), END);
     assert_eq!(core.visible().high_watermark, 500);
-    assert_eq!(read.entries[0].payload, &b"what stayed"[..]);
+    assert_eq!(read.entries[0].payload, &b"retained"[..]);
     true
 }
 
@@ -122,7 +122,7 @@ fn interrupted_snapshot_installation_is_atomic() {
             sim.crash();
         }
         for _ in 0..2 {
-            let mut core = Core::open(config(&disk), None).unwrap().expect("the replica is there");
+            let mut core = Core::open(config(&disk), None).unwrap().expect("the replica exists");
             let count = if is_new(&mut core) { &mut new } else { &mut old };
             *count += 1;
             sim.crash();
@@ -141,7 +141,7 @@ fn snapshot_is_not_passed_to_raft_before_its_files_arrive() {
     assert!(!is_new(&mut core));
     core.step_snapshot(message.clone(), staged, &mut Effects::default()).unwrap();
     assert!(is_new(&mut core));
-    assert_eq!(core.files_wanted(&message), None, "it is all here");
+    assert_eq!(core.files_wanted(&message), None, "the snapshot is already installed");
     assert_eq!(core.broken(), None);
 }
 

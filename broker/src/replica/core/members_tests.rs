@@ -325,7 +325,7 @@ fn sole_voter_sends_nothing_until_its_term_is_durable() {
     }
     (0..10).for_each(|_| core.tick(&BTreeSet::new(), &mut effects));
     let sent = effects.messages.iter().map(|out| (out.message.to, out.message.term));
-    assert_eq!(sent.collect::<Vec<_>>(), [], "its vote for itself may be lost with the power");
+    assert_eq!(sent.collect::<Vec<_>>(), [], "a power loss could still erase its own vote");
     let persist = effects.persist.take().unwrap();
     persist.point.sync().unwrap();
     core.persisted(persist.number, &persist.point, &mut effects);

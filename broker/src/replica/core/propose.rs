@@ -242,7 +242,7 @@ impl Core {
         }
         let (bytes, entries) = (draft.bytes, draft.entries.len());
         if let Err(error) = self.make_room(bytes, entries, draft.room_for(), effects) {
-            tracing::warn!(group = self.group, %error, "no room for proposals");
+            tracing::warn!(group = self.group, %error, "cannot reserve log space for proposals");
             if !error.is_disk_full() {
                 return Err(self.reject(draft.waiters, Rejection::NoRoom, effects));
             }

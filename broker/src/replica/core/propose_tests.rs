@@ -25,7 +25,10 @@ fn leader_acks_wait_for_the_commit_once_too_much_is_uncommitted() {
     let publish = |_| group.publish_bytes(1, Acks::Leader, BATCH_BYTES);
     let tokens: Vec<u64> = (0..2 * ahead).map(publish).collect();
     let at_once = tokens.iter().filter(|token| group.is_acknowledged(**token)).count() as u64;
-    assert!((ahead..=ahead + 1).contains(&at_once), "{at_once} batches of 1 MiB were ahead");
+    assert!(
+        (ahead..=ahead + 1).contains(&at_once),
+        "{at_once} batches of 1 MiB were acknowledged early"
+    );
     group.cut.clear();
     group.run(|group| tokens.iter().all(|token| group.is_acknowledged(*token)));
     assert_eq!(group.leader(), Some(1));

@@ -53,7 +53,7 @@ fn reads_during_a_round_wait_for_the_next_one() {
     let first = group.read_index(1, 1)[0];
     let before = group.heartbeats();
     let later = group.read_index(1, 50);
-    assert_eq!(group.heartbeats(), before, "no round was begun");
+    assert_eq!(group.heartbeats(), before, "no new round was started");
     assert_eq!(group.end(first), None);
     group.cut.clear();
     // The first round's heartbeats were lost. The regular heartbeats repeat the round.
@@ -75,7 +75,7 @@ fn stale_leader_holds_reads_and_then_rejects_them() {
             group.call(replica, |core, effects| core.tick(&live, effects));
         }
     }
-    let new = group.leader().expect("the others have elected one of them");
+    let new = group.leader().expect("the other replicas elected a leader");
     let token = group.publish(new, Acks::QuorumFsync);
     assert!(matches!(group.answers[&token], Ok(CoreResponse::Appended(_))));
     assert!(group.core(1).visible().is_settled, "it still considers itself the leader");
@@ -99,7 +99,7 @@ fn new_leader_serves_reads_after_committing_in_its_term() {
     assert!(!group.core(new).visible().is_settled);
     let token = group.read_index(new, 1)[0];
     group.ticks(4);
-    assert_eq!(group.end(token), None, "what was committed before may not be known to it");
+    assert_eq!(group.end(token), None, "a new leader may not know the commit index");
     group.lose = None;
     group.ticks(4);
     assert_eq!(group.end(token), Some(1));

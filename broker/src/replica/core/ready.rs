@@ -266,7 +266,7 @@ impl Core {
             Err(error) if error.is_disk_full() => {
                 if self.reserve.release() {
                     let group = self.group;
-                    tracing::warn!(group, %error, "the disk is full; publishing stops until there is room");
+                    tracing::warn!(group, %error, "the disk is full; publishing is paused until space is freed");
                 }
                 // Retry even if another replica has just released the reserve.
                 write(self)
@@ -400,7 +400,7 @@ impl Core {
             let image = machine.image();
             match self.checkpoint_machine(image, last.index, last.term) {
                 Err(error) if error.is_disk_full() => {
-                    tracing::warn!(group = self.group, %error, "no room for a checkpoint; trying again later");
+                    tracing::warn!(group = self.group, %error, "not enough disk space for a checkpoint; will retry");
                 }
                 outcome => outcome?,
             }
@@ -466,7 +466,7 @@ impl Core {
                 true
             }
             Err(error) if error.is_disk_full() => {
-                tracing::warn!(group = self.group, %error, "no room to install compacted segments; trying again later");
+                tracing::warn!(group = self.group, %error, "not enough disk space to install compacted segments; will retry");
                 false
             }
             Err(error) => {
@@ -528,7 +528,7 @@ impl Core {
             }
             (None, _) => {}
             (Some(_), None) => {
-                self.quarantine("a snapshot came without its compacted segments".into());
+                self.quarantine("a snapshot arrived without its compacted segments".into());
                 return Ok(None);
             }
         }

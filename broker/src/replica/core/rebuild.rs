@@ -43,7 +43,7 @@ pub(super) fn as_of(
                 BatchHeader::read(&entry.payload).map_err(|error| StorageError::Corrupt {
                     path: files.dir().to_owned(),
                     index: meta.index,
-                    detail: format!("the batch does not decode: {error}"),
+                    detail: format!("the batch cannot be decoded: {error}"),
                 })
             });
             rebuilt.state.apply(meta, entry.base_offset, header.transpose()?.as_ref());

@@ -95,7 +95,7 @@ fn with_old_segment(disk: &SimDisk, dir: &str) -> (Core, DiscardRequest) {
     let persist = effects.persist.take().unwrap();
     persist.point.sync().unwrap();
     core.persisted(persist.number, &persist.point, &mut effects);
-    (core, *effects.discard.take().expect("the segment before the entry is old"))
+    (core, *effects.discard.take().expect("the previous segment is obsolete"))
 }
 
 #[test]
@@ -139,9 +139,9 @@ fn checkpoint_from_a_newer_release_is_a_version_error_not_corruption() {
     let (_, body) = read_small_file(&disk, &path, *b"HWCHECKP", 1).unwrap().unwrap();
     write_small_file(&disk, &path, *b"HWCHECKP", 2, &body).unwrap();
     let Err(OpenError::Storage(error)) = Core::open(config(&disk), None) else {
-        panic!("it was accepted");
+        panic!("the newer checkpoint was accepted");
     };
-    assert!(!error.is_corrupt(), "or the replica would be repaired, and set aside in the end");
+    assert!(!error.is_corrupt(), "corruption would trigger a repair and set the replica aside");
     let expected = format!("{} has format version 2; this release reads up to 1", path.display());
     assert_eq!(error.to_string(), expected);
     write_small_file(&disk, &path, *b"HWCHECKP", 1, &body).unwrap();

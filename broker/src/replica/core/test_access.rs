@@ -20,7 +20,7 @@ impl Core {
         let raft = &self.raw.raft;
         let log = &raft.raft_log;
         format!(
-            "{:?} in term {}, voted for {}, last entry {} of term {}, committed {}, applied {}, may stand: {}",
+            "{:?} in term {}, voted for {}, last entry {} of term {}, committed {}, applied {}, promotable: {}",
             raft.state,
             raft.term,
             raft.vote,

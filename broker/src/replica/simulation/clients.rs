@@ -118,7 +118,7 @@ impl World {
         // The client times out and retries.
         producer.next_at = self.now + self.random.random_range(100..250);
         if producer.attempts > 1 {
-            self.tally.count("sent again");
+            self.tally.count("client retries");
         }
         // Only the first attempts use weaker acks, so every batch is eventually acknowledged as
         // durable.
@@ -139,7 +139,7 @@ impl World {
         };
         let proposal = match self.setting.kind {
             Kind::Partition => {
-                let header = BatchHeader::read(&body).expect("our own batch reads");
+                let header = BatchHeader::read(&body).expect("the generated batch is valid");
                 ProposalBody::Batch {
                     batch: body.clone(),
                     header,
@@ -189,7 +189,7 @@ impl World {
                 let by = (running.core().replica(), &running.view);
                 self.oracle.acknowledged(by, (id, sequence), acks, &appended, &body);
                 if appended.duplicate {
-                    self.tally.count("duplicates recognised");
+                    self.tally.count("duplicate batches detected");
                 }
                 self.note(format_args!(
                     "ack {id}:{sequence} {acks:?} at {} of {}",
@@ -234,18 +234,18 @@ impl World {
 
     fn refused(&mut self, at: usize, sequence: i32, node: u64, error: &BrokerError) {
         let reason = error.reason();
-        self.note(format_args!("{}:{sequence} refused by {node}: {reason}", at + 1));
+        self.note(format_args!("{}:{sequence} rejected by {node}: {reason}", at + 1));
         match error {
-            BrokerError::DiskFull => self.tally.count("refused by a full disk"),
+            BrokerError::DiskFull => self.tally.count("rejected: disk full"),
             BrokerError::UnknownProducer { .. } | BrokerError::OutOfOrderSequence { .. } => {
                 // Only a stale leader can be missing acknowledged batches.
                 let running = self.machines[&node].running.as_ref();
                 let term = running.map_or(0, |running| running.core().visible().term);
                 let current = self.clients.producers[at].sequence == sequence;
                 assert!(!current || term < self.newest_term, "node {node}: {error}");
-                self.tally.count("refused by a deposed leader");
+                self.tally.count("rejected: stale producer state");
             }
-            _ => self.tally.count("refused: not the leader, or lost the leadership"),
+            _ => self.tally.count("rejected: not leader or leadership lost"),
         }
         let pause = self.random.random_range(5..60);
         let producer = &mut self.clients.producers[at];

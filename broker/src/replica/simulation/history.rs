@@ -69,7 +69,10 @@ impl History {
     pub(super) fn check_state(&self, replica: u64, index: u64, image: &Bytes) {
         if let Some((after, state)) = self.states.range(..=index).next_back() {
             let own = digest(image);
-            assert_eq!(*state, own, "replica {replica} has another state after command {after}");
+            assert_eq!(
+                *state, own,
+                "replica {replica} has a different state after command {after}"
+            );
         }
     }
 

@@ -309,7 +309,7 @@ impl Machine {
         let doing =
             doing.map(|it| (it.core().election_state(), it.core().visible(), it.core().members()));
         format!(
-            "node {node}, replica {replica:?}, dead {is_dead}, starts in {starts_in}, stands still for {stands_for}: {doing:?}"
+            "node {node}, replica {replica:?}, dead {is_dead}, starts in {starts_in}, paused for {stands_for}: {doing:?}"
         )
     }
 
@@ -318,7 +318,9 @@ impl Machine {
     }
 
     pub(super) fn wall_ms(&self, now: u64) -> i64 {
-        EPOCH_MS + i64::try_from(now).expect("a short run") * SLICE_MS + self.clock_offset_ms
+        EPOCH_MS
+            + i64::try_from(now).expect("the run time fits in i64") * SLICE_MS
+            + self.clock_offset_ms
     }
 
     /// Starts the process. A full disk may keep it from starting.
@@ -330,9 +332,9 @@ impl Machine {
         seed: u64,
     ) -> Result<(), StorageError> {
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
-        disk.create_dir_all("/data/groups".as_ref()).expect("a directory is made");
+        disk.create_dir_all("/data/groups".as_ref()).expect("the directory can be created");
         for dir in ["/", DATA_DIR] {
-            disk.sync_dir(dir.as_ref()).expect("a directory syncs");
+            disk.sync_dir(dir.as_ref()).expect("the directory can be synced");
         }
         let (journal, _) = HardStateJournal::open(Arc::clone(&disk), DATA_DIR.as_ref())?;
         let reserve = DiskReserve::open(Arc::clone(&disk), DATA_DIR.as_ref(), RESERVE_BYTES)?;
@@ -417,7 +419,7 @@ impl Machine {
             Arc::<Inbox>::default(),
         );
         worker.next_tick = clock.monotonic()
-            + SLICE * u32::try_from(seed % SLICES_PER_TICK).expect("a small number");
+            + SLICE * u32::try_from(seed % SLICES_PER_TICK).expect("the value fits in u32");
         let replica = Replica::new(core, setting.partition, self.node);
         worker.inbox.push(Input::Add(Box::new(replica)));
         let thread = |left| FileThread { left, at_work: None };
@@ -451,8 +453,8 @@ impl Machine {
         journal.remove(key)?;
         journal.sync_point().sync().expect("the journal syncs");
         if disk.exists(DIR.as_ref()) {
-            disk.remove_dir_all(DIR.as_ref()).expect("a directory is removed");
-            disk.sync_dir("/data/groups".as_ref()).expect("a directory syncs");
+            disk.remove_dir_all(DIR.as_ref()).expect("the directory can be removed");
+            disk.sync_dir("/data/groups".as_ref()).expect("the directory can be synced");
         }
         Ok(())
     }
@@ -569,7 +571,7 @@ impl Machine {
         }
         let core = running.core();
         let elections = core.elections();
-        tally.add("elections begun", elections - running.elections_counted);
+        tally.add("elections started", elections - running.elections_counted);
         if let Some(Some(replica)) = transfer.and_then(|mut chosen| chosen.try_recv().ok()) {
             outcome.transferee = core.node_of(replica).map(|node| (node, core.visible().term));
         }
@@ -586,10 +588,11 @@ impl Machine {
         for (to, batch) in running.sent.0.lock().drain(..) {
             outcome.packets.extend(packets(self.node, batch).map(|packet| (to, packet)));
         }
-        let reserve = if running.worker.reserve.is_whole() { "whole" } else { "in use" };
-        let broken = running.core().broken().map(|quarantine| {
-            format!("{}; the reserve of disk space is {reserve}", quarantine.why)
-        });
+        let reserve = if running.worker.reserve.is_whole() { "unused" } else { "in use" };
+        let broken = running
+            .core()
+            .broken()
+            .map(|quarantine| format!("{}; the disk reserve is {reserve}", quarantine.why));
         outcome.stopped = running.fault.lock().take().or(broken);
         Some(outcome)
     }
@@ -637,7 +640,7 @@ impl Running {
                 worker.heartbeats.record_peer(node, 0);
                 let snapshot = message.snapshot.as_ref().and_then(|it| it.metadata.as_ref());
                 snapshots.extend(snapshot.map(|metadata| metadata.index));
-                let message = convert::from_wire(*message).expect("peers send what is valid");
+                let message = convert::from_wire(*message).expect("peers send valid messages");
                 Input::Step { group: GROUP, node, message, wants_appended }
             }
             Packet::Appended { ack, from_node: node } => Input::PeerAppended { node, ack },
@@ -658,7 +661,7 @@ impl Running {
 fn packets(from_node: u64, batch: PeerBatch) -> impl Iterator<Item = Packet> {
     let PeerBatch { messages, appended, quiesces, clock_ms, .. } = batch;
     let raft = messages.into_iter().map(move |sent| {
-        let message = Box::new(sent.message.expect("a worker sends whole messages"));
+        let message = Box::new(sent.message.expect("a worker sends complete messages"));
         Packet::Raft { message, from_node, wants_appended: sent.wants_appended }
     });
     let appended = appended.into_iter().map(move |ack| Packet::Appended { ack, from_node });
@@ -702,7 +705,7 @@ impl Before {
         match (self.is_asleep, core.is_asleep()) {
             (false, true) if core.is_leader() => tally.count("leaders asleep"),
             (false, true) => tally.count("followers asleep"),
-            (true, false) if self.is_alone => tally.count("woken by a silent node"),
+            (true, false) if self.is_alone => tally.count("wake-ups by an unresponsive node"),
             _ => {}
         }
         if let Some(producers) = self.producers

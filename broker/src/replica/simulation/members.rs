@@ -106,7 +106,7 @@ impl World {
             // Revert to the current placement.
             0 | 1 if is_moving => {
                 nodes = self.placement.replicas.values().copied().collect();
-                self.tally.count("targets given up");
+                self.tally.count("reassignments reverted");
             }
             0 if self.can_do_without(nodes.first().copied()) => lost = nodes.first().copied(),
             1 if self.can_do_without(nodes.first().copied()) => {
@@ -142,7 +142,7 @@ impl World {
 
     pub(super) fn decide(&mut self, nodes: &[u64], replace: Option<u64>) {
         self.placement.reassign(nodes, replace);
-        self.tally.count("membership changes begun");
+        self.tally.count("membership changes started");
         let target = format!("{:?}", self.placement.target);
         self.note(format_args!("target {target}, replaced on {replace:?}"));
     }
@@ -174,7 +174,7 @@ impl World {
                 && !self.can_do_without(None)
                 && self.setting.injected_bug != Some(InjectedBug::UncheckedReplacement)
             {
-                self.tally.count("replicas kept until the group can do without them");
+                self.tally.count("replacements deferred to keep a quorum");
                 continue;
             }
             let now = self.now;
@@ -186,7 +186,7 @@ impl World {
             }
             machine.replica = assigned;
             machine.was_created = false;
-            self.note(format_args!("{node} holds {assigned:?} in the place of {held:?}"));
+            self.note(format_args!("{node} holds {assigned:?} instead of {held:?}"));
             if assigned.is_some() {
                 self.start(node);
             }

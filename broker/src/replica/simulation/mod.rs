@@ -98,7 +98,7 @@ impl World {
         let mut machines: BTreeMap<u64, Machine> = machines.collect();
         let placement = Placement::initial(nodes);
         for (replica, node) in &placement.replicas {
-            machines.get_mut(node).expect("a known node").replica = Some(*replica);
+            machines.get_mut(node).expect("the node exists").replica = Some(*replica);
         }
         let mut world = Self {
             random,
@@ -136,7 +136,7 @@ impl World {
         self.heal();
         let until = self.now + Self::SERVICE_SLICES;
         while self.clients.producers.iter().any(|producer| producer.since_healing < 2) {
-            assert!(self.now < until, "a producer was not served after everything had healed");
+            assert!(self.now < until, "a producer was not served after all faults were healed");
             self.slice();
         }
         self.clients.quiet = true;
@@ -257,7 +257,7 @@ impl World {
             self.move_members();
         }
         for node in self.nodes() {
-            let machine = self.machines.get_mut(&node).expect("a known node");
+            let machine = self.machines.get_mut(&node).expect("the node exists");
             if machine.full_until != 0 && machine.full_until <= self.now {
                 machine.full_until = 0;
                 machine.disk.set_capacity(None);
@@ -282,7 +282,7 @@ impl World {
             (message.index, message.commit, message.entries.len()).hash(&mut hasher);
         }
         self.digest = hasher.finish();
-        let machine = self.machines.get_mut(&to).expect("a known node");
+        let machine = self.machines.get_mut(&to).expect("the node exists");
         if machine.running.is_some() {
             machine.inbox.push(packet);
         }
@@ -332,7 +332,7 @@ impl World {
     /// Runs one iteration on a machine, checks it with the oracle, and executes its effects.
     fn burst(&mut self, node: u64) {
         let Self { machines, setting, random, tally, oracle, .. } = self;
-        let machine = machines.get_mut(&node).expect("a known node");
+        let machine = machines.get_mut(&node).expect("the node exists");
         let Some(outcome) = machine.burst(self.now, setting, random, tally) else { return };
         let Some(running) = &mut machine.running else { return };
         let changed = running.take_changed_members();
@@ -341,10 +341,10 @@ impl World {
         }
         let noticed = running.observed(oracle);
         if noticed.truncated && !outcome.installed {
-            self.tally.count("truncations of a suffix");
+            self.tally.count("log truncations");
         }
         if noticed.log_start_moved {
-            self.tally.count("log starts moved");
+            self.tally.count("log start offset advances");
         }
         if noticed.progress {
             self.last_progress = self.now;
@@ -354,7 +354,7 @@ impl World {
             self.tally.count("leaders elected");
             self.note(format_args!("leader {node} in {term}"));
             if self.transfer.take_if(|(_, from)| *from < term).is_some_and(|(to, _)| to == node) {
-                self.tally.count("leaderships transferred");
+                self.tally.count("leadership transfers");
             }
         }
         self.carry_out(node, outcome);
@@ -381,7 +381,7 @@ impl World {
             let Self { network, faults, random, tally, .. } = self;
             let sent = network.send((node, to), packet, self.now, faults, random, tally);
             if (!sent || !up) && self.chance(300) {
-                let machine = self.machines.get_mut(&node).expect("a known node");
+                let machine = self.machines.get_mut(&node).expect("the node exists");
                 machine.unreachable.push(to);
             }
         }
@@ -389,27 +389,27 @@ impl World {
             self.handle_response(token, answer);
         }
         if let Some(why) = outcome.stopped {
-            panic!("node {node} stops: {why}");
+            panic!("node {node} stopped: {why}");
         }
     }
 
     fn start(&mut self, node: u64) {
         let seed = self.random.random();
-        let machine = self.machines.get_mut(&node).expect("a known node");
+        let machine = self.machines.get_mut(&node).expect("the node exists");
         if let Err(error) = machine.start(self.now, &self.setting, self.oracle.subject(), seed) {
             assert!(
                 error.is_disk_full() && machine.full_until > 0,
-                "node {node}: {error}; noted: {:?}, checkpoints: {:?}",
+                "node {node}: {error}; journal record and applied index: {:?}, checkpoints: {:?}",
                 machine.noted(),
                 machine.checkpoints()
             );
             machine.restart_at = self.now + 50;
-            self.tally.count("kept from starting by a full disk");
+            self.tally.count("starts failed on a full disk");
             return;
         }
-        self.tally.count("starts");
+        self.tally.count("process starts");
         let elections = self.machines[&node].boots;
-        self.note(format_args!("start {node}, number {elections}"));
+        self.note(format_args!("start {node}, boot {elections}"));
         self.burst(node);
     }
 
@@ -438,7 +438,7 @@ impl World {
                 self.note(format_args!("{kind}: {links:?}"));
             }
             FaultEvent::Pause => {
-                self.tally.count("pauses");
+                self.tally.count("process pauses");
                 self.machine(node).paused_until = until;
             }
             FaultEvent::SlowDisk => {
@@ -452,7 +452,7 @@ impl World {
                 }
             }
             FaultEvent::ClockJump => {
-                self.tally.count("clocks that jumped");
+                self.tally.count("clock jumps");
                 let jump = self.random.random_range(-3_600_000..3_600_000);
                 self.machine(node).clock_offset_ms += jump;
             }
@@ -484,17 +484,17 @@ impl World {
         if let Some(leader) = self.machines.values_mut().find(|machine| machine.leads()) {
             // Pause beyond the liveness deadline, so that a new leader must be elected.
             leader.paused_until = self.now + Self::SERVICE_SLICES * 3 / 2;
-            self.tally.count("leaders that stood still after a quiet time");
+            self.tally.count("leaders paused after an idle period");
         }
     }
 
     fn machine(&mut self, node: u64) -> &mut Machine {
-        self.machines.get_mut(&node).expect("a known node")
+        self.machines.get_mut(&node).expect("the node exists")
     }
 
     fn crash(&mut self, node: u64) {
         let restart_at = self.now + self.random.random_range(20..800);
-        let machine = self.machines.get_mut(&node).expect("a known node");
+        let machine = self.machines.get_mut(&node).expect("the node exists");
         if machine.running.is_none() {
             return;
         }
@@ -514,7 +514,7 @@ impl World {
     fn kill(&mut self, node: u64) {
         let restart_at = self.now + self.random.random_range(20..400);
         let is_orderly = self.chance(500);
-        let machine = self.machines.get_mut(&node).expect("a known node");
+        let machine = self.machines.get_mut(&node).expect("the node exists");
         if machine.running.is_some() {
             if is_orderly {
                 machine.shut_down(self.now, &mut self.random);

@@ -74,7 +74,7 @@ impl Network {
         }
         let is_double = chance(random, faults.duplicate);
         if is_double {
-            tally.count("messages doubled");
+            tally.count("messages duplicated");
         }
         for copy in 0..=u64::from(is_double) {
             let is_late = chance(random, faults.delay);
@@ -125,20 +125,23 @@ impl Network {
         }
         let both = |a: u64, b: u64| [(a, b), (b, a)];
         let (kind, links): (_, Vec<(u64, u64)>) = match random.random_range(0..6) {
-            0 | 1 => ("machines cut off", others.iter().flat_map(|b| both(one, *b)).collect()),
-            2 => ("one-way cuts", others.iter().map(|b| (one, *b)).collect()),
-            3 => ("one-way cuts", others.iter().map(|b| (*b, one)).collect()),
+            0 | 1 => (
+                "network partitions: isolated node",
+                others.iter().flat_map(|b| both(one, *b)).collect(),
+            ),
+            2 => ("network partitions: one-way", others.iter().map(|b| (one, *b)).collect()),
+            3 => ("network partitions: one-way", others.iter().map(|b| (*b, one)).collect()),
             // Node `one` reaches both sides, which cannot reach each other.
             4 if others.len() >= 2 => {
                 let (left, right) = others.split_at(others.len() / 2);
                 let links = left.iter().flat_map(|a| right.iter().flat_map(|b| both(*a, *b)));
-                ("bridges", links.collect())
+                ("network partitions: bridged", links.collect())
             }
             _ => {
                 others.insert(0, one);
                 let (left, right) = others.split_at(others.len() / 2);
                 let links = left.iter().flat_map(|a| right.iter().flat_map(|b| both(*a, *b)));
-                ("halves", links.collect())
+                ("network partitions: split in half", links.collect())
             }
         };
         self.cuts.push(Cut { links: links.clone(), until });

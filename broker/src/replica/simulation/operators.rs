@@ -30,12 +30,12 @@ impl World {
             nodes.shuffle(&mut self.random);
             let one = nodes[0];
             if self.random.random_range(0..2) == 0 {
-                self.ask(&nodes, Some(one), "replacements asked for");
+                self.ask(&nodes, Some(one), "replica replacements requested");
             } else {
                 let mut all = self.nodes();
                 all.shuffle(&mut self.random);
                 all.truncate(self.random.random_range(1..=nodes.len().max(3)));
-                self.ask(&all, None, "moves asked for");
+                self.ask(&all, None, "reassignments requested");
             }
         }
     }
@@ -56,8 +56,8 @@ impl World {
         machine.is_dead = true;
         machine.restart_at = u64::MAX;
         machine.stop(now);
-        self.tally.count("machines dead for good");
-        self.note(format_args!("{node} is dead for good"));
+        self.tally.count("permanent machine failures");
+        self.note(format_args!("{node} failed permanently"));
     }
 
     fn ask(&mut self, nodes: &[u64], replace: Option<u64>, what: &'static str) {
@@ -65,7 +65,7 @@ impl World {
         if self.is_accepted(nodes, replace) {
             self.decide(nodes, replace);
         } else {
-            self.tally.count("commands refused");
+            self.tally.count("operator commands rejected");
         }
     }
 

@@ -161,8 +161,8 @@ impl Oracle {
         noticed.progress = self.observe_commit(core, view, leads_in);
         assert!(visible.log_start_offset <= visible.high_watermark, "{visible:?}");
         assert!(visible.high_watermark <= visible.log_end_offset, "{visible:?}");
-        assert!(visible.high_watermark >= view.high_watermark, "the high watermark goes back");
-        assert!(visible.log_start_offset >= view.log_start, "the log's start goes back");
+        assert!(visible.high_watermark >= view.high_watermark, "the high watermark decreased");
+        assert!(visible.log_start_offset >= view.log_start, "the log start offset decreased");
         noticed.log_start_moved = !is_first && visible.log_start_offset > view.log_start;
         view.high_watermark = visible.high_watermark;
         view.log_start = visible.log_start_offset;
@@ -175,7 +175,8 @@ impl Oracle {
     fn observe_dropped(&mut self, core: &Core, view: &mut View, by_term: u64) {
         let dropped = core.reader().first_index().min(view.end());
         for index in (view.committed + 1).max(view.base)..dropped {
-            let term = view.terms[usize::try_from(index - view.base).expect("in the view")];
+            let term =
+                view.terms[usize::try_from(index - view.base).expect("the index was observed")];
             if index <= core.durable_index()
                 && let Some(known) = self.entries.get_mut(&(index, term))
             {
@@ -212,7 +213,7 @@ impl Oracle {
         let mut prev_term = reader.term(next - 1).expect("the term before an entry is known");
         while next <= last {
             let new =
-                reader.entries(next, last + 1, 1 << 20).expect("what was appended is readable");
+                reader.entries(next, last + 1, 1 << 20).expect("appended entries are readable");
             for entry in &new {
                 self.learn(core.replica(), entry, prev_term);
                 prev_term = entry.meta.term;
@@ -222,7 +223,7 @@ impl Oracle {
         }
         let durable = core.durable_index().min(last);
         for index in view.durable + 1..=durable {
-            let at = usize::try_from(index - view.base).expect("in the view");
+            let at = usize::try_from(index - view.base).expect("the index was observed");
             if let Some(known) = self.entries.get_mut(&(index, view.terms[at])) {
                 known.synced |= bit(core.replica());
             }
@@ -242,7 +243,7 @@ impl Oracle {
         );
         assert_eq!(
             known.prev_term, prev_term,
-            "the log before entry {index} of term {term}, {replica}"
+            "the entry before {index} of term {term} differs on {replica}"
         );
         known.appended |= bit(replica);
         if entry.meta.kind == EntryKind::Batch as u8 {
@@ -282,11 +283,11 @@ impl Oracle {
 
     fn observe_commit(&mut self, core: &Core, view: &mut View, leads_in: Option<u64>) -> bool {
         let committed = core.committed();
-        assert!(committed >= view.committed, "the commit goes back on {}", core.replica());
+        assert!(committed >= view.committed, "the commit index decreased on {}", core.replica());
         let reader = core.reader();
         let mut progress = false;
         for index in (view.committed + 1).max(view.base)..=committed {
-            let term = reader.term(index).expect("what is committed is in the log");
+            let term = reader.term(index).expect("committed entries are in the log");
             if let Some(known) = self.committed.get(&index) {
                 assert_eq!(known.term, term, "committed entry {index} on {}", core.replica());
                 continue;
@@ -304,7 +305,7 @@ impl Oracle {
     }
 
     fn learn_commit(&mut self, core: &Core, view: &View, index: u64, term: u64, by_term: u64) {
-        let known = self.entries.get(&(index, term)).expect("what is committed was appended");
+        let known = self.entries.get(&(index, term)).expect("committed entries were appended");
         let holders = known.synced;
         assert!(
             view.is_quorum(holders) || !self.omniscient,
@@ -313,7 +314,10 @@ impl Oracle {
             view.members
         );
         let before = self.committed.insert(index, Committed { term, by_term });
-        assert!(before.is_none_or(|before| before.term == term), "{before:?} at {index} before");
+        assert!(
+            before.is_none_or(|before| before.term == term),
+            "entry {index} was already committed as {before:?}"
+        );
         if let Some(history) = &mut self.history {
             history.commit(index, self.commands.get(&(index, term)));
         }
@@ -342,8 +346,8 @@ impl Oracle {
             .batches
             .get(&key)
             .unwrap_or_else(|| panic!("{what} was acknowledged, but no replica ever appended it"));
-        let sent = BatchHeader::read(batch).expect("our own batch");
-        assert_eq!(sent.crc, crc, "{what} is another batch");
+        let sent = BatchHeader::read(batch).expect("the generated batch is valid");
+        assert_eq!(sent.crc, crc, "{what} is not the batch that was sent");
         let known = self.entries[&(index, key.1)];
         let is_committed = self.committed.get(&index).is_some_and(|found| found.term == key.1);
         match acks {
@@ -398,7 +402,7 @@ impl Oracle {
     }
 
     fn commanded(&mut self) -> &mut History {
-        self.history.as_mut().expect("a group that takes commands")
+        self.history.as_mut().expect("the group has a state machine")
     }
 
     /// Checks that an entry returned to a consumer is committed, unchanged, and contains the
@@ -408,12 +412,12 @@ impl Oracle {
         let committed = self.committed.get(&index);
         assert!(
             committed.is_some_and(|committed| committed.term == term),
-            "a consumer was given entry {index} of term {term}; committed is {committed:?}"
+            "a consumer received entry {index} of term {term}, but the committed entry is {committed:?}"
         );
         self.check_content(entry);
         assert!(
             entry.base_offset <= position && position < entry.end_offset(),
-            "a consumer asked for {position} and was given {} to {}",
+            "a consumer requested offset {position} and received {} to {}",
             entry.base_offset,
             entry.end_offset()
         );
@@ -450,7 +454,7 @@ impl Oracle {
             assert_eq!(
                 (a.log_start_offset, a.high_watermark, a.log_end_offset),
                 (b.log_start_offset, b.high_watermark, b.log_end_offset),
-                "replicas {} and {} end differently",
+                "replicas {} and {} have different offsets",
                 pair[0].replica(),
                 pair[1].replica()
             );
@@ -470,7 +474,7 @@ impl Oracle {
         for entry in &stored {
             self.read(entry, position);
             position = entry.end_offset();
-            let header = BatchHeader::read(&entry.payload).expect("stored batches are whole");
+            let header = BatchHeader::read(&entry.payload).expect("stored batches are valid");
             let before = last.insert(header.producer_id, header.base_sequence);
             assert!(
                 before.is_none_or(|before| before + 1 == header.base_sequence),

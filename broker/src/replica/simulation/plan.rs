@@ -138,37 +138,37 @@ pub(super) struct Tally(BTreeMap<&'static str, u64>);
 
 /// Expected events per simulated hour, for every kind of group.
 pub(super) const EXPECTED: &[(&str, u64)] = &[
-    ("sent again", 3_000),
-    ("elections begun", 200),
+    ("client retries", 3_000),
+    ("elections started", 200),
     ("leaders elected", 150),
-    ("leaderships transferred", 30),
-    ("truncations of a suffix", 15),
+    ("leadership transfers", 30),
+    ("log truncations", 15),
     ("snapshots installed", 25),
-    ("membership changes begun", 100),
+    ("membership changes started", 100),
     ("membership changes finished", 70),
     ("joint configurations", 70),
-    ("targets given up", 5),
+    ("reassignments reverted", 5),
     ("replicas replaced in place", 5),
     ("disks lost and replicas replaced", 2),
-    ("replacements asked for", 15),
-    ("moves asked for", 15),
-    ("commands refused", 5),
-    ("machines dead for good", 3),
+    ("replica replacements requested", 15),
+    ("reassignments requested", 15),
+    ("operator commands rejected", 5),
+    ("permanent machine failures", 3),
     ("power losses", 100),
     ("power losses with lost pages", 100),
     ("power losses of all machines", 15),
     ("processes killed", 40),
-    ("machines cut off", 30),
-    ("one-way cuts", 30),
-    ("bridges", 10),
-    ("halves", 20),
-    ("pauses", 30),
-    ("leaders that stood still after a quiet time", 10),
+    ("network partitions: isolated node", 30),
+    ("network partitions: one-way", 30),
+    ("network partitions: bridged", 10),
+    ("network partitions: split in half", 20),
+    ("process pauses", 30),
+    ("leaders paused after an idle period", 10),
     ("slow disks", 30),
     ("full disks", 25),
-    ("clocks that jumped", 15),
+    ("clock jumps", 15),
     ("messages lost", 500),
-    ("messages doubled", 1_000),
+    ("messages duplicated", 1_000),
     ("messages delayed", 1_000),
 ];
 
@@ -177,17 +177,17 @@ pub(super) const OF_PARTITIONS: &[(&str, u64)] = &[
     ("acknowledged: synced by a majority", 4_000),
     ("acknowledged: appended by a majority", 1_000),
     ("acknowledged: appended by the leader", 1_000),
-    ("duplicates recognised", 2_000),
+    ("duplicate batches detected", 2_000),
     ("reads by consumers", 8_000),
     ("end offset requests", 10_000),
     ("end offset responses", 8_000),
     ("end offset requests rejected", 500),
     ("end offset requests to sleeping leaders", 10),
-    ("log starts moved", 100),
-    ("refused by a full disk", 100),
+    ("log start offset advances", 100),
+    ("rejected: disk full", 100),
     ("leaders asleep", 50),
     ("followers asleep", 100),
-    ("woken by a silent node", 4),
+    ("wake-ups by an unresponsive node", 4),
 ];
 
 impl Tally {
@@ -217,7 +217,7 @@ impl Tally {
             .filter(|(what, in_an_hour)| self.get(what) * 7_200 < in_an_hour * seconds)
             .map(|(what, in_an_hour)| {
                 let times = self.get(what);
-                format!("{what}: {times} in {seconds} s, want {in_an_hour} an hour")
+                format!("{what}: {times} in {seconds} s, expected {in_an_hour} per hour")
             })
             .collect()
     }

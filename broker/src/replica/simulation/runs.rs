@@ -48,7 +48,7 @@ impl Runs {
             }
         }
         println!("group {group}, seeds {first} to {}\n{sum}", first + seeds - 1);
-        assert!(failed.is_empty(), "seeds of group {group} that fail: {failed:?}");
+        assert!(failed.is_empty(), "failing seeds of group {group}: {failed:?}");
         let rare = sum.rare(EXPECTED, self.expected);
         assert!(seeds < FREQUENCY_CHECK_RUNS_MIN || rare.is_empty(), "too rare: {rare:#?}");
     }
@@ -102,7 +102,7 @@ fn find(bug: &str, seeds: u64, world: impl Fn(u64) -> World) -> String {
     let found = (1..=seeds).find_map(|seed| run(world(seed), SECONDS).err().map(|why| (seed, why)));
     std::panic::set_hook(hook);
     let (seed, why) = found.unwrap_or_else(|| panic!("{seeds} runs with {bug} passed"));
-    println!("{bug} is found with seed {seed}: {}", why.lines().last().unwrap_or_default());
+    println!("{bug} was detected with seed {seed}: {}", why.lines().last().unwrap_or_default());
     why
 }
 

@@ -392,7 +392,7 @@ fn certified_id(config: &Config, tls: &NodeTls) -> Result<NodeId, StartError> {
         Some(id) if id != tls.node() => Err(StartError::Config {
             key: "node.id",
             why: format!(
-                "is {id}, but the certificate in internal_tls.cert_file is node {}'s; give this node its own, or leave node.id out",
+                "is {id}, but the certificate in internal_tls.cert_file belongs to node {}; use this node's certificate, or remove node.id",
                 tls.node()
             ),
         }),
@@ -452,10 +452,10 @@ impl Sockets {
         for (kind, (name, address, _, key)) in first.into_iter().chain(last) {
             let (bound_by, flag, missing) = match kind {
                 OptionalListener::Kafka => {
-                    ("kafka.listen", "--kafka-listen", "Kafka clients are not served")
+                    ("kafka.listen", "--kafka-listen", "the Kafka listener is disabled")
                 }
                 OptionalListener::Web => {
-                    ("web.listen", "--web-listen", "there is no console and no HTTP API")
+                    ("web.listen", "--web-listen", "the console and the HTTP API are disabled")
                 }
             };
             match bind(bound_by, flag, &address).await {
@@ -487,7 +487,7 @@ async fn bind(key: &'static str, flag: &str, address: &str) -> Result<TcpListene
     TcpListener::bind(address).await.map_err(|error| {
         let why = match error.kind() {
             io::ErrorKind::AddrInUse => format!(
-                "{address} is in use by another process; stop that, or choose another port with {flag}"
+                "{address} is in use by another process; stop that process, or choose another port with {flag}"
             ),
             _ => format!("cannot bind {address}: {error}; choose another address with {flag}"),
         };

@@ -641,7 +641,7 @@ impl Config {
                 && !self.is_optional_listener(&bind_key)
                 && let Some(other) = seen.insert(bind.clone(), bind_key.clone())
             {
-                return Err(conflict(&bind_key, format!("{bind} is taken by {other} already")));
+                return Err(conflict(&bind_key, format!("{bind} is already used by {other}")));
             }
             let Some(advertise_key) = advertise_key else { continue };
             match &advertise {
@@ -788,7 +788,7 @@ impl Config {
 }
 
 /// The placeholder that messages show instead of a value read from a secret file.
-const HELD_BY_FILE: &str = "what the file holds";
+const HELD_BY_FILE: &str = "<file contents>";
 
 /// Returns whether the value was read from a file through a `*_FILE` variable, as secrets are.
 fn is_from_secret_file(key: &str, origin: &Origin) -> bool {

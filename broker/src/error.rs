@@ -89,7 +89,7 @@ pub enum BrokerError {
     },
     /// The partition has no state for the producer, and the batch does not start at sequence 0.
     #[error(
-        "producer {producer_id} is not known here and its batch does not start at sequence 0; ask for a new producer id"
+        "producer {producer_id} is unknown to this partition and its batch does not start at sequence 0; request a new producer id"
     )]
     UnknownProducer {
         /// The producer.
@@ -147,7 +147,7 @@ pub enum BrokerError {
     },
     /// The service instance was never announced, or its lease has expired.
     #[error(
-        "service '{service}' has no instance '{id}': it was not announced, or its lease has ended; announce it again"
+        "service '{service}' has no instance '{id}': it was not announced, or its lease has expired; announce it again"
     )]
     UnknownInstance {
         /// The service.
@@ -216,7 +216,7 @@ pub enum BrokerError {
         what: String,
     },
     /// A topic of this name exists.
-    #[error("topic '{topic}' exists already")]
+    #[error("topic '{topic}' already exists")]
     TopicExists {
         /// Its name.
         topic: String,
@@ -255,7 +255,7 @@ pub enum BrokerError {
 impl BrokerError {
     /// The error for a member that another process or stream has replaced.
     pub(crate) fn replaced() -> Self {
-        Self::MemberFenced { cause: "REPLACED", why: "another stream took its place" }
+        Self::MemberFenced { cause: "REPLACED", why: "another stream replaced this member" }
     }
 
     /// The machine-readable reason, part of the wire contract.

@@ -56,7 +56,7 @@ fn check(config: &Config) -> ExitCode {
     if let Err(error) = Broker::check_files(config) {
         return failed(EXIT_CONFIG, &error.to_string());
     }
-    println!("the configuration is fine");
+    println!("the configuration is valid");
     ExitCode::SUCCESS
 }
 
@@ -71,7 +71,7 @@ fn print(config: &Config) -> ExitCode {
             group.clone_into(&mut section);
         }
         let (value, origin, values) = (line.value, line.origin, line.values);
-        text.push_str(&format!("{key} = {value:?}  # {origin}; takes {values}\n"));
+        text.push_str(&format!("{key} = {value:?}  # {origin}; accepts {values}\n"));
     }
     match std::io::stdout().write_all(text.as_bytes()) {
         // A reader such as `head` may close the pipe early.
@@ -148,7 +148,7 @@ async fn serve(config: Config) -> ExitCode {
     tokio::select! {
         () = announced => {}
         why = broker.wait_fatal() => {
-            tracing::error!("stopping at once: {why}");
+            tracing::error!("stopping immediately: {why}");
             let code = if broker.node().is_misconfigured() { EXIT_CONFIG } else { EXIT_FAULT };
             return failed(code, &why);
         }
@@ -161,7 +161,7 @@ async fn serve(config: Config) -> ExitCode {
             ExitCode::SUCCESS
         }
         why = broker.wait_fatal() => failed(EXIT_FAULT, &why),
-        name = signals.next() => failed(EXIT_FAULT, &format!("{name} again: not waiting any longer")),
+        name = signals.next() => failed(EXIT_FAULT, &format!("second signal ({name}): exiting without finishing the graceful shutdown")),
     }
 }
 

@@ -356,7 +356,7 @@ impl Metrics {
         let registry = &mut self.registry;
         registry.register(
             "requests",
-            "gRPC calls ended, by method and status code",
+            "Completed gRPC calls, by method and status code",
             self.requests.clone(),
         );
         registry.register(
@@ -381,7 +381,7 @@ impl Metrics {
         );
         registry.register(
             "produce_failures",
-            "Record batches answered with an error, by reason",
+            "Record batches that failed, by reason",
             self.produce_failures.clone(),
         );
         registry.register(
@@ -408,7 +408,7 @@ impl Metrics {
         registry.register("connections", "Open client connections", self.connections.clone());
         registry.register(
             "connections_refused",
-            "Client connections closed at once because limits.connections was reached",
+            "Client connections closed immediately because limits.connections was reached",
             self.connections_refused.clone(),
         );
         registry.register(
@@ -666,7 +666,7 @@ impl ReplicaGauges {
     }
 
     fn register(self, registry: &mut Registry) {
-        registry.register("partition_leader", "1 where this node leads the partition", self.leader);
+        registry.register("partition_leader", "1 if this node leads the partition", self.leader);
         registry.register(
             "partition_leader_epoch",
             "Leader epoch of the partition as this node knows it",
@@ -694,7 +694,7 @@ impl ReplicaGauges {
         );
         registry.register(
             "partition_quarantined",
-            "1 where the replica found damaged data",
+            "1 if the replica found damaged data",
             self.quarantined,
         );
         registry.register(
@@ -745,7 +745,7 @@ fn scrape_registry(figures: &ScrapeFigures) -> Registry {
             "Free space on the data directory's file system",
             free,
         );
-        registry.register("disk_total_bytes", "Size of the file system that data is on", total);
+        registry.register("disk_total_bytes", "Size of the data directory's file system", total);
     }
     registry.register(
         "disk_reserve_whole",

@@ -32,7 +32,7 @@ pub(crate) fn check(partitions: usize) {
             partitions,
             files_max,
             needed,
-            "too few open files are allowed for the partitions of this node: raise the limit (ulimit -Hn, LimitNOFILE=) or have fewer partitions"
+            "the open file limit is too low for this node's partitions: raise the limit (ulimit -Hn, LimitNOFILE=) or reduce the number of partitions"
         );
     }
     let mappings_max = std::fs::read_to_string("/proc/sys/vm/max_map_count")
@@ -43,7 +43,7 @@ pub(crate) fn check(partitions: usize) {
             partitions,
             mappings_max,
             needed,
-            "too few mappings are allowed for the partitions of this node: raise vm.max_map_count (sysctl)"
+            "the memory mapping limit is too low for this node's partitions: raise vm.max_map_count (sysctl)"
         );
     }
 }

@@ -135,10 +135,7 @@ impl Traces {
             Span { call, ended_ns: self.clock.wall_ns(), id: random_seed().max(1), name, error };
         if let Err(mpsc::error::TrySendError::Full(_)) = out.try_send(span) {
             self.lost.log(|times| {
-                tracing::warn!(
-                    times,
-                    "spans are dropped: the collector in traces.otlp does not keep up"
-                );
+                tracing::warn!(times, "dropping spans: the collector in traces.otlp is too slow");
             });
         }
     }
@@ -175,7 +172,7 @@ impl Traces {
                     tracing::warn!(
                         times,
                         %why,
-                        "spans are dropped: the collector does not accept them"
+                        "dropping spans: the export to the collector failed"
                     );
                 });
             }

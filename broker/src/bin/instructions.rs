@@ -63,7 +63,7 @@ fn main() -> Outcome<()> {
             let recorded = CASES.iter().map(|&(name, _, run)| (name, run));
             let mut cases = recorded.chain(AUTHORIZATION_CASES.iter().copied());
             let case = cases.find(|(name, _)| *name == wanted);
-            let (_, run) = case.ok_or("there is no such case; see --list")?;
+            let (_, run) = case.ok_or("unknown case; see --list")?;
             println!("operations {}", run(Path::new(&dir))?);
             Ok(())
         }

@@ -153,7 +153,8 @@ impl Node {
                 Ok(())
             }
             false => Err(BrokerError::NotReady {
-                why: "the change was made, but this node is behind and does not see it yet".into(),
+                why: "the change was committed, but this node is behind and has not applied it yet"
+                    .into(),
             }),
         }
     }
@@ -361,7 +362,7 @@ fn check_level(
     match needed > cluster {
         true => Err(BrokerError::NotReady {
             why: format!(
-                "this needs feature level {needed}, and the cluster is at {cluster} until every node runs a version that understands it"
+                "this operation needs feature level {needed}, but the cluster stays at level {cluster} until every node runs a version that supports it"
             ),
         }),
         false => Ok(()),
@@ -389,10 +390,9 @@ fn accepted(
         "" => Ok(outcome),
         "TOPIC_EXISTS" => Err(BrokerError::TopicExists { topic }),
         "UNKNOWN_TOPIC" => Err(BrokerError::UnknownTopic { topic }),
-        "REGISTRY_FULL" => Err(BrokerError::Overloaded {
-            what: "the registry of services",
-            limit: outcome.message,
-        }),
+        "REGISTRY_FULL" => {
+            Err(BrokerError::Overloaded { what: "the service registry", limit: outcome.message })
+        }
         "TOO_MANY_TOPICS" => Err(CapacityLimit::Topics.exceeded(outcome.message)),
         "TOO_MANY_PARTITIONS" => Err(CapacityLimit::Partitions.exceeded(outcome.message)),
         "NOT_AUTHENTICATED" => Err(BrokerError::NotAuthenticated { why: outcome.message }),

@@ -19,7 +19,10 @@ impl Node {
             return Err(BrokerError::NotReady { why: inner.membership.waiting() });
         }
         if hello.cluster_id != cluster_id {
-            return refuse(format!("cluster {} is not this one, {cluster_id}", hello.cluster_id));
+            return refuse(format!(
+                "the peer belongs to cluster {}, but this node belongs to cluster {cluster_id}",
+                hello.cluster_id
+            ));
         }
         if hello.to_node_id != self.id() {
             return refuse(format!("this is node {}, not {}", self.id(), hello.to_node_id));
@@ -62,7 +65,7 @@ fn admit_directory(known: &NodeImage, hello: &PeerHello) -> Result<(), BrokerErr
     Err(BrokerError::InvalidArgument {
         field: "hello".into(),
         why: format!(
-            "node {} no longer has the data directory that it joined with, so it is no longer that member",
+            "node {} has a different data directory than the one it joined with, so it is not recognized as a member",
             hello.node_id
         ),
     })

@@ -156,7 +156,7 @@ impl Founder {
             members.iter().find(|(_, response)| response.cluster_id != first.cluster_id)
         {
             return BootstrapOutcome::Waiting(format!(
-                "the seeds belong to two clusters: {seed} to {}, {other} to {}. List only seeds of the cluster that this node should join",
+                "the seeds belong to two clusters: {seed} is in {}, and {other} is in {}. List only seeds of the cluster that this node should join",
                 first.cluster_id, response.cluster_id
             ));
         }
@@ -255,7 +255,9 @@ impl Founder {
         for seed in self.others(resolved) {
             let request = PromiseFoundingRequest { founding: Some(founding.clone()) };
             if let Err(error) = self.calls.promise_founding(seed, request).await {
-                return BootstrapOutcome::Waiting(format!("waiting for a promise: {error}"));
+                return BootstrapOutcome::Waiting(format!(
+                    "waiting for a seed's bootstrap promise: {error}"
+                ));
             }
         }
         BootstrapOutcome::Founded(founding)
@@ -349,12 +351,14 @@ impl Founder {
             }
         };
         if !agrees {
-            let why =
-                format!("its seed list is {:?}, this node's {:?}", founding.seeds, self.seeds);
+            let why = format!(
+                "the proposed seed list is {:?}, but this node's is {:?}",
+                founding.seeds, self.seeds
+            );
             return Err(refuse(why));
         }
         if self.own_member_in(&founding).is_none() || founding.cluster_id.is_empty() {
-            return Err(refuse("this node is not among its members".into()));
+            return Err(refuse("this node is not among the proposed members".into()));
         }
         self.promises.save(founding).map_err(|error| BrokerError::Internal(error.to_string()))
     }

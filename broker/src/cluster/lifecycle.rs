@@ -219,7 +219,7 @@ impl Node {
         if !self.enter(&founding.cluster_id, own.node_id)? {
             return Ok(());
         }
-        tracing::info!(cluster = founding.cluster_id, node = self.id(), "cluster founded");
+        tracing::info!(cluster = founding.cluster_id, node = self.id(), "bootstrapped the cluster");
         self.open_metadata().map_err(|error| self.unusable_metadata(error))
     }
 
@@ -415,7 +415,8 @@ impl Node {
                         return self.fail_refused(&outcome).await;
                     }
                     if let BrokerError::InvalidArgument { .. } = error {
-                        return self.fail_directory(&format!("the cluster refuses it: {error}"));
+                        return self
+                            .fail_directory(&format!("the cluster rejected this node: {error}"));
                     }
                     if let Some(why) = self.foreign_directory(&self.search(0).await) {
                         return self.fail_directory(&why);
@@ -466,7 +467,7 @@ impl Node {
         if outcome.reason == OLD_COPY {
             self.forget_starts().await;
         }
-        self.fail_directory(&format!("the cluster refuses it: {}", outcome.message));
+        self.fail_directory(&format!("the cluster rejected this node: {}", outcome.message));
     }
 
     /// Resets the boot counter on disk. Rejected starts increment it too, so if a supervisor keeps
@@ -657,7 +658,7 @@ impl Node {
 }
 
 fn replaced_metadata(data_dir: &Path) -> ReplicaError {
-    let detail = "another replica of the metadata group takes its place".to_owned();
+    let detail = "this replica of the metadata group has been superseded by a newer one".to_owned();
     let path = data_dir.join("groups").join(METADATA_GROUP.to_string());
     StorageError::Corrupt { path, index: 0, detail }.into()
 }
@@ -752,7 +753,7 @@ fn open_identity(config: &NodeConfig, deps: &NodeDeps) -> Result<Identity, Ident
         && identity.node_id != configured
     {
         return Err(IdentityError::Config(format!(
-            "{configured} is configured, but {} is the data directory of node {}; give each node its own directory, or the id it has",
+            "{configured} is configured, but {} is the data directory of node {}; give each node its own directory, or configure the id that the directory belongs to",
             config.data_dir.display(),
             identity.node_id
         )));

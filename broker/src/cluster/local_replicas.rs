@@ -105,7 +105,7 @@ impl LocalReplicas {
         if let Some(out) = self.out.lock().get_mut(&group)
             && out.repair != repair
         {
-            tracing::info!(group, %repair, "repair of a damaged replica");
+            tracing::info!(group, %repair, "repair status of a damaged replica changed");
             out.repair = repair;
         }
     }
@@ -129,7 +129,7 @@ impl LocalReplicas {
         let now = self.clock.monotonic();
         match last.is_some_and(|last| now.saturating_sub(last) < REPLACEMENT_INTERVAL_MIN) {
             true => Err(format!(
-                "it was replaced less than {} minutes ago; is the disk failing?",
+                "the replica was already replaced less than {} minutes ago; check whether the disk is failing",
                 REPLACEMENT_INTERVAL_MIN.as_secs() / 60
             )),
             false => Ok(()),

@@ -194,7 +194,7 @@ impl Node {
         }
         lines.extend(self.metadata_members_line(&metadata));
         for node in metadata.nodes.values().filter(|node| node.awaits_directory) {
-            lines.push(format!("node {} may come back with an empty data directory", node.id));
+            lines.push(format!("node {} may rejoin with an empty data directory", node.id));
         }
         for topic in metadata.topics.values() {
             for (number, partition) in topic.partitions.iter().enumerate() {
@@ -221,7 +221,7 @@ impl Node {
             (false, true) => Some("the members of the metadata group are changing".to_owned()),
             (false, false) => {
                 let nodes = new.join(", ");
-                Some(format!("the metadata group gets a new replica on node {nodes}"))
+                Some(format!("the metadata group is adding a new replica on node {nodes}"))
             }
         }
     }
@@ -243,9 +243,9 @@ impl Node {
                     "{is_draining}: it holds no more partitions and is leaving the metadata group"
                 )
             }
-            (left, 0) => format!("{is_draining}: {left} replicas are still to move"),
+            (left, 0) => format!("{is_draining}: {left} replicas still have to move"),
             (left, stuck) => format!(
-                "{is_draining}: {left} replicas are still to move, and no live node can take {stuck} of them; let another node join"
+                "{is_draining}: {left} replicas still have to move, and no live node can take {stuck} of them; let another node join"
             ),
         }
     }
@@ -262,7 +262,7 @@ fn check_room(metadata: &Metadata, node_id: NodeId) -> Result<(), BrokerError> {
             return Err(BrokerError::InvalidArgument {
                 field: "node_id".into(),
                 why: format!(
-                    "topic '{}' keeps {replicas} replicas, but removing node {node_id} would leave {would_stay} nodes; \
+                    "topic '{}' has {replicas} replicas per partition, but removing node {node_id} would leave {would_stay} nodes; \
                      let another node join first",
                     topic.name
                 ),

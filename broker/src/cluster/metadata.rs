@@ -152,7 +152,7 @@ impl Metadata {
             if topic.id == create.id {
                 return MetadataOutcome::default();
             }
-            return refused("TOPIC_EXISTS", &format!("topic '{}' exists already", create.name));
+            return refused("TOPIC_EXISTS", &format!("topic '{}' already exists", create.name));
         }
         if let Some(refusal) = self.over_limit(limits, 1, create.placements.len()) {
             return refusal;
@@ -280,7 +280,7 @@ impl Metadata {
         if nodes.is_empty() || distinct.len() != nodes.len() {
             return refused(
                 "INVALID_ARGUMENT",
-                "a partition needs at least one node, and no node twice",
+                "a partition needs at least one node, and no node may be listed twice",
             );
         }
         if let Some(node) = nodes.iter().find(|node| !self.nodes.contains_key(node)) {
@@ -353,7 +353,7 @@ impl Metadata {
 
     fn grant_lease(&mut self, index: u64, grant: &internal::GrantLease) -> MetadataOutcome {
         let Some(instance) = &grant.instance else {
-            return refused("INVALID_ARGUMENT", "a lease without an instance");
+            return refused("INVALID_ARGUMENT", "the lease does not specify an instance");
         };
         match Arc::make_mut(&mut self.registry).grant(instance, index) {
             Ok(()) => MetadataOutcome::default(),
@@ -370,7 +370,7 @@ impl Metadata {
     fn change_access(&mut self, change: &internal::ChangeAccess) -> MetadataOutcome {
         match Arc::make_mut(&mut self.access).change(change) {
             Ok(()) => MetadataOutcome::default(),
-            Err(user) => refused("USER_EXISTS", &format!("user '{user}' exists already")),
+            Err(user) => refused("USER_EXISTS", &format!("user '{user}' already exists")),
         }
     }
 
@@ -466,7 +466,7 @@ fn partition_view(image: &PartitionImage) -> PartitionView {
 }
 
 fn unknown_group(group: GroupId) -> MetadataOutcome {
-    refused("INVALID_ARGUMENT", &format!("group {group} belongs to no partition"))
+    refused("INVALID_ARGUMENT", &format!("Raft group {group} does not belong to any partition"))
 }
 
 fn refused(reason: &str, message: &str) -> MetadataOutcome {

@@ -17,11 +17,11 @@ pub(super) fn is_legal(byte: u8) -> bool {
 /// Checks that a topic name has 1 to 249 letters, digits, '.', '_' or '-', and is not `.` or `..`.
 pub(crate) fn check_topic_name(name: &str) -> Result<(), BrokerError> {
     let why = if name.is_empty() {
-        "a topic needs a name".to_owned()
+        "must not be empty".to_owned()
     } else if name.len() > TOPIC_NAME_BYTES_MAX {
-        format!("{} bytes are more than the {TOPIC_NAME_BYTES_MAX} allowed", name.len())
+        format!("is {} bytes long; the maximum is {TOPIC_NAME_BYTES_MAX}", name.len())
     } else if name == "." || name == ".." {
-        "'.' and '..' are not names".to_owned()
+        "'.' and '..' are not valid topic names".to_owned()
     } else if !name.bytes().all(is_legal) {
         LEGAL.to_owned()
     } else {

@@ -193,20 +193,20 @@ impl Node {
             check(false, "permissions", why);
         }
         if self.has_abandoned_metadata() {
-            check(false, "recovery", "the metadata here predates 'cluster recover'".into());
+            check(false, "recovery", "this node's metadata predates 'cluster recover'".into());
         }
         let (in_service, assigned) =
             self.inner.replicas.count_assigned(&self.metadata(), self.id(), &self.inner.fences);
         check(in_service == assigned, "replicas", format!("{in_service} of {assigned} in service"));
         match self.replicas_behind() {
-            None => check(false, "sync", "not begun".into()),
-            Some(0) => check(true, "sync", "the replicas have caught up since the start".into()),
+            None => check(false, "sync", "not started".into()),
+            Some(0) => check(true, "sync", "the replicas have caught up after startup".into()),
             Some(behind) => check(false, "sync", format!("replicas still catching up: {behind}")),
         }
         for (group, out) in &self.inner.replicas.out_of_service() {
             let why = &out.quarantine.why;
             let repair = match out.repair.as_str() {
-                "" => "not begun",
+                "" => "not started",
                 status => status,
             };
             let detail = format!("group {group} is out of service here: {why}; repair: {repair}");

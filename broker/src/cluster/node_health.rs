@@ -45,7 +45,7 @@ impl Node {
         let checks = [
             (
                 self.check_disk_full(),
-                "its disk is full: publishing to it is refused until there is room again",
+                "its disk is full: publishing to it is refused until space is freed",
             ),
             (self.is_stopping(), "it is shutting down"),
             (is_starting, "it is not ready yet: it is catching up with the other nodes"),

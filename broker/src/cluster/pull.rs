@@ -53,7 +53,8 @@ impl Node {
         while let Some(wanted) = receiver.wanted() {
             let address =
                 self.shared_view().nodes.get(&from_node).map(|node| node.internal_address.clone());
-            let address = address.ok_or_else(|| format!("node {from_node} is not known"))?;
+            let address =
+                address.ok_or_else(|| format!("the address of node {from_node} is unknown"))?;
             let request = ReadCompactedRequest {
                 group_id,
                 file: wanted.file,

@@ -199,7 +199,7 @@ impl Node {
             self.engine().remove(group).await
         } else {
             self.engine().set_aside(group).await.map(|to| {
-                tracing::warn!(group, to = %to.display(), "a replica is replaced; its data is set aside");
+                tracing::warn!(group, to = %to.display(), "replaced a replica and set its data aside");
             })
         };
         match outcome {
@@ -426,8 +426,8 @@ mod tests {
         assert_eq!(visited(Some(5), false), ["altered", "new"]);
         let all = ["altered", "new", "same"];
         assert_eq!(visited(None, false), all, "a replica was missing");
-        assert_eq!(visited(Some(4), false), all, "one was taken out since");
-        assert_eq!(visited(Some(5), true), all, "one could not be removed");
+        assert_eq!(visited(Some(4), false), all, "a replica has since left service");
+        assert_eq!(visited(Some(5), true), all, "a replica could not be removed");
     }
 
     #[test]
@@ -453,7 +453,7 @@ mod tests {
         let may_delete =
             |partition, topic, replica| may_delete(&metadata, partition, topic, replica);
         assert!(may_delete(None, Some("gone"), None));
-        assert!(!may_delete(None, Some("never heard of"), None));
+        assert!(!may_delete(None, Some("unknown"), None));
         assert!(!may_delete(None, None, Some(7)));
         let there = PartitionView { removed: vec![7], ..PartitionView::default() };
         assert!(may_delete(Some(&there), None, Some(7)));

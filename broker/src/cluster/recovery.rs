@@ -50,7 +50,7 @@ impl Node {
         let chosen =
             found.copies.iter().find(|copy| copy.node_id == from && copy.damage.is_empty());
         let Some(chosen) = chosen else {
-            return Err(refuse(format!("node {from} has no copy of it that is readable")));
+            return Err(refuse(format!("node {from} has no readable copy of the group's log")));
         };
         self.check_is_lost(&lost, &found.copies).await?;
         let replica_id = match &lost.partition {
@@ -78,7 +78,7 @@ impl Node {
         tracing::warn!(
             group = lost.group,
             from,
-            "recovered a group that had lost its majority from one copy"
+            "recovered a Raft group from a single copy after it lost its majority"
         );
         Ok(found)
     }
@@ -168,7 +168,7 @@ impl Node {
     ) -> Result<(), BrokerError> {
         if self.check_quorum_without(lost.group, &[]).await.is_ok() {
             return Err(refuse(
-                "it has a leader and a majority of its replicas: nothing is lost".into(),
+                "the group has a leader and a majority of its replicas: nothing is lost".into(),
             ));
         }
         let (voters, given_up): (Vec<NodeId>, _) = match &lost.partition {
@@ -196,7 +196,7 @@ impl Node {
         let usable: Vec<NodeId> = voters.iter().copied().filter(is_usable).collect();
         if usable.len() > voters.len() / 2 {
             return Err(refuse(format!(
-                "a majority of its replicas is there (on node {}), and will elect a leader; 'cluster health' shows what it is waiting for",
+                "a majority of the group's replicas is available (on node {}) and will elect a leader; 'cluster health' shows what it is waiting for",
                 list(&usable)
             )));
         }
@@ -233,7 +233,7 @@ impl Node {
             .topics
             .partition(group)
             .and_then(|partition_view| partition_view.assigned_to(from));
-        assigned.ok_or_else(|| BrokerError::NotReady { why: "the topic is gone".into() })
+        assigned.ok_or_else(|| BrokerError::NotReady { why: "the topic was deleted".into() })
     }
 
     /// Handles `NodeService.RecoverGroup`.

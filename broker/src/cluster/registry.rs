@@ -151,7 +151,7 @@ pub(super) fn checked(mut instance: ServiceInstance) -> Result<ServiceInstance, 
     check_text("address", &instance.address, ADDRESS_BYTES_MAX)?;
     if instance.attributes.len() > ATTRIBUTES_MAX {
         let why =
-            format!("{} are more than the {ATTRIBUTES_MAX} allowed", instance.attributes.len());
+            format!("has {} entries; the maximum is {ATTRIBUTES_MAX}", instance.attributes.len());
         return invalid("attributes", why);
     }
     for (key, value) in &instance.attributes {
@@ -166,7 +166,7 @@ pub(super) fn checked(mut instance: ServiceInstance) -> Result<ServiceInstance, 
         LEASE_MS_MIN..=LEASE_MS_MAX => {}
         other => {
             let why = format!(
-                "{other} ms are not allowed: at least {LEASE_MS_MIN}, at most {LEASE_MS_MAX}"
+                "{other} ms is out of range: must be at least {LEASE_MS_MIN} and at most {LEASE_MS_MAX}"
             );
             return invalid("lease_ms", why);
         }
@@ -209,7 +209,7 @@ fn check_text(field: &str, text: &str, bytes_max: usize) -> Result<(), BrokerErr
 }
 
 fn too_long(text: &str, bytes_max: usize) -> String {
-    format!("{} bytes are more than the {bytes_max} allowed", text.len())
+    format!("is {} bytes long; the maximum is {bytes_max}", text.len())
 }
 
 fn invalid<T>(field: &str, why: String) -> Result<T, BrokerError> {

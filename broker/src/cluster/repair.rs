@@ -123,7 +123,7 @@ impl Node {
                 _ => self.replace_here(group).await,
             };
             let next = match replaced {
-                Ok(()) => "a new replica takes its place".to_owned(),
+                Ok(()) => "a new replica will replace it".to_owned(),
                 Err(waits_for) => waits_for,
             };
             self.inner.replicas.note_repair(group, format!("not possible: {why}; {next}"));
@@ -187,7 +187,7 @@ impl Node {
             group,
             segments,
             entries,
-            "a damaged replica is repaired and in service again"
+            "repaired a damaged replica and returned it to service"
         );
         Ok(())
     }

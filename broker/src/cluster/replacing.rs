@@ -15,13 +15,11 @@ impl Node {
     /// replacement.
     pub(super) async fn replace_here(&self, group: GroupId) -> Result<(), String> {
         if !self.inner.config.replace_damaged {
-            return Err(
-                "'broker-cli cluster replace-replica' puts a new one in its place".to_owned()
-            );
+            return Err("run 'broker-cli cluster replace-replica' to replace it".to_owned());
         }
         let metadata = self.metadata();
         let Some((topic, number, partition)) = metadata.topics.locate(group) else {
-            return Err("its partition is not known here".to_owned());
+            return Err("the replica's partition is not in this node's metadata".to_owned());
         };
         if !partition.target.is_empty() {
             return Err("the partition is being reassigned".to_owned());
@@ -34,7 +32,7 @@ impl Node {
         let requested = self.reassign_partition(topic, number, Vec::new(), vec![self.id()]).await;
         requested.map_err(|error| error.to_string())?;
         self.inner.replicas.note_replaced(group);
-        tracing::warn!(group, topic, number, "a replica that cannot be repaired is replaced");
+        tracing::warn!(group, topic, number, "replacing a replica that cannot be repaired");
         Ok(())
     }
 
@@ -98,7 +96,7 @@ impl Node {
         tracing::warn!(
             lost,
             new,
-            "a replica of the metadata group that cannot be repaired is replaced"
+            "replacing this node's metadata replica, which is unrepairable or predates a recovery"
         );
         Ok(())
     }
@@ -111,7 +109,7 @@ impl Node {
         if !self.engine().lacks_directory(METADATA_GROUP) {
             let to = self.engine().set_aside(METADATA_GROUP).await;
             let to = to.map_err(|error| failed(error.to_string()))?;
-            tracing::warn!(to = %to.display(), "the old replica of the metadata group is set aside");
+            tracing::warn!(to = %to.display(), "set aside the old metadata replica");
         }
         let node = self.clone();
         let opened = self.off_thread(move || node.open_metadata()).await;

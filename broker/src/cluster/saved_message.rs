@@ -27,7 +27,7 @@ impl<M: Message + Default + Clone + PartialEq> SavedMessage<M> {
         let held = match read_small_file(&*disk, &path, magic, VERSION)? {
             None => None,
             Some((_, body)) => Some(M::decode(Bytes::clone(&body)).map_err(|error| {
-                let detail = format!("its content does not decode: {error}");
+                let detail = format!("cannot decode the file's content: {error}");
                 StorageError::Corrupt { path: path.clone(), index: 0, detail }
             })?),
         };

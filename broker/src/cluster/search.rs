@@ -151,8 +151,7 @@ impl Node {
         let (seed, response) = responses()
             .find(|(at, response)| config.seeds.contains(at) && !response.cluster_id.is_empty())?;
         Some(format!(
-            "the data directory belongs to cluster {own}, but seed {seed} to cluster {}; give this node its own directory of that \
-             cluster, or the seeds of this one",
+            "the data directory belongs to cluster {own}, but seed {seed} belongs to cluster {}; use this node's data directory for the seed's cluster, or list seeds of the directory's cluster",
             response.cluster_id
         ))
     }

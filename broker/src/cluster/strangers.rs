@@ -24,8 +24,7 @@ impl Node {
     pub fn other_clusters(&self) -> Vec<String> {
         let describe = |(address, cluster): (&String, &String)| {
             format!(
-                "another cluster, {cluster}, answers at {address}, where a node of this one was: stop what runs there, or give it the \
-                 --seeds of this cluster and an empty data directory; clients that use its address write to the other cluster"
+                "another cluster, {cluster}, is running at {address}, a former address of this cluster: stop the broker there, or restart it with this cluster's --seeds and an empty data directory; clients that use its address write to the other cluster"
             )
         };
         self.inner.foreign_clusters.lock().iter().map(describe).collect()
@@ -84,7 +83,7 @@ impl Node {
             tracing::warn!(
                 address,
                 cluster,
-                "another cluster answers where a node of this one was"
+                "another cluster is running at a former address of this cluster"
             );
         }
     }

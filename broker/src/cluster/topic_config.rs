@@ -198,7 +198,7 @@ impl TopicKey {
     fn read(&self, value: &str) -> Result<String, String> {
         if value.len() > VALUE_BYTES_MAX {
             return Err(format!(
-                "a value has at most {VALUE_BYTES_MAX} bytes, not {}",
+                "the value must be at most {VALUE_BYTES_MAX} bytes long, but is {}",
                 value.len()
             ));
         }
@@ -223,7 +223,7 @@ impl TopicKey {
         };
         normalized.filter(|normalized| self.holds(normalized)).ok_or_else(|| {
             let example = Quantity::of(self.name).example();
-            format!("'{}' is not one of {}{example}", excerpt(value), self.bounds)
+            format!("'{}' is not valid; expected {}{example}", excerpt(value), self.bounds)
         })
     }
 
@@ -255,7 +255,7 @@ fn known(name: &str) -> Result<&'static TopicKey, BrokerError> {
         let names: Vec<&str> = TOPIC_KEYS.iter().map(|key| key.name).collect();
         BrokerError::InvalidArgument {
             field: Argument::TopicConfig.with_value(excerpt(name)),
-            why: format!("no such key; there are {}", names.join(", ")),
+            why: format!("no such key; valid keys are {}", names.join(", ")),
         }
     })
 }

@@ -21,7 +21,10 @@ pub(crate) fn split_address(address: &str) -> Result<(&str, u16), String> {
 pub(super) fn check_reachable(address: &str) -> Result<(), String> {
     let (host, port) = split_address(address)?;
     if is_unspecified(host) {
-        return Err("is not an address that others can connect to: name a host or IP".to_owned());
+        return Err(
+            "is not an address that others can connect to: specify a host name or IP address"
+                .to_owned(),
+        );
     }
     if port == 0 {
         return Err("needs the port that others connect to, not 0".to_owned());

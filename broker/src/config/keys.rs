@@ -38,7 +38,7 @@ pub(super) const ADDRESS_VALUES: &str = "HOST:PORT; port 0 picks a free port";
 /// The accepted values of an advertised address.
 pub(super) const ADVERTISE_VALUES: &str = "HOST:PORT, or auto: the bound address";
 /// The accepted values of `listeners.NAME.tls`.
-pub(super) const LISTENER_TLS_VALUES: &str = "auto: as tls.* says, or off";
+pub(super) const LISTENER_TLS_VALUES: &str = "auto (follow the tls.* settings) or off";
 
 macro_rules! number {
     ($name:literal, $section:ident.$field:ident, $range:expr) => {
@@ -61,7 +61,7 @@ macro_rules! switch {
             values: "true or false",
             set: |config, text| {
                 config.$section.$field =
-                    text.trim().parse().map_err(|_| "takes true or false".to_owned())?;
+                    text.trim().parse().map_err(|_| "expected true or false".to_owned())?;
                 Ok(())
             },
             get: |config| config.$section.$field.to_string(),
@@ -99,7 +99,7 @@ macro_rules! advertise {
 
 macro_rules! file {
     ($name:literal, $($field:ident).+) => {
-        file!($name, $($field).+, "a PEM file, or nothing")
+        file!($name, $($field).+, "a PEM file, or empty")
     };
     ($name:literal, $($field:ident).+, $values:literal) => {
         Key {
@@ -124,7 +124,7 @@ macro_rules! file {
 pub(super) const KEYS: &[Key] = &[
     Key {
         name: "node.id",
-        values: "auto, or a number from 1 on",
+        values: "auto, or a positive number",
         set: |config, text| {
             config.node.id = match text.trim() {
                 "auto" | "" => None,
@@ -136,12 +136,12 @@ pub(super) const KEYS: &[Key] = &[
     },
     Key {
         name: "node.rack",
-        values: "a name of at most 64 letters, digits, '.', '_' and '-', or nothing",
+        values: "a name of at most 64 letters, digits, '.', '_' and '-', or empty",
         set: |config, text| {
             let text = text.trim();
             let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
             if text.len() > 64 || !text.bytes().all(is_legal) {
-                return Err("takes at most 64 letters, digits, '.', '_' and '-'".to_owned());
+                return Err("expected at most 64 letters, digits, '.', '_' and '-'".to_owned());
             }
             config.node.rack = text.to_owned();
             Ok(())
@@ -154,7 +154,7 @@ pub(super) const KEYS: &[Key] = &[
         set: |config, text| {
             let path = parse_path(text)?;
             if path.as_os_str().is_empty() {
-                return Err("name a directory, for example ./data".to_owned());
+                return Err("expected a directory, for example ./data".to_owned());
             }
             config.node.data_dir = path;
             Ok(())
@@ -220,7 +220,7 @@ pub(super) const KEYS: &[Key] = &[
     },
     Key {
         name: "web.hosts",
-        values: "names without a port, or nothing",
+        values: "names without a port, or empty",
         set: |config, text| {
             config.web.hosts = web::parse_hosts(text)?;
             Ok(())
@@ -274,7 +274,7 @@ pub(super) const KEYS: &[Key] = &[
     },
     Key {
         name: "auth.oidc.issuer",
-        values: "an https:// address (any text with auth.oidc.jwks_file), or nothing",
+        values: "an https:// address (any text with auth.oidc.jwks_file), or empty",
         set: |config, text| {
             config.auth.oidc.issuer = parse_text(text);
             Ok(())
@@ -283,7 +283,7 @@ pub(super) const KEYS: &[Key] = &[
     },
     Key {
         name: "auth.oidc.audience",
-        values: "a name, or nothing",
+        values: "a name, or empty",
         set: |config, text| {
             config.auth.oidc.audience = parse_text(text);
             Ok(())
@@ -294,7 +294,7 @@ pub(super) const KEYS: &[Key] = &[
         name: "auth.oidc.audience_claim",
         values: "the name of a claim",
         set: |config, text| {
-            let name = parse_text(text).ok_or("takes the name of a claim, for example aud")?;
+            let name = parse_text(text).ok_or("expected the name of a claim, for example aud")?;
             config.oidc.audience_claim = name;
             Ok(())
         },
@@ -304,15 +304,15 @@ pub(super) const KEYS: &[Key] = &[
         name: "auth.oidc.name_claim",
         values: "the name of a claim",
         set: |config, text| {
-            let name = parse_text(text).ok_or("takes the name of a claim, for example sub")?;
+            let name = parse_text(text).ok_or("expected the name of a claim, for example sub")?;
             config.auth.oidc.name_claim = name;
             Ok(())
         },
         get: |config| config.auth.oidc.name_claim.clone(),
     },
-    file!("auth.oidc.jwks_file", auth.oidc.jwks_file, "a file with a JWKS document, or nothing"),
+    file!("auth.oidc.jwks_file", auth.oidc.jwks_file, "a file with a JWKS document, or empty"),
     file!("auth.oidc.ca_file", auth.oidc.ca_file),
-    file!("auth.oidc.token_file", oidc.token_file, "a file with a bearer token, or nothing"),
+    file!("auth.oidc.token_file", oidc.token_file, "a file with a bearer token, or empty"),
     file!("tls.cert_file", tls.cert_file),
     file!("tls.key_file", tls.key_file),
     file!("tls.client_ca_file", tls.client_ca_file),
@@ -355,7 +355,7 @@ pub(super) const KEYS: &[Key] = &[
     number!("metrics.series_max", metrics.series_max, 1..=1_000_000),
     Key {
         name: "traces.otlp",
-        values: "an http:// or https:// address, or nothing",
+        values: "an http:// or https:// address, or empty",
         set: |config, text| {
             let address = parse_text(text);
             let is_one = |address: &String| {
@@ -363,7 +363,7 @@ pub(super) const KEYS: &[Key] = &[
                 uri.is_some_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")))
             };
             if !address.as_ref().is_none_or(is_one) {
-                return Err("takes an address such as http://127.0.0.1:4318".to_owned());
+                return Err("expected an address such as http://127.0.0.1:4318".to_owned());
             }
             config.traces.otlp = address;
             Ok(())
@@ -372,7 +372,7 @@ pub(super) const KEYS: &[Key] = &[
     },
     Key {
         name: "traces.headers",
-        values: "NAME=VALUE,... or nothing",
+        values: "NAME=VALUE,... or empty",
         set: |config, text| {
             config.traces_headers = traces::parse_headers(text)?;
             Ok(())
@@ -387,7 +387,7 @@ pub(super) const KEYS: &[Key] = &[
                 "auto" => LogFormat::Auto,
                 "pretty" => LogFormat::Pretty,
                 "json" => LogFormat::Json,
-                _ => return Err("takes auto, pretty or json".to_owned()),
+                _ => return Err("expected auto, pretty or json".to_owned()),
             };
             Ok(())
         },
@@ -402,7 +402,7 @@ pub(super) const KEYS: &[Key] = &[
     },
     Key {
         name: "log.level",
-        values: "error, warn, info, debug, trace, or directives as RUST_LOG takes them",
+        values: "error, warn, info, debug, trace, or RUST_LOG directives",
         set: |config, text| {
             tracing_subscriber::EnvFilter::try_new(text)
                 .map_err(|error| format!("is not a level or a filter: {error}"))?;
@@ -532,7 +532,9 @@ pub(super) fn set_listener(
 ) -> Result<(), String> {
     let legal = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '_';
     if name.is_empty() || name.len() > 32 || !name.chars().all(legal) {
-        return Err("a listener's name is made of at most 32 of a-z, 0-9, '-' and '_'".to_owned());
+        return Err(
+            "a listener name must be 1 to 32 characters from a-z, 0-9, '-' and '_'".to_owned()
+        );
     }
     if name == super::DEFAULT_LISTENER {
         let key = match protocol {
@@ -559,7 +561,7 @@ fn parse_plain(text: &str) -> Result<bool, String> {
     match text.trim() {
         "auto" => Ok(false),
         "off" => Ok(true),
-        _ => Err(format!("takes {LISTENER_TLS_VALUES}")),
+        _ => Err(format!("expected {LISTENER_TLS_VALUES}")),
     }
 }
 
@@ -614,7 +616,7 @@ where
     let number = if is_binary_size { Quantity::Size.read(text) } else { quantity.read(text) };
     let number = number.filter(|number| range.contains(number));
     number.and_then(|number| T::try_from(number).ok()).ok_or_else(|| {
-        format!("takes a number from {} to {}{}", range.start(), range.end(), quantity.example())
+        format!("expected a number from {} to {}{}", range.start(), range.end(), quantity.example())
     })
 }
 
@@ -623,7 +625,7 @@ fn second_of(first: &str, second: &str, text: &str) -> Result<bool, String> {
     match text.trim() {
         word if word == first => Ok(false),
         word if word == second => Ok(true),
-        _ => Err(format!("takes {first} or {second}")),
+        _ => Err(format!("expected {first} or {second}")),
     }
 }
 

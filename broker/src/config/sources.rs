@@ -73,29 +73,29 @@ pub struct Flags {
     #[arg(long, global = true, value_name = "DIR")]
     pub data_dir: Option<String>,
     /// Internal addresses of the initial nodes, or of members to join (node.seeds) [default: none,
-    /// a cluster of one]
+    /// a single-node cluster]
     #[arg(long, global = true, value_name = "HOST:PORT,...")]
     pub seeds: Option<String>,
-    /// Where clients connect (listen.client) [default: 127.0.0.1:7420]
+    /// Bind address for clients (listen.client) [default: 127.0.0.1:7420]
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub listen: Option<String>,
     /// The address advertised to clients (listen.advertise) [default: the bound address]
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub advertise: Option<String>,
-    /// Where other nodes connect (listen.internal) [default: 127.0.0.1:7421]
+    /// Bind address for other nodes (listen.internal) [default: 127.0.0.1:7421]
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub internal_listen: Option<String>,
     /// The address advertised to other nodes (listen.internal_advertise) [default: the bound
     /// address]
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub internal_advertise: Option<String>,
-    /// Where health and metrics are served (listen.http) [default: 127.0.0.1:7422]
+    /// Bind address for health checks and metrics (listen.http) [default: 127.0.0.1:7422]
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub http_listen: Option<String>,
-    /// Where Kafka clients connect, or off (kafka.listen) [default: 127.0.0.1:9092]
+    /// Bind address for Kafka clients, or off (kafka.listen) [default: 127.0.0.1:9092]
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub kafka_listen: Option<String>,
-    /// Where the console and the HTTP API are served, or off (web.listen) [default: 127.0.0.1:7424]
+    /// Bind address for the console and HTTP API, or off (web.listen) [default: 127.0.0.1:7424]
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub web_listen: Option<String>,
     /// Sets any configuration key; may be repeated
@@ -140,7 +140,7 @@ fn from_flags(flags: &Flags) -> Result<Vec<Assignment>, ConfigError> {
                 key: "--set".to_owned(),
                 value: set.clone(),
                 place: origin,
-                why: "takes KEY=VALUE, for example raft.tick_ms=50".to_owned(),
+                why: "expected KEY=VALUE, for example raft.tick_ms=50".to_owned(),
             });
         };
         all.push(Assignment { key: key.trim().to_owned(), value: value.to_owned(), origin });
@@ -303,11 +303,11 @@ fn flatten(
             let texts: Option<Vec<&str>> = items.iter().map(toml::Value::as_str).collect();
             match texts {
                 Some(texts) => texts.join(","),
-                None => return refuse("a list holds text only"),
+                None => return refuse("a list may contain only strings"),
             }
         }
         toml::Value::Float(_) | toml::Value::Datetime(_) => {
-            return refuse("takes text, a whole number, true or false, or a list of text");
+            return refuse("expected a string, an integer, true or false, or a list of strings");
         }
     };
     all.push(Assignment { key: key.to_owned(), value: text, origin: origin.clone() });

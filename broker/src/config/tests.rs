@@ -95,12 +95,12 @@ fn an_unknown_key_names_its_place_and_the_nearest_key() {
 fn out_of_range_errors_state_the_valid_range() {
     assert_eq!(
         error_text(&["raft.tick_ms=0"]),
-        "raft.tick_ms = '0' (flag --set): takes a number from 1 to 10000; with a unit: 50ms, 30s, 15m, 12h or 7d"
+        "raft.tick_ms = '0' (flag --set): expected a number from 1 to 10000; with a unit: 50ms, 30s, 15m, 12h or 7d"
     );
     for wrong in ["node.id=0", "node.id=x", "topics.auto_create=yes", "log.format=xml"] {
         assert!(matches!(load_set(&[wrong]), Err(ConfigError::InvalidValue { .. })), "{wrong}");
     }
-    assert!(error_text(&["nonsense"]).contains("takes KEY=VALUE"));
+    assert!(error_text(&["nonsense"]).contains("expected KEY=VALUE"));
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn numbers_take_the_units_that_fit_their_key() {
     assert_eq!(config.raft.tick_ms, 50);
     assert_eq!(config.storage.spare_bytes, 64_000_000);
     assert_eq!(config.limits.in_flight_bytes, 512 << 20);
-    assert_eq!(config.limits.topics, 4_096, "as 6109f82 took it");
+    assert_eq!(config.limits.topics, 4_096, "release 6109f82 accepted this");
     for wrong in
         ["limits.topics=7d", "storage.spare_bytes=7d", "raft.tick_ms=1MB", "raft.tick_ms=7"]
     {
@@ -166,7 +166,7 @@ fn a_variable_that_is_set_and_empty_counts_as_not_set() {
     let config = Config::load(&flags, empty).unwrap();
     assert_eq!((config.node.data_dir, config.raft.tick_ms), (PathBuf::from("/d"), 20));
     assert!(config.listeners.is_empty());
-    assert_eq!(config.node.rack, "", "no rack is a value, as ever");
+    assert_eq!(config.node.rack, "", "an empty rack is a valid value");
 }
 
 #[test]
@@ -247,7 +247,7 @@ fn an_unspecified_address_is_not_advertised() {
         assert!(text.starts_with("listen.advertise: clients cannot connect to"), "{text}");
         assert!(load_set(&[&bind, "listen.advertise=broker-1:7420"]).is_ok());
         let text = error_text(&[&bind, &format!("listen.advertise={address}")]);
-        assert!(text.contains("name a host or IP"), "{text}");
+        assert!(text.contains("specify a host name or IP"), "{text}");
     }
     assert!(load_set(&["listen.http=0.0.0.0:7422"]).is_ok(), "HTTP is not advertised");
 }
@@ -265,7 +265,7 @@ fn addresses_are_checked_before_anything_is_bound() {
     }
     assert!(load_set(&["listen.http=[::1]:7422"]).is_ok());
     let text = error_text(&["listen.http=127.0.0.1:7420"]);
-    assert_eq!(text, "listen.http: 127.0.0.1:7420 is taken by listen.client already");
+    assert_eq!(text, "listen.http: 127.0.0.1:7420 is already used by listen.client");
 }
 
 #[test]
@@ -382,7 +382,7 @@ fn a_plain_listener_beside_tls_is_warned_about() {
     let [warning] = &config.warnings()[..] else { panic!("{:?}", config.warnings()) };
     assert!(warning.starts_with("listeners.inside.bind = 10.0.0.1:7430"), "{warning}");
     let error = error_text(&["listeners.inside.bind=h:1", "listeners.inside.tls=no"]);
-    assert!(error.contains("takes auto"), "{error}");
+    assert!(error.contains("expected auto"), "{error}");
 }
 
 #[test]

@@ -57,7 +57,7 @@ pub(super) fn parse_hosts(text: &str) -> Result<Vec<String>, String> {
     let hosts: Vec<String> = named.filter(|host| !host.is_empty()).collect();
     match hosts.iter().find(|host| !host.bytes().all(is_legal)) {
         Some(host) => Err(format!(
-            "takes names without a port or 'https://', for example console.example.org; '{host}' is not a host name"
+            "expected host names without a port or 'https://', for example console.example.org; '{host}' is not a host name"
         )),
         None => Ok(hosts),
     }

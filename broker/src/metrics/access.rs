@@ -44,7 +44,7 @@ impl AccessSeries {
         );
         registry.register(
             "throttled_seconds",
-            "Times that callers were throttled for exceeding a quota",
+            "Total time that callers were throttled for exceeding a quota",
             self.throttled.clone(),
         );
     }

@@ -28,12 +28,12 @@ impl GroupSeries {
         );
         registry.register(
             "group_rebalances",
-            "Times that members or owners of partitions changed in groups coordinated here",
+            "Changes of members or partition owners in groups coordinated here",
             self.rebalances.clone(),
         );
         registry.register(
             "group_commits",
-            "Commits of members of consumer groups",
+            "Offset commits by consumer group members",
             self.commits.clone(),
         );
         registry.register(

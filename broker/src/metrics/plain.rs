@@ -47,7 +47,7 @@ mod tests {
             match line.split(' ').collect::<Vec<_>>()[..] {
                 ["#", "HELP", name, ..] => open = Some(name),
                 ["#", "TYPE", name, kind] => {
-                    assert_eq!(open, Some(name), "described before");
+                    assert_eq!(open, Some(name), "HELP precedes TYPE");
                     assert!(["counter", "gauge", "histogram"].contains(&kind), "{line}");
                     assert!(families.insert(name, (kind, BTreeSet::new())).is_none(), "{line}");
                 }
@@ -60,7 +60,7 @@ mod tests {
                         ["_bucket", "_sum", "_count"].contains(&rest) == (*kind == "histogram");
                     assert!(fits && (rest.is_empty() || *kind == "histogram"), "{line}");
                     assert!(value.parse::<f64>().is_ok(), "{line}");
-                    assert!(samples.insert(sample), "{line} comes twice");
+                    assert!(samples.insert(sample), "{line} appears twice");
                 }
                 _ => panic!("neither a comment nor a sample: {line}"),
             }

@@ -153,7 +153,7 @@ impl Metadata {
             Some(_) => {
                 let message = format!(
                     "node {id} of the cluster has another data directory. If that is permanently lost, \
-                     'broker-cli cluster add-node {id}' lets this one take its place; a new node needs an unused id"
+                     'broker-cli cluster add-node {id}' allows this directory to replace it; a new node needs an unused id"
                 );
                 return refused("FOREIGN_NODE", &message);
             }
@@ -296,8 +296,8 @@ impl Metadata {
 /// Formats the error for a node whose version is too old for its cluster.
 pub(crate) fn too_old_message(id: NodeId, version: &str, level: u32, cluster: u32) -> String {
     format!(
-        "node {id} runs version {version}, which understands feature level {level}, and the cluster is at {cluster}, which cannot be \
-         lowered; start the node with the version that the others run"
+        "node {id} runs version {version}, which supports feature level {level}, but the cluster is at {cluster}, which cannot be \
+         lowered; upgrade the node to the version that the other nodes run"
     )
 }
 
@@ -307,7 +307,7 @@ pub(crate) const OLD_COPY: &str = "OLD_COPY";
 /// Formats the error for a node that was removed from the cluster.
 pub(crate) fn removed_message(id: NodeId) -> String {
     format!(
-        "node {id} was removed from the cluster, and its id is never used again; to join as a new node start with an empty data \
+        "node {id} was removed from the cluster, and its id is never used again; to join as a new node, start with an empty data \
          directory and without that id"
     )
 }

@@ -34,11 +34,11 @@ const RETRY_WINDOW: u64 = 200;
 /// Minimum number of occurrences of each event per simulated hour.
 const EXPECTED: &[(&str, u64)] = &[
     ("commands applied", 5_000),
-    ("refused by the state machine", 500),
+    ("commands rejected", 500),
     ("topics created", 400),
     ("topics changed", 300),
     ("topics deleted", 400),
-    ("deleted topics forgotten", 150),
+    ("tombstones expired", 150),
     ("topics given more partitions", 200),
     ("partitions reassigned", 400),
     ("reassignments finished", 250),
@@ -48,9 +48,9 @@ const EXPECTED: &[(&str, u64)] = &[
     ("nodes drained", 100),
     ("nodes retired", 40),
     ("nodes admitted", 60),
-    ("replicas of the metadata replaced", 60),
-    ("services announced", 150),
-    ("services ended", 100),
+    ("metadata replicas replaced", 60),
+    ("service instances registered", 150),
+    ("service instances removed", 100),
     ("feature levels raised", 60),
 ];
 
@@ -271,18 +271,18 @@ impl Clients {
             .collect();
         for topic in state.topics.values() {
             let id = &topic.id;
-            assert!(!self.deleted.contains(id), "topic {id} was deleted, and is there");
+            assert!(!self.deleted.contains(id), "topic {id} was deleted, but exists again");
             for partition in &topic.partitions {
                 let group = partition.group;
                 assert!(group < state.next_group_id, "group {group} would be allocated again");
                 let owner = self.groups.entry(group).or_insert_with(|| id.clone());
-                assert_eq!(owner, id, "group {group} was another topic's");
+                assert_eq!(owner, id, "group id {group} was reused for another topic");
                 let PartitionView { replicas: there, target, leaving, removed, .. } = partition;
                 for (replica, node) in there.iter().chain(target).chain(leaving) {
                     assert!(!removed.contains(replica), "replica {replica} was removed");
                     assert!(
                         state.nodes.contains_key(node),
-                        "group {group} is on {node}, which is gone"
+                        "group {group} is on {node}, which has left the cluster"
                     );
                     replicas.push((*replica, (group, *node)));
                 }
@@ -312,15 +312,20 @@ impl Subject for Clients {
     }
 
     fn committed(&mut self, index: u64, command: &Bytes, outcome: &Bytes, image: &Bytes) {
-        let command = MetadataCommand::decode(command.clone()).expect("our own command");
+        let command =
+            MetadataCommand::decode(command.clone()).expect("the simulator encoded this command");
         let outcome = MetadataOutcome::decode(outcome.clone()).expect("an outcome");
-        let image = MetadataImage::decode(image.clone()).expect("an image");
+        let image = MetadataImage::decode(image.clone()).expect("a snapshot");
         let state = Metadata::from_image(image);
         // Compare derived state too: it is rebuilt from a snapshot, and affects the next command.
         self.state.apply(index, &command);
         let derived =
             |state: &Metadata| (state.topics.moving().collect::<Vec<_>>(), state.registry.len());
-        assert_eq!(derived(&self.state), derived(&state), "an image restores something else");
+        assert_eq!(
+            derived(&self.state),
+            derived(&state),
+            "the snapshot restores a different state"
+        );
         self.state.topics.assert_consistent();
         state.topics.assert_consistent();
         self.check_ids(&state);
@@ -331,23 +336,24 @@ impl Subject for Clients {
     }
 
     fn answered(&mut self, command: &Bytes, outcome: &Bytes) -> &'static str {
-        let command = MetadataCommand::decode(command.clone()).expect("our own command");
+        let command =
+            MetadataCommand::decode(command.clone()).expect("the simulator encoded this command");
         let outcome = MetadataOutcome::decode(outcome.clone()).expect("an outcome");
         self.responses += 1;
         if let Some(Command::CreateTopic(create)) = &command.command {
             self.created.insert(create.id.clone(), self.responses);
         }
         if !outcome.reason.is_empty() {
-            return "refused by the state machine";
+            return "commands rejected";
         }
-        match command.command.expect("our own command") {
+        match command.command.expect("the simulator encoded this command") {
             Command::LeaseProducerIds(lease) => {
                 let first = outcome.first_producer_id;
                 let end = first + i64::from(lease.count);
                 let before = self.producer_ids.range(..end).next_back();
                 assert!(
                     before.is_none_or(|(_, end)| *end <= first),
-                    "producer ids {first} to {end} were given to others: {before:?}"
+                    "producer ids {first} to {end} were already issued: {before:?}"
                 );
                 self.producer_ids.insert(first, end);
                 "producer ids leased"
@@ -363,13 +369,13 @@ impl Subject for Clients {
             Command::DrainNode(_) => "nodes drained",
             Command::RetireNode(_) => "nodes retired",
             Command::AdmitNode(_) => "nodes admitted",
-            Command::ReplaceMetadataReplica(_) => "replicas of the metadata replaced",
-            Command::GrantLease(_) => "services announced",
-            Command::EndLeases(_) => "services ended",
+            Command::ReplaceMetadataReplica(_) => "metadata replicas replaced",
+            Command::GrantLease(_) => "service instances registered",
+            Command::EndLeases(_) => "service instances removed",
             Command::RaiseFeatureLevel(_) => "feature levels raised",
-            Command::RecoverMetadata(_) => "recoveries of the metadata",
-            Command::ChangeAccess(_) | Command::EditAccess(_) => "users or rights changed",
-            Command::ForgetTopics(_) => "deleted topics forgotten",
+            Command::RecoverMetadata(_) => "metadata recoveries",
+            Command::ChangeAccess(_) | Command::EditAccess(_) => "users or permissions changed",
+            Command::ForgetTopics(_) => "tombstones expired",
             Command::RecordRecovery(_) => "recoveries recorded",
         }
     }
@@ -458,7 +464,7 @@ fn detects_id_counter_missing_from_snapshot() {
         subject: || Some(Box::new(Clients::new(|image| image.next_producer_id = 1))),
         ..METADATA
     };
-    forgetful.assert_detects_bug("a forgotten id counter", "were given to others", 20, false);
+    forgetful.assert_detects_bug("a lost id counter", "were already issued", 20, false);
 }
 
 #[test]
@@ -468,7 +474,7 @@ fn detects_lost_tombstones() {
         subject: || Some(Box::new(Clients::new(|image| image.deleted_topic_ids.clear()))),
         ..METADATA
     };
-    forgetful.assert_detects_bug("forgotten deletions", "has another state", 20, true);
+    forgetful.assert_detects_bug("lost tombstones", "has another state", 20, true);
 }
 
 #[test]
@@ -478,5 +484,10 @@ fn detects_tombstones_that_expire_too_early() {
         subject: || Some(Box::new(Clients { forgets_early: true, ..Clients::new(|_| {}) })),
         ..METADATA
     };
-    expires_early.assert_detects_bug("early forgetting", "was deleted, and is there", 20, true);
+    expires_early.assert_detects_bug(
+        "early tombstone expiry",
+        "was deleted, but exists again",
+        20,
+        true,
+    );
 }

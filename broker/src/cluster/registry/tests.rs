@@ -87,7 +87,7 @@ fn invalid_instance_is_rejected_with_field_and_limit() {
         (instance("s", &"x".repeat(65), ""), "64"),
         (instance("s", "a", &"x".repeat(257)), "256"),
         (instance("s", "a", "h\n"), "control characters"),
-        (ServiceInstance { attributes: many, ..good() }, "33 are more than the 32"),
+        (ServiceInstance { attributes: many, ..good() }, "has 33 entries; the maximum is 32"),
         (attribute("", "v"), "must not be empty"),
         (attribute(&"k".repeat(65), "v"), "64"),
         (attribute("k", &"v".repeat(257)), "attribute 'k'"),

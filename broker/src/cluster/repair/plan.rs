@@ -77,7 +77,7 @@ pub(super) fn repair_sources(
     addresses: BTreeMap<NodeId, String>,
 ) -> Result<Vec<(NodeId, String)>, RepairError> {
     if holders.iter().all(|node| *node == own) {
-        return Err(RepairError::Permanent("no other node holds a replica of it".into()));
+        return Err(RepairError::Permanent("no other node holds a replica of this group".into()));
     }
     Ok(addresses.into_iter().filter(|(node, _)| *node != own && holders.contains(node)).collect())
 }
@@ -88,9 +88,9 @@ pub(super) fn after_misses(misses: &[(NodeId, FetchFailure)]) -> RepairError {
     let describe = |(node, miss): &(NodeId, FetchFailure)| match miss {
         FetchFailure::RequestFailed(error) => error.clone(),
         FetchFailure::Dropped { first_index } => {
-            format!("node {node} keeps entries from {first_index} on")
+            format!("node {node} only has entries from index {first_index}")
         }
-        FetchFailure::Behind => format!("node {node} has none of them"),
+        FetchFailure::Behind => format!("node {node} has none of the missing entries"),
         FetchFailure::Rejected(error) => format!("node {node}: {error}"),
     };
     let why = misses.iter().map(describe).collect::<Vec<_>>().join("; ");
@@ -146,7 +146,7 @@ mod tests {
         };
         let (full, denied) = (ErrorKind::StorageFull, ErrorKind::PermissionDenied);
         for (case, planned, expected) in [
-            ("all is well", planned(None, &[], &[]), vec![]),
+            ("healthy", planned(None, &[], &[]), vec![]),
             ("damaged at the start", planned(Some(corrupt()), &[7], &[]), vec![Repair(7)]),
             ("damaged in service", planned(None, &[7, 8], &[]), vec![Repair(7), Repair(8)]),
             ("listed twice", planned(Some(corrupt()), &[7, 7], &[]), vec![Repair(7)]),
@@ -154,7 +154,7 @@ mod tests {
             ("replaced", planned(None, &[], &[7]), vec![Release(7)]),
             ("replaced and damaged again", planned(None, &[7], &[7]), vec![Release(7), Repair(7)]),
             ("a full disk", planned(Some(failing(full)), &[], &[]), vec![Reopen(7)]),
-            ("for the operator", planned(Some(failing(denied)), &[], &[]), vec![]),
+            ("an error that needs an operator", planned(Some(failing(denied)), &[], &[]), vec![]),
         ] {
             assert_eq!(planned, expected, "{case}");
         }
@@ -174,14 +174,14 @@ mod tests {
     #[test]
     fn gap_is_unrepairable_only_if_all_sources_dropped_its_entries() {
         let dropped = |node| (node, FetchFailure::Dropped { first_index: 90 });
-        let both = "node 2 keeps entries from 90 on; node 3 keeps entries from 90 on";
+        let both = "node 2 only has entries from index 90; node 3 only has entries from index 90";
         assert_eq!(after_misses(&[dropped(2), dropped(3)]), RepairError::Permanent(both.into()));
         for (miss, why) in [
             (FetchFailure::RequestFailed("host3 is unreachable".into()), "host3 is unreachable"),
-            (FetchFailure::Behind, "node 3 has none of them"),
+            (FetchFailure::Behind, "node 3 has none of the missing entries"),
             (FetchFailure::Rejected("another term".into()), "node 3: another term"),
         ] {
-            let why = format!("node 2 keeps entries from 90 on; {why}");
+            let why = format!("node 2 only has entries from index 90; {why}");
             assert_eq!(after_misses(&[dropped(2), (3, miss)]), RepairError::Transient(why));
         }
         assert!(matches!(after_misses(&[]), RepairError::Transient(_)), "no source was available");

@@ -119,7 +119,7 @@ impl KafkaKey {
                 Ok(value.trim().to_owned())
             }
             AcceptedValues::Only(_, why) => {
-                Err(format!("is a Kafka-only setting: {why}; leave it out"))
+                Err(format!("is a Kafka-only setting: {why}; remove it"))
             }
         }
     }

@@ -113,7 +113,7 @@ fn draining_node_loses_its_vote_then_its_replicas_then_its_id() {
     apply(&mut machine, 6, create("a", "id-1", &[1, 2, 3]));
     assert_eq!(retire(&mut machine, 2).reason, "INVALID_ARGUMENT", "it is not draining");
     assert_eq!(drain(&mut machine, 2).reason, "");
-    assert_eq!(voters(&machine.state), [1, 3, 4, 5, 6], "another one votes");
+    assert_eq!(voters(&machine.state), [1, 3, 4, 5, 6], "a learner is promoted");
     assert_eq!(
         learners(&machine.state),
         [2, 7].into(),
@@ -122,7 +122,7 @@ fn draining_node_loses_its_vote_then_its_replicas_then_its_id() {
     assert_eq!(retire(&mut machine, 2).reason, "INVALID_ARGUMENT", "it holds a replica");
     let moved = ReassignPartition { group_id: 1, node_ids: vec![1, 4, 3], ..Default::default() };
     apply(&mut machine, 7, Command::ReassignPartition(moved));
-    assert_eq!(retire(&mut machine, 2).reason, "INVALID_ARGUMENT", "it still does");
+    assert_eq!(retire(&mut machine, 2).reason, "INVALID_ARGUMENT", "it still holds a replica");
     let finished = FinishReassignment { group_id: 1, reassignments: 1 };
     apply(&mut machine, 8, Command::FinishReassignment(finished));
     assert_eq!(learners(&machine.state), [7].into());
@@ -159,7 +159,11 @@ fn drain_can_be_cancelled_and_last_node_cannot_be_drained() {
     assert_eq!(drain(&mut machine, 1).reason, "INVALID_ARGUMENT");
     assert_eq!(admit(&mut machine, 4).reason, "");
     assert_eq!(voters(&machine.state), [1, 4]);
-    assert_eq!(join(&mut machine, 4, "wiped").reason, "FOREIGN_NODE", "kept, not replaced");
+    assert_eq!(
+        join(&mut machine, 4, "wiped").reason,
+        "FOREIGN_NODE",
+        "cancelling a drain does not allow a new directory"
+    );
     assert_eq!(admit(&mut machine, 99).reason, "INVALID_ARGUMENT");
 }
 
@@ -178,7 +182,7 @@ fn partitions_are_added_once() {
         })
     };
     assert_eq!(apply(&mut machine, 7, add(1, "id-1", &[4, 5])).reason, "");
-    assert_eq!(apply(&mut machine, 8, add(1, "id-1", &[4, 5])).reason, "", "sent again");
+    assert_eq!(apply(&mut machine, 8, add(1, "id-1", &[4, 5])).reason, "", "a retry succeeds");
     assert_eq!(apply(&mut machine, 8, add(0, "id-1", &[4, 5])).reason, "STALE_PARTITIONS");
     assert_eq!(apply(&mut machine, 8, add(2, "id-0", &[4, 5])).reason, "UNKNOWN_TOPIC");
     assert_eq!(apply(&mut machine, 8, add(2, "id-1", &[99])).reason, "INVALID_ARGUMENT");
@@ -198,7 +202,7 @@ fn raising_the_level_needs_all_nodes_and_then_rejects_older_versions() {
     assert_eq!(apply(&mut machine, 6, raise(2, &all[..6])).reason, "STALE_NODES");
     assert_eq!(machine.state.feature_level, 1);
     assert_eq!(apply(&mut machine, 7, raise(2, &all)).reason, "");
-    assert_eq!(apply(&mut machine, 8, raise(1, &all)).reason, "", "it never goes back");
+    assert_eq!(apply(&mut machine, 8, raise(1, &all)).reason, "", "the level never decreases");
     assert_eq!(machine.state.feature_level, 2);
     let started = |feature_level| {
         Command::NodeStarted(NodeStarted {

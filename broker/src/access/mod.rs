@@ -101,7 +101,7 @@ const NAME_BYTES_MAX: usize = 512;
 /// Why a user name is invalid.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum InvalidUserName {
-    #[error("a name has 1 to {NAME_BYTES_MAX} bytes, without spaces, quotes, '*', ',' and '='")]
+    #[error("a name must have 1 to {NAME_BYTES_MAX} bytes, and no spaces, quotes, '*', ',' or '='")]
     Malformed,
     #[error("'anonymous', 'local' and names that begin with 'User:' are reserved")]
     Reserved,

@@ -74,7 +74,7 @@ pub(crate) enum TokenError {
     /// The provider may have rotated its keys.
     #[error("the token is signed with a key that the identity provider has not published")]
     UnknownKey,
-    #[error("the token's signature is wrong")]
+    #[error("the token's signature is invalid")]
     Signature,
     #[error("the token's claim '{claim}' is {found}; expected {expected}")]
     Claim { claim: String, found: String, expected: String },

@@ -239,7 +239,7 @@ pub(crate) fn from_nodes(
                 Ok(socket) => Some(socket),
                 Err(why) => {
                     metrics.handshake_failed();
-                    tracing::debug!(why, "a connection to the internal port was refused");
+                    tracing::debug!(why, "rejected a connection to the internal port");
                     None
                 }
             }
@@ -260,7 +260,7 @@ fn accepted(listener: TcpListener) -> impl Stream<Item = TcpStream> {
             match listener.accept().await {
                 Ok((stream, _)) => return Some((stream, listener)),
                 Err(error) => {
-                    tracing::warn!(%error, "a connection could not be accepted");
+                    tracing::warn!(%error, "cannot accept a connection");
                     tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }
@@ -272,7 +272,7 @@ fn accepted(listener: TcpListener) -> impl Stream<Item = TcpStream> {
 async fn handshake(stream: TcpStream, acceptor: Option<TlsAcceptor>) -> Result<PlainOrTls, String> {
     if let Err(error) = stream.set_nodelay(true) {
         // The connection may be closed already; the first read will report that.
-        tracing::debug!(%error, "TCP_NODELAY could not be set");
+        tracing::debug!(%error, "cannot set TCP_NODELAY");
     }
     let Some(acceptor) = acceptor else { return Ok(PlainOrTls::Plain(stream)) };
     let peer = stream.peer_addr().map_or_else(|_| "a peer".to_owned(), |peer| peer.to_string());

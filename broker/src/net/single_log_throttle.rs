@@ -44,6 +44,10 @@ mod tests {
             throttle.log(|times| logged.push(times));
         }
         assert_eq!(logged, [1]);
-        assert_eq!(throttle.state.lock().unlogged, 999, "the others are counted for the next time");
+        assert_eq!(
+            throttle.state.lock().unlogged,
+            999,
+            "the next line reports the suppressed ones"
+        );
     }
 }

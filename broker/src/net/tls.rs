@@ -88,7 +88,7 @@ impl NamedFile {
         let key = pem::private_key(content).map_err(|why| self.unusable(why))?;
         // The library's error could contain key material.
         PrivateKeyDer::from_pem_slice(key.to_pem().as_bytes())
-            .map_err(|_| self.unusable("holds a private key that cannot be read"))
+            .map_err(|_| self.unusable("holds an invalid private key"))
     }
 
     fn roots(&self, content: &[u8]) -> Result<Arc<RootCertStore>, TlsFileError> {
@@ -494,7 +494,7 @@ impl Files {
             _ => Arc::new(RootCertStore::empty()),
         };
         let unusable = |error: rustls::Error| {
-            self.certificate.unusable(format_args!("would be refused by other nodes: {error}"))
+            self.certificate.unusable(format_args!("would be rejected by other nodes: {error}"))
         };
         let Some((own, intermediates)) = chain.split_first() else {
             return Err(self.certificate.unusable("holds no certificate"));
@@ -526,7 +526,7 @@ impl Files {
 /// certificate.
 pub(super) fn node_of(certificate: &CertificateDer<'_>) -> Result<NodeId, String> {
     let parsed = EndEntityCert::try_from(certificate)
-        .map_err(|error| format!("is not a certificate that can be read: {error:?}"))?;
+        .map_err(|error| format!("is not a valid certificate: {error:?}"))?;
     let ids = parsed.valid_uri_names().filter_map(|uri| uri.strip_prefix(NODE_URI)?.parse().ok());
     let ids: Vec<NodeId> = ids.filter(|id| *id != 0).collect();
     match ids[..] {

@@ -70,7 +70,7 @@ impl Service {
     ) -> Result<Vec<AclDecision>, BrokerError> {
         let access = self.current_access(principal).await?;
         if checks.len() > CHECKS_MAX {
-            let why = format!("{} exceed the limit of {CHECKS_MAX} for one call", checks.len());
+            let why = format!("{} checks exceed the limit of {CHECKS_MAX} per call", checks.len());
             return Err(BrokerError::InvalidArgument { field: "checks".to_owned(), why });
         }
         checks.iter().map(|check| Ok(evaluate(&access.rights, &check.try_into()?))).collect()

@@ -26,9 +26,9 @@ impl Service {
         }
         match sender.filter(|sender| *sender != self.node.id()) {
             Some(sender) if view.nodes.contains_key(&sender) => Ok(()),
-            Some(sender) => {
-                Err(BrokerError::NotReady { why: format!("node {sender} is not known here yet") })
-            }
+            Some(sender) => Err(BrokerError::NotReady {
+                why: format!("node {sender} is not in this node's metadata yet"),
+            }),
             None => Err(BrokerError::NotAllowed {
                 why: "the internal port accepts client calls only from other nodes".to_owned(),
             }),

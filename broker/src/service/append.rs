@@ -202,7 +202,8 @@ impl Service {
         partition: u32,
     ) -> Result<v1::ProduceAck, BrokerError> {
         let remaining = enqueued.expires_at.saturating_sub(self.clock.monotonic());
-        let late = || BrokerError::OutcomeUnknown { why: "it was not durable within its timeout" };
+        let late =
+            || BrokerError::OutcomeUnknown { why: "the batch was not durable within its timeout" };
         let outcome = tokio::time::timeout(remaining, enqueued.ticket).await;
         let Appended { base_offset, leader_epoch, duplicate, append_time_ms } =
             outcome.map_err(|_| late())??;

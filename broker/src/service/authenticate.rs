@@ -104,7 +104,7 @@ impl Service {
             match basic(authorization) {
                 Some((user, password)) => self.identify_user(connection, &user, &password).await,
                 None => self.reject_credentials(
-                    "the authorization is neither 'Bearer KEY' nor 'Basic ...'",
+                    "the Authorization header is neither 'Bearer KEY' nor 'Basic ...'",
                 ),
             }
         } else if self.provider.is_some() && secrets::split_key(value).is_none() {
@@ -116,8 +116,9 @@ impl Service {
             (AuthMethod::Anonymous, Some(user)) => {
                 Ok(Principal::authenticated(user, AuthMethod::Certificate))
             }
-            (_, Some(user)) if user != principal.name() => self
-                .reject_credentials("the certificate and the authorization name different users"),
+            (_, Some(user)) if user != principal.name() => self.reject_credentials(
+                "the certificate and the Authorization header name different users",
+            ),
             _ => Ok(principal),
         }
     }
@@ -163,7 +164,7 @@ impl Service {
             Some((owner, key)) => {
                 Ok(Principal::authenticated(&owner.name, AuthMethod::Key(key.id.as_str().into())))
             }
-            None => self.reject_credentials("the API key is wrong, has expired or was revoked"),
+            None => self.reject_credentials("the API key is invalid, has expired or was revoked"),
         }
     }
 

@@ -119,7 +119,7 @@ impl Service {
     pub(super) fn log_observed_denial(&self, why: &str) {
         let why = &why[..why.floor_char_boundary(LOGGED_BYTES_MAX)];
         if let Some(times) = self.observed_denials.count(self.clock.monotonic(), why) {
-            tracing::warn!(why, times, "calls would be refused if 'broker-cli auth on' were set");
+            tracing::warn!(why, times, "calls would be rejected after 'broker-cli auth on'");
         }
     }
 

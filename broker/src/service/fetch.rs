@@ -194,7 +194,7 @@ fn check_wait(request: &v1::FetchRequest) -> Result<(), BrokerError> {
     }
     Err(BrokerError::InvalidArgument {
         field: "wait_ms_max".to_owned(),
-        why: format!("{} is more than {WAIT_MS_MAX}", request.wait_ms_max),
+        why: format!("{} exceeds the maximum of {WAIT_MS_MAX}", request.wait_ms_max),
     })
 }
 

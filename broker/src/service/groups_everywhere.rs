@@ -158,7 +158,7 @@ impl Service {
 
 fn silent(node: NodeId, error: &PeerError) -> String {
     match error {
-        PeerError::Refused { message, .. } => format!("node {node} refused: {message}"),
+        PeerError::Refused { message, .. } => format!("node {node} returned an error: {message}"),
         PeerError::Unreachable { why, .. } => format!("node {node} did not respond: {why}"),
     }
 }

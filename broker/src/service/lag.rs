@@ -220,7 +220,7 @@ mod tests {
         assert_eq!(cache.lags(5_000), [lag(3, Some(2.0))]);
         cache.created.clear();
         cache.sum_up(&positions);
-        assert_eq!(cache.lags(5_000), [lag(3, None)], "an age that was not read is not made up");
+        assert_eq!(cache.lags(5_000), [lag(3, None)], "an unread age is not estimated");
         cache.sum_up(&[position(2, None)]);
         assert_eq!(cache.lags(5_000), [lag(0, Some(0.0))]);
         cache.sum_up(&[position(3, Some(1)), position(2, None)]);

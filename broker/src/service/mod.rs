@@ -238,7 +238,7 @@ impl Service {
     pub(super) fn internal_address_of(&self, node: NodeId) -> Result<String, BrokerError> {
         let view = self.node.shared_view();
         view.nodes.get(&node).map(|node| node.internal_address.clone()).ok_or_else(|| {
-            BrokerError::NotReady { why: format!("node {node} is not known here yet") }
+            BrokerError::NotReady { why: format!("node {node} is not in this node's metadata yet") }
         })
     }
 
@@ -333,7 +333,7 @@ pub(crate) fn acks(number: i32) -> Result<v1::Acks, BrokerError> {
         Ok(acks) => Ok(acks),
         Err(_) => Err(BrokerError::InvalidArgument {
             field: "acks".to_owned(),
-            why: format!("{number} is not a known level"),
+            why: format!("{number} is not a valid acknowledgement level"),
         }),
     }
 }

@@ -14,7 +14,7 @@ use crate::access::{Access, AuthMethod, Principal};
 use crate::error::BrokerError;
 use crate::net::Connection;
 
-pub(super) const WRONG_PASSWORD: &str = "the user or its password is wrong";
+pub(super) const WRONG_PASSWORD: &str = "invalid user name or password";
 
 /// The state of a node's password checks.
 pub(super) struct Passwords {

@@ -31,7 +31,7 @@ impl Service {
     ) -> Result<(), BrokerError> {
         let node = self.authorize_access_change(principal).await?;
         if user.is_empty() {
-            return invalid("user", "name a user, or write '*' for all");
+            return invalid("user", "specify a user, or '*' for all");
         }
         let rules = Rules { rules: rules_of(user, right)? };
         let spoken = rights::format_permission(right);
@@ -147,7 +147,7 @@ impl Service {
         {
             Ok(rule) => (true, rights::format_rule(rule)),
             Err(Some(rule)) => (false, rights::format_rule(rule)),
-            Err(None) => (false, format!("nothing allows {name} to {} {resource}", word.word())),
+            Err(None) => (false, format!("no rule allows {name} to {} {resource}", word.word())),
         };
         Ok(v1::ExplainResponse { is_allowed, why })
     }
@@ -167,7 +167,7 @@ pub(crate) fn check_rule(rule: &RightImage) -> Result<(), BrokerError> {
     } else if principal.is_none_or(|(kind, name)| kind.is_empty() || name.is_empty()) {
         "the principal must be TYPE:NAME, such as User:ada".to_owned()
     } else if rule.host.is_empty() {
-        "the host is empty; write '*' for any".to_owned()
+        "the host is empty; use '*' for any host".to_owned()
     } else {
         return Ok(());
     };
@@ -181,7 +181,7 @@ pub(super) fn rules_of(user: &str, right: &v1::Right) -> Result<Vec<RightImage>,
         return invalid_permission();
     }
     if right.kind() != v1::ResourceKind::Cluster && right.name.is_empty() {
-        return invalid("right", "name the topic or group, or write '*' for all");
+        return invalid("right", "specify a topic or group, or '*' for all");
     }
     Ok(rules)
 }

@@ -21,7 +21,7 @@ impl Service {
         let node =
             self.authorize_admin(principal, Operation::ALTER_CONFIGS, Resource::Cluster).await?;
         if change.user.is_empty() {
-            return invalid("user", "name a user, or write '*' for the default quota");
+            return invalid("user", "specify a user, or '*' for the default quota");
         }
         if is_dry_run {
             return Ok(());

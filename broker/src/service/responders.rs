@@ -261,7 +261,7 @@ impl ResponderSession {
         let size = received.encoded_len();
         let received = match &received.outcome {
             Some(_) => check_size("answer", size).map(|()| received),
-            None => Err(BrokerError::Internal("the instance's answer is empty".to_owned())),
+            None => Err(BrokerError::Internal("the instance's reply is empty".to_owned())),
         };
         _ = answer.send(received);
     }
@@ -337,7 +337,7 @@ mod tests {
         let mut waits = Box::pin(freed.notified());
         assert!(waits.as_mut().now_or_never().is_none());
         let Some(ServeMessage::Question(asked)) = next_message(&mut session) else {
-            panic!("no question")
+            panic!("no request was delivered")
         };
         assert_eq!((&asked.value[..], asked.timeout_ms), (&b"1"[..], 5_000));
         session.answered(reply(asked.id, "7"));
@@ -355,7 +355,7 @@ mod tests {
         let mut session = responders.enter("pricing", "a", 1);
         let first = given(&responders, "1");
         let Some(ServeMessage::Question(asked)) = next_message(&mut session) else {
-            panic!("no question")
+            panic!("no request was delivered")
         };
         drop(first);
         let withdrawn = v1::Withdrawn { question_id: asked.id };
@@ -398,7 +398,7 @@ mod tests {
         let mut session = responders.enter("pricing", "a", 1);
         let asked = given(&responders, "1");
         let Some(ServeMessage::Question(question)) = next_message(&mut session) else {
-            panic!("no question")
+            panic!("no request was delivered")
         };
         let reply = v1::Reply { value: vec![7; 2 << 20].into(), headers: Vec::new() };
         let outcome = Some(v1::answer::Outcome::Reply(reply));

@@ -192,7 +192,7 @@ impl Subscription {
         if count == 0 || u32::try_from(count).map_or(true, |count| count > partitions_max) {
             return Err(BrokerError::InvalidArgument {
                 field: "partitions".to_owned(),
-                why: format!("{count} given; a stream accepts 1 to {partitions_max}"),
+                why: format!("a stream accepts 1 to {partitions_max} partitions, not {count}"),
             });
         }
         let mut credits = Credits::default();

@@ -49,18 +49,21 @@ const UNCHECKED: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "facts that every client needs to connect",
+        "metadata that every client needs to connect",
         &["auth_state", "broker_info", "cluster_id", "node_id", "node_view", "watch_stopping"],
     ),
     (
-        "they continue what a checked method began",
+        "they continue an operation that is already authorized",
         &["deregister_responder", "keep_registered", "wait_for_append"],
     ),
     (
         "`VisibleCluster` keeps the principal and filters each read",
         &["cluster_summary", "current_cluster", "visible_cluster"],
     ),
-    ("a number or a memory budget, no data", &["allocate_producer_id", "forwarded_in_flight"]),
+    (
+        "they return an ID or a memory budget, not data",
+        &["allocate_producer_id", "forwarded_in_flight"],
+    ),
 ];
 
 /// A function in `service/`, parsed from source that rustfmt has formatted.
@@ -158,7 +161,7 @@ fn violations(sources: &[File], unchecked: &[&str]) -> Vec<String> {
     let mut problems: Vec<String> =
         fields.map(|field| format!("Service::{field} must be private to service/")).collect();
     if handlers.contains("Principal::authenticated") {
-        problems.push("only service/ authenticates: a handler must not make a principal".into());
+        problems.push("only service/ authenticates: a handler must not create a principal".into());
     }
     let mut unused: BTreeSet<&str> = unchecked.iter().copied().collect();
     for Function { path, name, .. } in functions.iter().filter(|it| it.is_exposed) {

@@ -100,7 +100,7 @@ impl Access {
     /// Returns a copy of the stored user, or a new user without credentials.
     fn user(&self, name: &str, must_exist: bool) -> Result<UserImage, Rejection> {
         if must_exist && !self.knows_user(name) {
-            let why = format!("there is no user '{name}'; 'broker-cli user list' shows them");
+            let why = format!("there is no user '{name}'; 'broker-cli user list' shows all users");
             return reject("user", why);
         }
         let new = || UserImage { name: name.to_owned(), ..Default::default() };

@@ -30,7 +30,7 @@ impl RefusedGroups {
     pub(super) fn problems(&self, now: Duration) -> Vec<String> {
         let last = self.last.lock();
         let lately = last.iter().filter(|(_, (at, _))| now.saturating_sub(*at) < REMEMBERED);
-        lately.map(|(group, (_, why))| format!("group '{group}' lacks members: {why}")).collect()
+        lately.map(|(group, (_, why))| format!("group '{group}' rejected a join: {why}")).collect()
     }
 }
 
@@ -42,7 +42,7 @@ mod tests {
     fn full_group_is_reported_while_joins_are_rejected() {
         let (refused, second) = (RefusedGroups::default(), Duration::from_secs(1));
         refused.note(second, "billing", "it is full".into());
-        assert_eq!(refused.problems(second * 60), ["group 'billing' lacks members: it is full"]);
+        assert_eq!(refused.problems(second * 60), ["group 'billing' rejected a join: it is full"]);
         assert_eq!(refused.problems(second * 61), [""; 0]);
         for number in 0..100 {
             refused.note(second * 30, &number.to_string(), "it is full".into());

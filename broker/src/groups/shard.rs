@@ -105,7 +105,7 @@ impl Shard {
     /// Runs until this node stops leading the partition in this leader epoch.
     pub(super) async fn run(mut self, mut commands: mpsc::Receiver<Command>) {
         if let Err(error) = self.load().await {
-            tracing::info!(%error, "a coordinator of consumer groups could not start");
+            tracing::info!(%error, "a group coordinator could not start");
             return;
         }
         let mut burst = Vec::with_capacity(COMMANDS_PER_ITERATION_MAX);
@@ -126,7 +126,7 @@ impl Shard {
             }
             self.pass_time();
             if let Err(error) = self.flush().await {
-                tracing::info!(%error, "a coordinator of consumer groups stopped");
+                tracing::info!(%error, "a group coordinator stopped");
                 return;
             }
             self.count();
@@ -162,7 +162,9 @@ impl Shard {
             }
             for entry in stored.entries {
                 let unreadable = |error: highwater_proto::batch::BatchError| {
-                    BrokerError::Internal(format!("a batch of the offsets topic: {error}"))
+                    BrokerError::Internal(format!(
+                        "cannot decode a batch in the offsets topic: {error}"
+                    ))
                 };
                 let batch = BatchView::parse(entry.payload).map_err(unreadable)?;
                 for record in batch.records().map_err(unreadable)? {
@@ -658,7 +660,7 @@ fn check_offset(offset: i64, metadata: &str) -> Option<BrokerError> {
     if metadata.len() > METADATA_BYTES_MAX {
         return wrong(
             Argument::OffsetMetadata.name(),
-            format!("{METADATA_BYTES_MAX} bytes are allowed"),
+            format!("must be at most {METADATA_BYTES_MAX} bytes"),
         );
     }
     None

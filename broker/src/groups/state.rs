@@ -446,7 +446,7 @@ mod tests {
         state.age("g", HOUR * 2, HOUR, &mut outcome);
         state.age("g", HOUR * 2, HOUR, &mut outcome);
         let (key, value) = outcome.records.pop().unwrap();
-        assert_eq!(outcome.records.len(), 0, "once");
+        assert_eq!(outcome.records.len(), 0, "the age is stored only once");
         assert_eq!((key, value), records::group("g", &state.group, HOUR * 6));
         assert!(state.is_expired(HOUR * 6, HOUR * 10));
         state.touch("g", HOUR * 6, &mut outcome);

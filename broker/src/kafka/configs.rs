@@ -159,7 +159,8 @@ impl Kafka {
             body.list(|body| {
                 let (key, operation, value) = (body.string()?, body.i8()?, body.nullable_string()?);
                 if !seen.insert(key.clone()) {
-                    change.rejection = Some((errors::INVALID_REQUEST, "a key is named twice"));
+                    change.rejection =
+                        Some((errors::INVALID_REQUEST, "a config key appears more than once"));
                 }
                 match (operation, value) {
                     (0, Some(value)) => _ = change.config.set.insert(key, value),

@@ -241,10 +241,10 @@ fn split_request(buffer: &mut BytesMut) -> Result<Result<Bytes, usize>, Malforme
     let Some(head) = buffer.first_chunk::<6>() else { return Ok(Err(6 - buffer.len())) };
     let [a, b, c, d, e, f] = *head;
     if matches!(head, [b'G', b'E', b'T', ..] | [b'P', b'O', b'S', ..] | [b'P', b'R', b'I', ..]) {
-        return Err(Malformed("the client speaks HTTP, and this is the port for Kafka's protocol"));
+        return Err(Malformed("the client sent HTTP to the Kafka listener"));
     }
     if [a, b] == [0x16, 0x03] {
-        return Err(Malformed("the client speaks TLS, and this listener does not"));
+        return Err(Malformed("the client sent a TLS handshake to a plaintext listener"));
     }
     let length = usize::try_from(i32::from_be_bytes([a, b, c, d]));
     let api = apis::find(i16::from_be_bytes([e, f]));
@@ -396,7 +396,10 @@ mod tests {
         for length in [-1, 0, 7, i32::MAX, 70 << 20] {
             assert!(split_request(&mut frame(0, 9, length)).is_err(), "{length}");
         }
-        assert!(split_request(&mut frame(3, 9, 2 << 20)).is_err(), "only records may be so large");
+        assert!(
+            split_request(&mut frame(3, 9, 2 << 20)).is_err(),
+            "only Produce may be this large"
+        );
         assert_eq!(split_request(&mut frame(0, 9, 100)).unwrap().unwrap_err(), 96);
         assert!(
             split_request(&mut frame(4, 0, 100)).is_err(),

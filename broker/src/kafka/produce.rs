@@ -108,7 +108,7 @@ pub(super) async fn begin(
                 Err(rejection) => Err(rejection.clone()),
                 Ok(_) if !seen.insert((topic.name.clone(), index)) => Err(Rejection::new(
                     errors::INVALID_REQUEST,
-                    "a partition is in the request twice",
+                    "the partition appears more than once in the request",
                 )),
                 Ok(level) => {
                     let batch = v1::ProduceBatch {

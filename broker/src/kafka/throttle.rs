@@ -35,7 +35,7 @@ const OFFSET_DELETE: i16 = 47;
 const CONSUMER_GROUP_HEARTBEAT: i16 = 68;
 
 pub(super) const ACCESS_CHANGED: Malformed =
-    Malformed("its credentials or permissions changed while a quota delayed its request");
+    Malformed("the client's credentials or permissions changed while a quota delayed its request");
 pub(super) const PRODUCE_EXPIRED: Malformed =
     Malformed("a Produce request waited for publish_bytes_per_s until its timeout");
 

@@ -290,7 +290,9 @@ impl Kafka {
         let update = update.map_err(|error| failure(&error))?;
         let current = update.partitions().map_err(|error| failure(&error))?;
         if partitions as usize <= current {
-            let message = format!("the topic has {current} partitions, and {count} is not more");
+            let message = format!(
+                "the topic already has {current} partitions; the new count ({count}) must be higher"
+            );
             return Err((errors::INVALID_PARTITIONS, message));
         }
         if let Some(assignments) = assignments {

@@ -65,15 +65,15 @@ impl QuotaEntry {
                 CONSUME => &mut change.consume_bytes_per_s,
                 _ => {
                     return Err(invalid(
-                        "takes producer_byte_rate and consumer_byte_rate; 'broker-cli quota' has \
-                         requests and connections",
+                        "supports only producer_byte_rate and consumer_byte_rate; use \
+                         'broker-cli quota' to limit requests and connections",
                     ));
                 }
             };
             // Reject a rate of 0: a stored 0 means unlimited, the opposite of what was requested.
             let rate = |value: f64| format!("{value:.0}").parse().ok().filter(|rate| *rate > 0);
             let rate = value.map_or(Some(0), rate);
-            *limit = Some(rate.ok_or_else(|| invalid("takes a positive number of bytes"))?);
+            *limit = Some(rate.ok_or_else(|| invalid("must be a positive number of bytes"))?);
         }
         Ok(change)
     }

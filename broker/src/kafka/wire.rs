@@ -11,7 +11,7 @@ use uuid::Uuid;
 #[error("{0}")]
 pub(super) struct Malformed(pub(super) &'static str);
 
-const ENDS_EARLY: Malformed = Malformed("the request ends early");
+const ENDS_EARLY: Malformed = Malformed("the request is truncated");
 
 /// Reads a request. Flexible versions encode lengths as varints, and have tagged fields after each
 /// structure.
@@ -322,7 +322,7 @@ mod tests {
             assert!(read.boolean().unwrap());
             assert_eq!(read.string().unwrap().len(), 20_000);
             read.tags().unwrap();
-            assert!(read.i8().is_err(), "that was all");
+            assert!(read.i8().is_err(), "no bytes remain");
         }
     }
 

@@ -117,7 +117,10 @@ fn quota_change(quota: v1::Quota, mask: Option<&str>) -> Result<AlterQuota, Brok
             "requests_per_s" => change.requests_per_s = Some(quota.requests_per_s),
             "connections" => change.connections = Some(quota.connections),
             _ => {
-                let (field, why) = (quota_mask::HEADER.to_owned(), format!("takes some of {ALL}"));
+                let (field, why) = (
+                    quota_mask::HEADER.to_owned(),
+                    format!("must be a comma-separated subset of {ALL}"),
+                );
                 return Err(BrokerError::InvalidArgument { field, why });
             }
         }

@@ -163,7 +163,7 @@ async fn run(
                         session.leave();
                     }
                     Some(FromInstance::Init(_)) => {
-                        let why = "init may come only once";
+                        let why = "init must be sent only once";
                         return Ended::Failed(Status::invalid_argument(why));
                     }
                     // Ignore unknown messages from newer clients.

@@ -47,7 +47,7 @@ async fn admit(
     let authorization = request.headers.get(header::AUTHORIZATION).and_then(|it| it.to_str().ok());
     let connection = request.extensions.get::<Connection>();
     let connection = connection
-        .ok_or_else(|| BrokerError::Internal("a request without its connection".into()))?;
+        .ok_or_else(|| BrokerError::Internal("the request has no connection information".into()))?;
     let call = method.map_or("unknown", |method| method.name);
     let caller = context.identify_on(connection, authorization, call).await?;
     // Unknown paths need authentication too, so that anonymous callers cannot probe for methods.

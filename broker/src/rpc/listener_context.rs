@@ -112,7 +112,7 @@ pub(super) fn deadline(headers: &HeaderMap) -> Option<Duration> {
 /// The status that ends a stream whose caller lost a permission or credential. It is retriable: the
 /// new call is authorized afresh.
 pub(super) fn permissions_changed() -> Status {
-    Status::unavailable("the caller's rights have changed: call again")
+    Status::unavailable("the caller's credentials or permissions have changed; retry the call")
 }
 
 /// Completes when the deadline has passed; never without one.

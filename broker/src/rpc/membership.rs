@@ -145,7 +145,7 @@ async fn handle_request(
 ) -> Result<Option<Response>, Result<Status, BrokerError>> {
     match request.message {
         Some(Request::Init(_)) => {
-            return Err(Ok(Status::invalid_argument("init may come only once")));
+            return Err(Ok(Status::invalid_argument("init must be sent only once")));
         }
         Some(Request::Heartbeat(heartbeat)) => {
             check_count(heartbeat.reports.len()).map_err(Err)?;

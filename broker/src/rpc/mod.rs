@@ -149,7 +149,7 @@ impl Servers {
             tracing::info!(
                 configured,
                 used,
-                "limits.in_flight_bytes is more than a quarter of the memory"
+                "limits.in_flight_bytes exceeds a quarter of the memory; using a lower limit"
             );
         }
         let connections = usize::try_from(config.connections).unwrap_or(Semaphore::MAX_PERMITS);
@@ -257,13 +257,13 @@ impl Servers {
 /// Returns the connection that a request arrived on.
 fn connection_of<T>(request: &Request<T>) -> Result<Connection, Status> {
     let connection = request.extensions().get::<Connection>();
-    connection.cloned().ok_or_else(|| Status::internal("a request without its connection"))
+    connection.cloned().ok_or_else(|| Status::internal("the request has no connection information"))
 }
 
 /// Returns the authenticated caller of a request.
 fn caller_of<T>(request: &Request<T>) -> Result<Principal, Status> {
     let caller = request.extensions().get::<Principal>();
-    caller.cloned().ok_or_else(|| Status::internal("a request without its caller"))
+    caller.cloned().ok_or_else(|| Status::internal("the request has no authenticated caller"))
 }
 
 #[cfg(test)]

@@ -218,11 +218,11 @@ async fn next_batch(
         None => Ok(None),
         Some(v1::ProduceStreamRequest { message: Some(Request::Batch(batch)) }) => Ok(Some(batch)),
         Some(v1::ProduceStreamRequest { message: Some(Request::Init(_)) }) => {
-            Err(Status::invalid_argument("init may come only once"))
+            Err(Status::invalid_argument("init must be sent only once"))
         }
-        Some(v1::ProduceStreamRequest { message: None }) => {
-            Err(Status::invalid_argument("a message without content, or of a newer version"))
-        }
+        Some(v1::ProduceStreamRequest { message: None }) => Err(Status::invalid_argument(
+            "the message is empty, or its type is unknown to this broker version",
+        )),
     }
 }
 
@@ -340,7 +340,10 @@ mod tests {
             .unwrap();
         drop(queue);
         assert!(now(&mut writer).is_empty());
-        assert!(writer.next().now_or_never().is_none(), "not ended while an answer is outstanding");
+        assert!(
+            writer.next().now_or_never().is_none(),
+            "the stream stays open for a pending result"
+        );
         late.send(7).unwrap();
         assert_eq!(now(&mut writer), [Ok(7)]);
         assert!(writer.next().now_or_never().unwrap().is_none());

@@ -270,7 +270,7 @@ mod tests {
             matches!(&error, PeerError::Unreachable { why, .. } if why == "connection refused")
         );
         let CallError::Local(BrokerError::NotReady { why }) = from_peer(error) else {
-            panic!("not reachable means not ready");
+            panic!("an unreachable peer must map to NotReady");
         };
         assert!(why.contains("h:1"));
     }

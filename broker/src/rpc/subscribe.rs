@@ -130,7 +130,7 @@ impl Client {
     ) -> Result<Next, Ended> {
         match request.message {
             Some(Request::Init(_)) => {
-                return Err(Status::invalid_argument("init may come only once").into());
+                return Err(Status::invalid_argument("init must be sent only once").into());
             }
             Some(Request::Credit(credit)) => subscription.add_credit(&credit),
             Some(Request::Seek(wanted)) => {
@@ -209,7 +209,7 @@ impl Client {
                 let error = v1::ErrorDetail {
                     code: tonic::Code::Ok.into(),
                     reason: "DRAINED".to_owned(),
-                    message: "the stream was drained, as asked".to_owned(),
+                    message: "the stream was drained at the client's request".to_owned(),
                     ..v1::ErrorDetail::default()
                 };
                 revoked(topic, error)

@@ -30,7 +30,8 @@ impl FromRequestParts<Arc<Web>> for Caller {
             .transpose()
             .map_err(|_| HttpError::invalid("authorization", "is not valid text"))?;
         let connection = parts.extensions.get::<Connection>();
-        let missing = || BrokerError::Internal("a request without its connection".to_owned());
+        let missing =
+            || BrokerError::Internal("the request has no connection information".to_owned());
         let connection = connection.ok_or_else(missing)?;
         let principal = web.service.identify_on(connection, shown, "HTTP").await?;
         // Reject anonymous callers even where the response would be empty: browsers prompt for

@@ -97,7 +97,7 @@ fn generation_starts_when_all_join_and_new_member_triggers_rebalance() {
         assert_eq!(
             harness.heartbeat("a", 1),
             Err(ClassicError::RebalanceInProgress),
-            "until it joins"
+            "the rebalance lasts until the member rejoins"
         );
     }
     harness.join(6, Harness::request("a", ""));

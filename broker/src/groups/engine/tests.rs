@@ -195,7 +195,7 @@ fn recreated_topic_is_assigned_at_a_new_epoch() {
     let effects = group.take_effects();
     assert!(effects.must_store && effects.notify.contains("a"));
     assert_eq!(owned(&mut group, "a"), [0, 1, 2, 3]);
-    assert!(group.owned_by("a").all(|(_, owner)| owner.epoch > before), "another topic");
+    assert!(group.owned_by("a").all(|(_, owner)| owner.epoch > before), "it is a new topic");
     // The same applies if the topic was recreated while no coordinator was running.
     let members =
         [(spec("a", ""), vec![OwnedPartition { topic: "orders".into(), partition: 0, epoch: 9 }])];
@@ -214,7 +214,7 @@ fn added_partitions_are_assigned_only_up_to_the_limit() {
     assert_eq!((group.owners.len(), group.left_out()), (10, 90));
     group.set_topics(|_| topic("1", 100), 5);
     group.balance();
-    assert_eq!((group.owners.len(), group.left_out()), (10, 90), "nothing is taken away");
+    assert_eq!((group.owners.len(), group.left_out()), (10, 90), "a lower limit revokes nothing");
     group.set_topics(|_| topic("1", 100), 1_000);
     group.balance();
     assert_eq!((group.owners.len(), group.left_out()), (100, 0));

@@ -117,7 +117,8 @@ impl Servers {
 impl Router {
     fn route(&self, mut request: Request<Body>) -> Result<ResponseFuture, Status> {
         let socket = request.extensions_mut().remove::<SocketConnection>();
-        let socket = socket.ok_or_else(|| Status::internal("a request without its connection"))?;
+        let socket =
+            socket.ok_or_else(|| Status::internal("the request has no connection information"))?;
         let handler = match target_node(request.headers())? {
             None => &self.untargeted,
             Some(node) if node == 0 || node == self.service.node_id() => &self.local,
@@ -147,7 +148,8 @@ impl Router {
 
     fn upstream(&self, socket: &SocketConnection, node: NodeId) -> Result<Channel, Status> {
         let address = self.service.node_view(node).map(|node| node.internal_address);
-        let address = address.ok_or_else(|| not_forwarded(node, "it is not known here"))?;
+        let address = address
+            .ok_or_else(|| not_forwarded(node, "it is not in this node's cluster metadata"))?;
         let mut upstreams = socket.upstreams.lock();
         if let Some((_, channel)) = upstreams.get(&node).filter(|(known, _)| *known == address) {
             return Ok(channel.clone());

@@ -124,7 +124,7 @@ impl GrpcPeerCalls {
         };
         match tokio::time::timeout(deadline, call).await {
             Ok(response) => Ok(response?.into_inner()),
-            Err(_) => Err(Status::deadline_exceeded(format!("no answer within {deadline:?}"))),
+            Err(_) => Err(Status::deadline_exceeded(format!("no response within {deadline:?}"))),
         }
     }
 }

@@ -196,7 +196,7 @@ impl Connection {
                     node = self.node,
                     address = self.address,
                     why,
-                    "no stream to a peer"
+                    "the Raft stream to a peer is down; reconnecting"
                 );
                 last_error = why;
             }
@@ -220,14 +220,15 @@ impl Connection {
             let mut inbound: Streaming<internal::ExchangeResponse> = inbound.await?;
             let response = inbound.message().await?;
             let hello = response.and_then(|response| response.hello);
-            let hello = hello.ok_or_else(|| Status::unavailable("no answer to hello"))?;
+            let hello =
+                hello.ok_or_else(|| Status::unavailable("the peer sent no handshake response"))?;
             Ok::<_, Status>((hello, inbound))
         };
         let result = tokio::time::timeout(HELLO_TIMEOUT, handshake).await;
-        let result = result.map_err(|_| "no answer to hello in time".to_owned())?;
+        let result = result.map_err(|_| "the handshake timed out".to_owned())?;
         let (hello, mut inbound) = result.map_err(|status| status.message().to_owned())?;
         if hello.node_id != self.node {
-            return Err(format!("node {} answered instead", hello.node_id));
+            return Err(format!("a different node ({}) responded at this address", hello.node_id));
         }
         events.hello_answered(&hello).map_err(|error| error.to_string())?;
         tracing::info!(node = self.node, address = self.address, "stream to a peer established");

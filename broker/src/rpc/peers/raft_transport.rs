@@ -88,7 +88,9 @@ impl Receiver {
                     self.events.deliver(self.from, batch);
                 }
                 Ok(Some(_)) => {
-                    return Some(Err(Status::invalid_argument("only batches follow hello")));
+                    return Some(Err(Status::invalid_argument(
+                        "only batches may be sent after hello",
+                    )));
                 }
                 // The sender detects the disconnect and notifies its Raft groups.
                 Ok(None) | Err(_) => return None,

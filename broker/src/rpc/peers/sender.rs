@@ -60,7 +60,9 @@ impl<'a> Sender<'a> {
             && !own.is_empty()
             && cluster != own
         {
-            return reject(format!("cluster {cluster} is not this one, {own}"));
+            return reject(format!(
+                "it belongs to cluster {cluster}, but this node belongs to cluster {own}"
+            ));
         }
         match self.node {
             Some(node) => check_node(self.certified, node).or_else(reject),

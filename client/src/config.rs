@@ -303,7 +303,7 @@ fn system_roots() -> Result<ClientTlsConfig, ConnectError> {
         Ok(_) => Ok(tls),
         Err(error) => Err(ConnectError::InvalidOption {
             what: "tls files",
-            value: "of the system".to_owned(),
+            value: "system CA store".to_owned(),
             why: format!(
                 "{}; specify the brokers' CA ({CA_FILE_VARIABLE}), or install the ca-certificates package",
                 with_causes(&error)

@@ -443,7 +443,9 @@ pub enum SendError {
     },
     /// The broker lost track of this producer's sequence, and an earlier attempt may have been
     /// written. Sending the event again could duplicate it.
-    #[error("the producer's sequence broke: {refusal}; the event may have been written")]
+    #[error(
+        "the broker lost this producer's sequence numbers: {refusal}; the event may have been written"
+    )]
     SequenceBroken {
         /// The last error.
         refusal: Refusal,
@@ -625,7 +627,7 @@ pub enum ConsumeError {
         refusal: Refusal,
     },
     /// The background task died with its runtime or panicked. The stream ends; subscribe again.
-    #[error("reading '{topic}' ended: {refusal}")]
+    #[error("the subscription to '{topic}' stopped: {refusal}")]
     Stopped {
         /// The topic.
         topic: String,

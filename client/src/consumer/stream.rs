@@ -101,7 +101,7 @@ async fn forward_responses(
         }
     };
     if inbound.send((id, StreamEvent::Opened)).is_err() {
-        return Refusal::connection("the consumer is gone");
+        return Refusal::connection("the consumer has stopped");
     }
     loop {
         let message = match responses.message().await {
@@ -113,7 +113,7 @@ async fn forward_responses(
         if let Some(message) = message
             && inbound.send((id, StreamEvent::Message(message))).is_err()
         {
-            return Refusal::connection("the consumer is gone");
+            return Refusal::connection("the consumer has stopped");
         }
     }
 }

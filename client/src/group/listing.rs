@@ -143,7 +143,7 @@ impl Admin {
     ) -> (u64, Result<NodeListing, Refusal>) {
         let response = async {
             if !node.alive {
-                return Err(Refusal::connection("not alive"));
+                return Err(Refusal::connection("the node is down"));
             }
             let address: Arc<str> = Arc::from(node.address.as_str());
             let mut service = group_service(self.client.shared.connections.channel(&address)?);

@@ -377,8 +377,13 @@ impl GroupEvents {
             self.membership.settle(last);
         }
         let (reply, stored) = oneshot::channel();
-        let gone =
-            || Refusal::local(reason::MEMBER_FENCED, Code::FailedPrecondition, "not a member");
+        let gone = || {
+            Refusal::local(
+                reason::MEMBER_FENCED,
+                Code::FailedPrecondition,
+                "the consumer is no longer a member of the group",
+            )
+        };
         let outcome = match self.session_commands.send(SessionCommand::Commit(reply)) {
             Ok(()) => stored.await.unwrap_or_else(|_| Err(gone())),
             Err(_) => Err(gone()),

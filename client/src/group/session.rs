@@ -520,7 +520,11 @@ impl Session {
         };
         // If this times out, the session timeout ends the membership.
         _ = tokio::time::timeout(CLOSE_TIMEOUT, end).await;
-        let gone = Refusal::local(reason::TIMEOUT, Code::DeadlineExceeded, "the member has left");
+        let gone = Refusal::local(
+            reason::TIMEOUT,
+            Code::DeadlineExceeded,
+            "the member left the group before the commit was confirmed",
+        );
         self.fail_pending_commits(gone);
     }
 }

@@ -41,7 +41,7 @@ impl Tracker {
     /// Records the delivery of `events` events with offsets `first..=last`. Deliveries must be in
     /// offset order.
     pub(super) fn delivered(&mut self, first: i64, last: i64, events: usize) {
-        debug_assert!(self.position <= Some(first), "events of a partition come in order");
+        debug_assert!(self.position <= Some(first), "deliveries must be in offset order");
         self.position = Some(last + 1);
         self.entries.push_back(Entry { first, events, state: EntryState::Handling });
         self.unacked += events;

@@ -84,6 +84,6 @@ mod tests {
         assert_eq!(after(&failures, &mut one), Some(4));
         assert_eq!(after(&failures, &mut two), Some(1));
         assert_eq!((after(&failures, &mut one), after(&failures, &mut two)), (None, None));
-        assert_eq!(failures.0.lock().kept.len(), 2, "not one for each failure");
+        assert_eq!(failures.0.lock().kept.len(), 2, "only first unseen failures are stored");
     }
 }

@@ -107,7 +107,7 @@ async fn forward_responses(
         }
     };
     if inbound.send((id, StreamEvent::Opened(opened))).is_err() {
-        return Refusal::connection("the producer is gone");
+        return Refusal::connection("the producer has stopped");
     }
     loop {
         let message = match responses.message().await {
@@ -122,11 +122,13 @@ async fn forward_responses(
             // A message type from a later version, which does not affect batches in flight.
             None => continue,
             Some(Response::Initialized(_)) => {
-                return Refusal::connection(format!("{address} opened the stream twice"));
+                return Refusal::connection(format!(
+                    "{address} sent a second Initialized response"
+                ));
             }
         };
         if inbound.send((id, what)).is_err() {
-            return Refusal::connection("the producer is gone");
+            return Refusal::connection("the producer has stopped");
         }
     }
 }

@@ -154,7 +154,7 @@ impl Case {
             started.notify_one();
             std::future::pending::<Result<String, ServiceError>>()
         };
-        let responder = soon("answering", pricing.answer(hangs)).await.unwrap();
+        let responder = soon("registering", pricing.answer(hangs)).await.unwrap();
         let request = pricing.ask::<String>("tea");
         let killed = async {
             soon("the request", has_started.notified()).await;

@@ -152,7 +152,7 @@ pub(super) async fn catch_panic<'a, T>(
 ) -> Result<T, String> {
     match AssertUnwindSafe(async { call().await }).catch_unwind().await {
         Ok(outcome) => outcome.map_err(|error| error.to_string()),
-        Err(panic) => Err(format!("it panicked: {}", text_of(&panic))),
+        Err(panic) => Err(format!("the call panicked: {}", text_of(&panic))),
     }
 }
 

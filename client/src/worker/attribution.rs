@@ -82,14 +82,14 @@ mod tests {
     fn events_that_fail_together_are_not_at_fault_until_another_is_handled() {
         let attribution = FailureAttribution::default();
         let (mut one, mut two) = (attribution.track(), attribution.track());
-        assert!(one.failed(), "it is the only one yet");
+        assert!(one.failed(), "no other event is failing yet");
         assert!(!two.failed() && !one.failed());
         attribution.track().handled();
         assert!(two.failed() && one.failed());
         drop(two);
         let mut three = attribution.track();
-        assert!(!three.failed(), "nothing was handled since");
+        assert!(!three.failed(), "no event has succeeded since it failed");
         drop(one);
-        assert!(three.failed(), "it is alone now");
+        assert!(three.failed(), "no other event is failing now");
     }
 }

@@ -272,7 +272,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
                     history.failures += u32::from(counts);
                     tracing::warn!(
                         topic = %event.topic, partition = event.partition, offset = event.offset,
-                        attempts = history.attempts, why, "an event could not be handled"
+                        attempts = history.attempts, why, "cannot handle an event"
                     );
                     if history.failures >= self.failures_max {
                         break Some(why);
@@ -343,7 +343,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
     async fn is_known(&self, id: Option<&EventId>) -> Result<bool, String> {
         let (Some(inbox), Some(id)) = (&self.inbox, id) else { return Ok(false) };
         let known = catch_panic(|| inbox.contains(id)).await;
-        known.map_err(|error| format!("the inbox: {error}"))
+        known.map_err(|error| format!("the inbox lookup failed: {error}"))
     }
 
     async fn pause_after(&self, failures: u32, what: &str, error: &str) {

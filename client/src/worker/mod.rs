@@ -597,7 +597,7 @@ pub enum WorkerError {
         why: String,
     },
     /// The dead-letter topic could not be found or created.
-    #[error("no dead-letter topic '{topic}': {error}")]
+    #[error("cannot find or create the dead-letter topic '{topic}': {error}")]
     DeadLetterTopic {
         /// Its name.
         topic: String,

@@ -225,7 +225,7 @@ impl Cluster {
                     // The consumer retries automatically; the test may have killed a broker.
                     Some(Err(error)) if error.is_retriable() => {}
                     Some(Err(error)) => panic!("reading '{topic}': {error}"),
-                    None => panic!("reading '{topic}' ended"),
+                    None => panic!("the subscription to '{topic}' ended unexpectedly"),
                 }
             }
         };
@@ -297,7 +297,7 @@ impl Cluster {
         let admin = self.client().await.admin();
         let topics = soon("listing the topics", admin.list_topics(false)).await;
         let mut records = Vec::new();
-        for topic in topics.unwrap_or_else(|error| panic!("topics: {error}")) {
+        for topic in topics.unwrap_or_else(|error| panic!("cannot list the topics: {error}")) {
             records.extend(self.records(&topic.name).await);
         }
         records
@@ -317,7 +317,7 @@ impl Cluster {
                 partition: Some(event.partition),
             };
             let sent = async { producer.send(record).await?.await };
-            if let Err(error) = soon("publishing again", sent).await {
+            if let Err(error) = soon("republishing", sent).await {
                 panic!("cannot republish the record: {error}");
             }
         }

@@ -52,7 +52,7 @@ async fn memory_is_bounded_while_the_broker_or_the_application_stalls() {
     let before = ALLOCATED.current_usage();
     broker.faults().stall();
     ALLOCATED.reset_peak_usage();
-    let tickets = soon("being held up", send_until_blocked(&producer, &record)).await;
+    let tickets = soon("backpressure", send_until_blocked(&producer, &record)).await;
     assert!(tickets.len() * RECORD_BYTES <= BOUND, "{} records", tickets.len());
     let first = ALLOCATED.peak_usage() - before;
     assert!(first <= BOUND + OVERHEAD, "{:.1} MiB for {:.1}", mib(first), mib(BOUND));
@@ -64,7 +64,7 @@ async fn memory_is_bounded_while_the_broker_or_the_application_stalls() {
     println!("producer: {:.1} MiB, later {:.1}, for {:.1}", mib(first), mib(peak), mib(BOUND));
     broker.faults().clear();
     for ticket in tickets {
-        soon("what waited", ticket).await.unwrap();
+        soon("a delayed acknowledgement", ticket).await.unwrap();
     }
 
     // The application stops polling its consumer.

@@ -110,7 +110,7 @@ struct World {
 async fn bounded<F: Future>(what: impl Display, call: F) -> F::Output {
     match tokio::time::timeout(CALL_MAX, call).await {
         Ok(output) => output,
-        Err(_late) => panic!("{what} did not end within {CALL_MAX:?}"),
+        Err(_late) => panic!("{what} did not return within {CALL_MAX:?}"),
     }
 }
 
@@ -170,7 +170,10 @@ impl World {
                     Ok(ack) => {
                         let before =
                             self.ledger.acked.lock().insert((ack.partition, ack.offset), number);
-                        assert!(before.is_none(), "{ack:?} was {before:?} and is {number}");
+                        assert!(
+                            before.is_none(),
+                            "{ack:?} acknowledges both {before:?} and {number}"
+                        );
                     }
                     Err(error) => self.count(format_args!("not written: {}", error.reason())),
                 }
@@ -245,7 +248,8 @@ impl World {
                 Ok(Some(Err(_))) | Err(_) => {}
             }
             while unacked.len() > 20 || (!unacked.is_empty() && rng.one_in(3)) {
-                let chosen = usize::try_from(rng.below(unacked.len() as u64)).expect("it is small");
+                let chosen =
+                    usize::try_from(rng.below(unacked.len() as u64)).expect("the value fits");
                 let event = unacked.swap_remove(chosen);
                 if rng.one_in(1_000) {
                     // Never acknowledged: it is redelivered after this member leaves.
@@ -296,8 +300,8 @@ impl World {
             return drop(worker);
         }
         let drain = Duration::from_millis(rng.below(1_000));
-        if let Err(error) = bounded("a worker's end", worker.run_until(end, drain)).await {
-            self.count(format_args!("a worker ended: {error}"));
+        if let Err(error) = bounded("the worker's shutdown", worker.run_until(end, drain)).await {
+            self.count(format_args!("a worker failed: {error}"));
         }
     }
 
@@ -322,7 +326,7 @@ impl World {
     }
 
     async fn create(&self, rng: &mut Rng) {
-        let partitions = u32::try_from(rng.below(5) + 1).expect("it is small");
+        let partitions = u32::try_from(rng.below(5) + 1).expect("the value fits");
         let admin = self.broker.client().await.admin();
         self.retry_until_ok("creating the topic", || async {
             match admin.create_topic(NewTopic::new(TOPIC).partitions(partitions)).await {
@@ -350,7 +354,7 @@ impl World {
                     _ => FaultPoint::Read,
                 };
                 let refusals = [Refusal::DiskFull, Refusal::Overloaded, Refusal::OutcomeUnknown];
-                let refusal = refusals[usize::try_from(rng.below(3)).expect("it is small")];
+                let refusal = refusals[usize::try_from(rng.below(3)).expect("the value fits")];
                 broker.inject_error(call, TOPIC, refusal);
             }
             8 => broker.restart().await,
@@ -362,7 +366,7 @@ impl World {
             10 => broker.advance(Duration::from_secs(rng.below(30))),
             11 => {
                 let admin = self.client.admin();
-                let partitions = u32::try_from(rng.below(6) + 2).expect("it is small");
+                let partitions = u32::try_from(rng.below(6) + 2).expect("the value fits");
                 // Fails if the topic already has that many partitions.
                 _ = bounded("adding partitions", admin.add_partitions(TOPIC, partitions)).await;
             }
@@ -391,17 +395,17 @@ impl World {
             "unreachable",
             "broker hangs",
             "responses lost",
-            "publishing refused",
-            "commits refused",
-            "reading refused",
+            "publishing rejected",
+            "commits rejected",
+            "reading rejected",
             "restart",
             "kill",
             "clock jumps",
             "partitions added",
             "topic recreated",
-            "broker came back empty",
+            "broker lost its data",
         ];
-        self.count(NAMES[usize::try_from(what).expect("it is small")]);
+        self.count(NAMES[usize::try_from(what).expect("the value fits")]);
         rng.sleep(1_000).await;
         faults.clear();
         broker.clear_errors();
@@ -414,7 +418,7 @@ impl World {
             while let Some(beyond) = self.committed_too_much(group, name).await {
                 let since = suspected.get_or_insert_with(Instant::now);
                 let may_be_stale = since.elapsed() < STALE_OFFSETS_MAX;
-                assert!(may_be_stale, "{name} never handled {beyond}, and has committed more");
+                assert!(may_be_stale, "{name} committed past the unhandled event {beyond}");
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         }

@@ -60,7 +60,7 @@ fn delivery_stops_at_unacked_events_max() {
     }
     assert!(!has_room(&membership, &waker));
     membership.done(of(1));
-    assert!(!has_room(&membership, &waker), "it waits for the one before");
+    assert!(!has_room(&membership, &waker), "an earlier event is not done");
     assert_eq!(woken.0.load(Ordering::Relaxed), 0);
     membership.done(of(0));
     assert_eq!(woken.0.load(Ordering::Relaxed), 1);
@@ -70,7 +70,7 @@ fn delivery_stops_at_unacked_events_max() {
     }
     assert!(!has_room(&membership, &waker));
     membership.lost();
-    assert_eq!(woken.0.load(Ordering::Relaxed), 2, "lost partitions free their room");
+    assert_eq!(woken.0.load(Ordering::Relaxed), 2, "events of lost partitions no longer count");
     assert!(has_room(&membership, &waker));
 }
 
@@ -103,7 +103,7 @@ fn session_is_notified_of_the_first_change_and_of_releasable_partitions() {
     membership.done(last.unwrap());
     assert!(is_session_notified(&membership), "the partition is free to release");
     membership.forget_sent();
-    assert!(is_session_notified(&membership), "what was sent has to be sent again");
+    assert!(is_session_notified(&membership), "the offsets must be sent again");
 }
 
 #[test]
@@ -182,7 +182,7 @@ fn partition_of_a_recreated_topic_is_distinct_even_at_the_same_epoch() {
     let mut new = assigned(1, false);
     new.topic_id = "2".into();
     membership.assigned(&[new.clone()]);
-    assert_eq!(committed(&membership), None, "progress of the old one does not count");
+    assert_eq!(committed(&membership), None, "offsets of the old topic are not committed");
     let arrived = Arrived { partition: 0, generation: 2, first: 0, last: 0, events: 1 };
     assert!(membership.deliver(arrived, false).is_some());
     membership.next(of_old, &waker);
@@ -197,7 +197,7 @@ fn partition_of_a_recreated_topic_is_distinct_even_at_the_same_epoch() {
     assert_eq!(membership.take_released().len(), 1);
     membership.reset_for_new_cluster();
     membership.assigned(&[new]);
-    assert_eq!(membership.partitions(), [0], "it was not released there");
+    assert_eq!(membership.partitions(), [0], "it was not released in the new cluster");
 }
 
 #[test]

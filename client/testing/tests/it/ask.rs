@@ -15,11 +15,13 @@ type Reply = Result<String, ServiceError>;
 /// Starts an instance that replies with its name and the request.
 async fn start_instance(client: &Client, name: &'static str) -> Responder {
     let answer = move |request: String| async move { Reply::Ok(format!("{name}: {request}")) };
-    soon("answering", client.service("pricing").answer(answer)).await.expect("it is announced")
+    soon("registering", client.service("pricing").answer(answer))
+        .await
+        .expect("the instance registers")
 }
 
 async fn ask(client: &Client, question: &str) -> Result<String, AskError> {
-    soon("an answer", client.service("pricing").ask(question)).await
+    soon("a response", client.service("pricing").ask(question)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -30,18 +32,18 @@ async fn request_reaches_an_instance_while_one_is_registered() {
     assert_eq!(refused.reason(), reason::NO_RESPONDERS);
     assert!(!refused.may_have_been_handled());
     let first = start_instance(&stock, "first").await;
-    until("the instance being known everywhere", async || {
+    until("a response from the first instance", async || {
         ask(&shop, "tea").await.is_ok_and(|answer| answer == "first: tea")
     })
     .await;
     let second = start_instance(&stock, "second").await;
     assert!(first.is_answering() && second.is_answering());
-    first.close().await.expect("it closes");
-    until("the second one being known", async || {
+    first.close().await.expect("the responder closes");
+    until("a response from the second instance", async || {
         ask(&shop, "tea").await.is_ok_and(|answer| answer == "second: tea")
     })
     .await;
-    second.close().await.expect("it closes");
+    second.close().await.expect("the responder closes");
     let refused = ask(&shop, "tea").await.expect_err("no instance is registered");
     assert_eq!(refused.reason(), reason::NO_RESPONDERS);
     cluster.stop().await;
@@ -54,16 +56,16 @@ async fn ask_all_reports_instances_that_do_not_reply() {
     let _first = start_instance(&one, "first").await;
     let _second = start_instance(&two, "second").await;
     let hangs = |_: String| std::future::pending::<Reply>();
-    let silent = two.service("pricing").answer(hangs).await.expect("it is announced");
-    until("all three being known", async || {
+    let silent = two.service("pricing").answer(hangs).await.expect("the instance registers");
+    until("the registration of all three instances", async || {
         one.registry().list(Some("pricing")).await.is_ok_and(|all| all.len() == 3)
     })
     .await;
     let pricing = one.service("pricing").timeout(Duration::from_secs(5));
-    let mut answers = pricing.ask_all::<String>("tea").await.expect("they are there");
+    let mut answers = pricing.ask_all::<String>("tea").await.expect("instances are registered");
     let mut replies = Vec::new();
-    while let Some(answer) = soon("an answer", answers.next()).await {
-        replies.push(answer.expect("an answer"));
+    while let Some(answer) = soon("a response", answers.next()).await {
+        replies.push(answer.expect("a response"));
     }
     replies.sort();
     assert_eq!(replies, ["first: tea", "second: tea"]);
@@ -82,23 +84,23 @@ async fn request_to_a_dying_instance_is_retried_only_if_idempotent() {
             begun.notify_one();
             std::future::pending::<Reply>()
         };
-        let victim = client.service("pricing").answer(hangs).await.expect("it is announced");
+        let victim = client.service("pricing").answer(hangs).await.expect("the instance registers");
         let asker = client.service("pricing");
         let asker = if is_idempotent { asker.idempotent() } else { asker };
         let dying = async {
-            soon("the question", has_begun.notified()).await;
+            soon("the request", has_begun.notified()).await;
             let survivor = start_instance(&client, "survivor").await;
             drop(victim);
             survivor
         };
         let (answer, survivor) = tokio::join!(asker.ask::<String>("tea"), dying);
-        survivor.close().await.expect("it closes");
+        survivor.close().await.expect("the responder closes");
         answer
     };
     let lost = dies(false).await.expect_err("the instance died with the request");
     assert_eq!(lost.reason(), reason::RESPONDER_LOST);
     assert!(lost.may_have_been_handled() && lost.is_retriable());
-    assert_eq!(dies(true).await.expect("another one answers"), "survivor: tea");
+    assert_eq!(dies(true).await.expect("another instance responds"), "survivor: tea");
     broker.stop().await;
 }
 
@@ -124,11 +126,11 @@ async fn timed_out_request_reports_whether_it_may_have_been_handled() {
         }
     };
     let alone = client.service("pricing").concurrency(1);
-    let _answering = alone.answer(hangs).await.expect("it is announced");
+    let _answering = alone.answer(hangs).await.expect("the instance registers");
     let patient = client.service("pricing").timeout(Duration::from_secs(20));
     let first = patient.ask::<String>("tea");
     let second = async {
-        until("the first question", async || handled.load(Ordering::Relaxed) == 1).await;
+        until("the first request", async || handled.load(Ordering::Relaxed) == 1).await;
         let hasty = client.service("pricing").timeout(Duration::from_millis(300));
         hasty.ask::<String>("milk").await.expect_err("the instance is at its concurrency limit")
     };
@@ -139,12 +141,12 @@ async fn timed_out_request_reports_whether_it_may_have_been_handled() {
     };
     assert_eq!(busy.reason(), reason::BUSY);
     assert!(!busy.may_have_been_handled());
-    soon("the handler's end", withdrawn.notified()).await;
+    soon("the handler's cancellation", withdrawn.notified()).await;
     let hasty = client.service("pricing").timeout(Duration::from_millis(300));
     let late = hasty.ask::<String>("salt").await.expect_err("the handler never replies");
     assert_eq!(late.reason(), reason::DEADLINE_EXCEEDED);
     assert!(late.may_have_been_handled());
-    until("the question", async || handled.load(Ordering::Relaxed) == 2).await;
+    until("the request", async || handled.load(Ordering::Relaxed) == 2).await;
     broker.stop().await;
 }
 
@@ -155,15 +157,16 @@ async fn errors_and_raw_payloads_pass_through_unchanged() {
     let answer = |request: Payload| async move {
         match &request.value[..] {
             b"fail" => Err(ServiceError::new("OUT_OF_STOCK", "no tea")),
-            b"panic" => panic!("as a handler may"),
+            b"panic" => panic!("injected handler panic"),
             _ => Ok(Payload { headers: request.headers, ..Payload::from(&b"\xff\x00"[..]) }),
         }
     };
-    let _answering = client.service("pricing").answer_raw(answer).await.expect("it is announced");
+    let _answering =
+        client.service("pricing").answer_raw(answer).await.expect("the instance registers");
     let pricing = client.service("pricing");
     let headers = vec![Header::new("content-type", "text/plain"), Header::new("x", "1")];
     let question = Payload { value: "tea".into(), headers: headers.clone() };
-    let answer = pricing.ask_raw(question).await.expect("an answer");
+    let answer = pricing.ask_raw(question).await.expect("a response");
     assert_eq!((&answer.value[..], answer.headers), (&b"\xff\x00"[..], headers));
     let Err(AskError::Service(error)) = pricing.ask_raw("fail").await else {
         panic!("expected a service error")
@@ -185,10 +188,10 @@ async fn instance_keeps_replying_after_its_node_dies() {
     let client = cluster.client().await;
     let answering = start_instance(&client, "survivor").await;
     let list = client.registry().list(Some("pricing")).await.expect("a list");
-    let node = list[0].attribute("highwater.node").expect("an instance that answers has a node");
+    let node = list[0].attribute("highwater.node").expect("a responder has a node attribute");
     let node: usize = node.parse().expect("a number");
     cluster.kill(node - 1).await;
-    until("an answer through another node", async || {
+    until("a response through another node", async || {
         ask(&client, "tea").await.is_ok_and(|answer| answer == "survivor: tea")
     })
     .await;

@@ -56,7 +56,7 @@ async fn a_killed_broker_refuses_until_it_is_started_again() {
     let timeout = Duration::from_millis(200);
     let producer = client.producer(TOPIC).delivery_timeout(timeout).build();
     let error = async { producer.send("lost").await?.await };
-    assert!(soon("giving up", error).await.is_err());
+    assert!(soon("the delivery timeout", error).await.is_err());
     broker.start_node(0).await;
     publish(&client, "b").await.unwrap();
     assert_eq!(values(&broker).await, ["a", "b"]);
@@ -70,7 +70,8 @@ async fn lost_response_is_reported_as_possibly_written() {
     let producer = client.producer(TOPIC).delivery_timeout(Duration::from_secs(2)).build();
     soon("publishing", async { producer.send("a").await?.await }).await.unwrap();
     broker.faults().lose_answers();
-    let error = soon("giving up", async { producer.send("b").await?.await }).await.unwrap_err();
+    let error =
+        soon("the delivery timeout", async { producer.send("b").await?.await }).await.unwrap_err();
     assert!(error.may_have_been_written(), "{error}");
     broker.faults().clear();
     assert_eq!(values(&broker).await, ["a", "b"]);
@@ -100,7 +101,7 @@ async fn connections_succeed_after_the_refuse_fault_is_cleared() {
     let client = broker.client().await;
     broker.faults().refuse();
     let hurried = client.producer(TOPIC).delivery_timeout(Duration::from_millis(200)).build();
-    let refused = soon("giving up", async { hurried.send("a").await?.await }).await;
+    let refused = soon("the delivery timeout", async { hurried.send("a").await?.await }).await;
     assert!(refused.is_err());
     broker.faults().clear();
     publish(&client, "b").await.unwrap();
@@ -137,7 +138,7 @@ async fn advancing_the_clock_triggers_retention() {
     let first = async || client.admin().get_topic(TOPIC).await.unwrap().partitions[0].clone();
     assert_eq!(first().await.log_start_offset, 0);
     broker.advance(Duration::from_secs(2 * 3600));
-    until("dropping what is old", async || first().await.log_start_offset > 0).await;
+    until("the deletion of expired segments", async || first().await.log_start_offset > 0).await;
 }
 
 #[tokio::test]
@@ -209,7 +210,7 @@ async fn publish_succeeds_after_retriable_errors() {
         let is_unknown = refusal == Refusal::OutcomeUnknown;
         // If the timeout expires while an attempt is in flight, the outcome is unknown whatever the
         // injected error. Retry until it expires between attempts.
-        until("an error that knows what happened", || async {
+        until("a timeout between attempts", || async {
             let error = hurried.send("lost").await.unwrap().await.unwrap_err();
             error.may_have_been_written() == is_unknown
         })
@@ -251,7 +252,7 @@ async fn consumer_resumes_at_its_position_after_read_errors() {
     publish(&client, "b").await.unwrap();
     let admin = client.admin();
     let fetched = admin.fetch(TOPIC, 0, FetchOptions::default());
-    let error = soon("being refused", fetched).await.unwrap_err();
+    let error = soon("the injected error", fetched).await.unwrap_err();
     assert_eq!(error.reason(), reason::OVERLOADED);
     broker.clear_errors();
     let next = async {
@@ -262,7 +263,7 @@ async fn consumer_resumes_at_its_position_after_read_errors() {
             }
         }
     };
-    assert_eq!(soon("reading on", next).await.value_str(), Some("b"));
+    assert_eq!(soon("the next event", next).await.value_str(), Some("b"));
 }
 
 #[tokio::test]
@@ -279,15 +280,15 @@ async fn rejected_commit_is_stored_once_the_error_clears() {
     assert_eq!(second.value_str(), Some("b"));
 
     broker.inject_error(FaultPoint::Commit, TOPIC, Refusal::DiskFull);
-    let error = soon("being refused", events.commit()).await.unwrap_err();
+    let error = soon("the injected error", events.commit()).await.unwrap_err();
     assert_eq!(error.reason(), reason::DISK_FULL);
     let admin = client.admin();
-    let stored = soon("asking", admin.group_offsets("billing")).await.unwrap();
+    let stored = soon("fetching offsets", admin.group_offsets("billing")).await.unwrap();
     assert!(stored.is_empty(), "{stored:?}");
 
     broker.clear_errors();
     soon("closing", events.close()).await;
-    let stored = soon("asking", admin.group_offsets("billing")).await.unwrap();
+    let stored = soon("fetching offsets", admin.group_offsets("billing")).await.unwrap();
     assert_eq!(stored.iter().map(|it| it.offset).collect::<Vec<_>>(), [2]);
 }
 

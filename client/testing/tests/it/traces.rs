@@ -40,7 +40,7 @@ async fn bill(sent: Sent, context: Context<Producer>) -> Outcome {
         ("lost", _) => Outcome::DeadLetter("it is lost".into()),
         _ => {
             let ticket =
-                context.state.publish(&Billed { id: sent.id }).await.expect("there is room");
+                context.state.publish(&Billed { id: sent.id }).await.expect("the event is queued");
             ticket.await.expect("it is published");
             Outcome::Done
         }
@@ -48,7 +48,7 @@ async fn bill(sent: Sent, context: Context<Producer>) -> Outcome {
 }
 
 fn spans(name: &str) -> Vec<SpanData> {
-    let all = COLLECTED.get_finished_spans().expect("it keeps them in memory");
+    let all = COLLECTED.get_finished_spans().expect("the exporter returns its spans");
     all.into_iter().filter(|span| span.name == name).collect()
 }
 

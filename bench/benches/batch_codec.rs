@@ -41,15 +41,15 @@ fn half_noise(bytes: usize) -> Vec<u8> {
 
 fn fill(builder: &mut BatchBuilder, payload: &[u8], record_bytes: usize) -> Bytes {
     for (timestamp_ms, value) in (1_700_000_000_000..).zip(payload.chunks_exact(record_bytes)) {
-        builder.push(timestamp_ms, Some(KEY), Some(value), &[]).expect("it fits");
+        builder.push(timestamp_ms, Some(KEY), Some(value), &[]).expect("the record fits");
     }
-    builder.build().expect("it has records")
+    builder.build().expect("the batch has records")
 }
 
 fn read_all(batch: Bytes) -> usize {
-    let view = BatchView::parse(batch).expect("the batch is whole");
+    let view = BatchView::parse(batch).expect("the batch is complete");
     let records = view.records().expect("the codec is known");
-    records.map(|record| record.expect("the record is whole").payload_bytes()).sum()
+    records.map(|record| record.expect("the record is complete").payload_bytes()).sum()
 }
 
 fn uncompressed(criterion: &mut Criterion) {
@@ -68,7 +68,9 @@ fn uncompressed(criterion: &mut Criterion) {
             [(ValidateDepth::Header, "header"), (ValidateDepth::Structure, "structure")]
         {
             group.bench_function(format!("validate_{name}/{shape}"), |bencher| {
-                bencher.iter(|| validate(black_box(&batch), depth, &limits).expect("it is valid"));
+                bencher.iter(|| {
+                    validate(black_box(&batch), depth, &limits).expect("the batch is valid")
+                });
             });
         }
         group.bench_function(format!("read/{shape}"), |bencher| {
@@ -96,7 +98,8 @@ fn compressed(criterion: &mut Criterion) {
         });
         group.bench_function(format!("validate_structure/{compression}/{shape}"), |bencher| {
             let depth = ValidateDepth::Structure;
-            bencher.iter(|| validate(black_box(&batch), depth, &limits).expect("it is valid"));
+            bencher
+                .iter(|| validate(black_box(&batch), depth, &limits).expect("the batch is valid"));
         });
     }
     group.finish();

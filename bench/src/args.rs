@@ -73,6 +73,6 @@ mod tests {
         assert!(parse(&[]).is_err());
         assert!(parse(&["--records", "10", "--duration", "10"]).is_err());
         let error = parse(&["--records", "10", "--group", "g"]).unwrap_err();
-        assert!(error.to_string().contains("--group"), "only for reading: {error}");
+        assert!(error.to_string().contains("--group"), "--group applies only to consume: {error}");
     }
 }

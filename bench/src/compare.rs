@@ -177,7 +177,7 @@ pub(crate) async fn run(args: &CompareArgs) -> anyhow::Result<()> {
                     Ok(None) => {}
                     // One server's failure must not waste a run of half an hour.
                     Err(error) => {
-                        eprintln!("{begin} FAILED and is left out: {error:#}");
+                        eprintln!("{begin} FAILED, omitted from the results: {error:#}");
                         failed += 1;
                     }
                 }
@@ -244,13 +244,13 @@ async fn measure_once(
     let processes = Processes::of(side.pids());
     let before = processes.sample();
     let measured = side.run(workload, Duration::from_secs(args.seconds)).await;
-    let measured =
-        measured.with_context(|| format!("{} under {} failed", side.name(), workload.name))?;
+    let measured = measured
+        .with_context(|| format!("{} failed on workload {}", side.name(), workload.name))?;
     let Some(measured) = measured else { return Ok(None) };
     if measured.errors > 0 {
         let error = &measured.first_error;
         bail!(
-            "{} under {}: {} records failed: {error}",
+            "{} on workload {}: {} records failed: {error}",
             side.name(),
             workload.name,
             measured.errors

@@ -26,10 +26,10 @@ pub(crate) struct FailoverArgs {
     /// Command that injects the fault. Runs with `sh -c`, with the leader's node ID in LEADER.
     #[arg(long)]
     pub(crate) fault: String,
-    /// Milliseconds before the fault.
+    /// Time to publish before the fault, in milliseconds.
     #[arg(long, default_value_t = 500)]
     pub(crate) before_ms: u64,
-    /// Milliseconds after the fault.
+    /// Time to publish after the fault, in milliseconds.
     #[arg(long, default_value_t = 4_000)]
     pub(crate) after_ms: u64,
     /// Output format.

@@ -17,7 +17,7 @@ pub(crate) struct Load {
     /// Broker addresses, comma-separated.
     #[arg(long, alias = "server", env = "HIGHWATER_SERVERS", default_value = "127.0.0.1:7420")]
     pub(crate) servers: String,
-    /// The topic.
+    /// Topic name.
     #[arg(long)]
     pub(crate) topic: String,
     /// Create the topic if it does not exist.
@@ -44,22 +44,22 @@ pub(crate) struct Load {
     /// Number of independent producers.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub(crate) producers: u32,
-    /// quorum-fsync, quorum or leader.
+    /// Durability required before an acknowledgement: quorum-fsync, quorum or leader.
     #[arg(long, default_value = "quorum-fsync")]
     pub(crate) acks: Acks,
-    /// none, gzip, snappy, lz4 or zstd. The payloads are incompressible.
+    /// Compression codec: none, gzip, snappy, lz4 or zstd. The payloads are incompressible.
     #[arg(long, default_value = "none", value_parser = parse_compression)]
     pub(crate) compression: Compression,
     /// How long a producer waits to fill a batch, in milliseconds.
     #[arg(long, default_value_t = 0)]
     pub(crate) linger_ms: u64,
-    /// Largest batch, in bytes.
+    /// Maximum batch size, in bytes.
     #[arg(long, default_value_t = 1 << 20)]
     pub(crate) batch_bytes: usize,
     /// Maximum unacknowledged bytes per producer.
     #[arg(long, default_value_t = 8 << 20)]
     pub(crate) unacked_bytes: usize,
-    /// Seed of the payloads.
+    /// Random seed for the payloads.
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
     /// Process IDs of the brokers, comma-separated. Default: the local processes that listen on

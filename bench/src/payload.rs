@@ -71,7 +71,7 @@ mod tests {
             assert_eq!(value.len(), 1000);
             assert_ne!(value, first);
         }
-        assert_eq!(one.next(), first, "the pool begins again");
+        assert_eq!(one.next(), first, "the pool wraps around");
     }
 
     #[test]

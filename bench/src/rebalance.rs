@@ -159,7 +159,7 @@ pub(crate) async fn run(args: &RebalanceArgs) -> anyhow::Result<String> {
         tokio::time::sleep((from + length).saturating_sub(clock.now())).await;
         phases.push(Phase { name, from, to: from + length });
     };
-    phase("nothing", clock.now(), span).await;
+    phase("no change", clock.now(), span).await;
     let from = clock.now();
     let newcomer = bench.join(args.members).await?;
     phase("a member joins", from, span).await;
@@ -197,7 +197,7 @@ pub(crate) async fn run(args: &RebalanceArgs) -> anyhow::Result<String> {
         let _ = member.leave.send(());
         member.left.await?;
     }
-    describe(&phases, &deliveries, partitions).context("cannot print")
+    describe(&phases, &deliveries, partitions).context("cannot format the result")
 }
 
 /// Returns the member that last received each partition's events before `until`.

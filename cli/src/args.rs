@@ -210,6 +210,7 @@ pub(crate) struct Ask {
     /// Service name.
     pub(crate) name: String,
     /// Request body. Default: standard input.
+    #[arg(value_name = "REQUEST")]
     pub(crate) question: Option<String>,
     /// Send the request to every instance, and print each response.
     #[arg(long)]
@@ -384,7 +385,7 @@ pub(crate) struct Produce {
     /// Input format. With json, each line is an object with "key", "value", "headers" and
     /// "timestamp_ms", as printed by `consume -o json`, so topics can be copied. "value": null is a
     /// tombstone, which deletes the key from a compacted topic.
-    #[arg(long, value_name = "FORM", value_enum, default_value_t, conflicts_with_all = ["key", "key_separator"])]
+    #[arg(long, value_name = "FORMAT", value_enum, default_value_t, conflicts_with_all = ["key", "key_separator"])]
     pub(crate) input: Input,
     /// Partition for every record. Default: chosen by key.
     #[arg(short = 'p', long)]

@@ -160,7 +160,7 @@ fn exit_and_hint(word: &str) -> (Exit, Option<&'static str>) {
         }
         reason::OUTCOME_UNKNOWN => (
             Exit::TimedOut,
-            Some("it may have been written: check the topic before you send it again"),
+            Some("the record may have been written: check the topic before you send it again"),
         ),
         reason::TOPIC_EXISTS => {
             (Exit::Error, Some("choose another name, or change the topic with 'topic alter'"))

@@ -68,7 +68,7 @@ pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> 
         ],
         _ => &[("highwater-1 over Kafka's protocol", "synced", &[])],
     };
-    let address = server.addresses.first().context("no address is given")?;
+    let address = server.addresses.first().context("the server has no address")?;
     Wire::dial(address).await?;
     for (name, durability, settings) in ways {
         let partitions = AtomicU64::new(1);
@@ -304,7 +304,7 @@ impl Kafka {
         for partition in 0..i32::try_from(self.partitions.load(Ordering::Relaxed))? {
             while let Err(error) = parse_fetch(wire.call(&fetch(stream, partition, 0, 0)).await?) {
                 if clock.now() > LEADER_TIMEOUT {
-                    bail!("partition {partition} got no leader: {error}");
+                    bail!("partition {partition} did not elect a leader in time: {error}");
                 }
                 tokio::time::sleep(LEADER_POLL_INTERVAL).await;
             }
@@ -337,7 +337,7 @@ impl Driver for Kafka {
     }
 
     async fn create(&self, stream: &str) -> anyhow::Result<()> {
-        ensure!(self.create_with(stream, &[]).await? == Lasting::New, "the topic exists already");
+        ensure!(self.create_with(stream, &[]).await? == Lasting::New, "the topic already exists");
         Ok(())
     }
 

@@ -55,7 +55,8 @@ impl Side for Disk {
         };
         let measured = bytes.map(|bytes| {
             let measured = tokio::task::block_in_place(|| self.write(bytes, time));
-            let removed = std::fs::remove_file(&self.path).context("cannot remove its file");
+            let removed =
+                std::fs::remove_file(&self.path).context("cannot remove the baseline file");
             measured.and_then(|measured| removed.map(|()| in_records(measured, workload)))
         });
         async move { measured.transpose() }.boxed()
@@ -135,7 +136,7 @@ impl Tcp {
             Ok(())
         })?;
         let measured = measured.into_inner().map_err(|_| anyhow::anyhow!("a thread panicked"))?;
-        measured.context("the connection's thread ended early")
+        measured.context("the client thread exited without a result")
     }
 }
 

@@ -54,7 +54,10 @@ impl Nats {
             if info.cluster.is_some_and(|cluster| cluster.leader.is_some()) {
                 return Ok(());
             }
-            anyhow::ensure!(clock.now() < LEADER_TIMEOUT, "the stream got no leader");
+            anyhow::ensure!(
+                clock.now() < LEADER_TIMEOUT,
+                "the stream did not elect a leader in time"
+            );
             tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         }
     }

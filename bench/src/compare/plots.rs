@@ -38,19 +38,27 @@ enum Picture {
 /// Draws all plots for a table.
 pub(super) fn draw(table: &Table, out: &Path) -> anyhow::Result<()> {
     let font = register_font(FONT, FontStyle::Normal, epaint_default_fonts::UBUNTU_LIGHT);
-    font.map_err(|_| anyhow::anyhow!("the font for the plots cannot be read"))?;
+    font.map_err(|_| anyhow::anyhow!("cannot load the plot font"))?;
     for workload in table.workloads() {
         let bars = |unit, digits, bars| Picture::Bars { unit, digits, bars };
         let pictures = if table.is_latency(&workload) {
             [
-                ("ack", "from due to acknowledged", Picture::Curves(table.ack_curves(&workload))),
-                ("end-to-end", "from due to read", Picture::Curves(table.read_curves(&workload))),
+                (
+                    "ack",
+                    "latency from scheduled send to acknowledgement",
+                    Picture::Curves(table.ack_curves(&workload)),
+                ),
+                (
+                    "end-to-end",
+                    "latency from scheduled send to delivery",
+                    Picture::Curves(table.read_curves(&workload)),
+                ),
             ]
         } else {
             let (rates, cpu) = (table.rates(&workload), table.cpu(&workload));
             [
                 ("throughput", "throughput", bars("MB/s", 0, rates)),
-                ("cpu", "servers' CPU seconds for a million records", bars("s", 2, cpu)),
+                ("cpu", "server CPU seconds per million records", bars("s", 2, cpu)),
             ]
         };
         for (name, what, picture) in pictures {
@@ -185,7 +193,8 @@ where
         }
         let bottom = self.area.dim_in_pixel().1;
         let foot = i32::try_from(bottom).unwrap_or(0) / self.scale - FOOT / 2;
-        let note = "Pale: acknowledged before it was synced. The thin line is from the lowest to the highest round.";
+        let note =
+            "Pale bars: acknowledges before syncing. Whiskers: minimum to maximum over the rounds.";
         self.text(note, (16, foot), 11, PALE, HPos::Left)
     }
 
@@ -227,7 +236,7 @@ where
                 self.text(name, (x(nine), bottom + 16), 12, PALE, HPos::Center)?;
             }
         }
-        let note = "Latency by percentile. Dashed: acknowledged before it was synced.";
+        let note = "Latency by percentile. Dashed: acknowledges before syncing.";
         self.text(note, (16, CURVES_HEIGHT - 14), 11, PALE, HPos::Left)?;
         // Order the legend by each curve's last value.
         let end = |curve: &Curve| curve.points.last().map_or(0.0, |point| point.1);

@@ -200,13 +200,14 @@ fn delivered(mut chunk: Bytes) -> anyhow::Result<Vec<Bytes>> {
     // The header fields: subscription ID, magic, chunk type, entry count, record count, timestamp,
     // epoch, first offset, checksum, data length, trailer length, reserved.
     const HEAD: usize = 1 + 1 + 1 + 2 + 4 + 8 + 8 + 8 + 4 + 4 + 4 + 4;
-    ensure!(chunk.len() >= HEAD, "a chunk of {} bytes", chunk.len());
+    ensure!(chunk.len() >= HEAD, "truncated chunk header: {} bytes", chunk.len());
     let entries = chunk.slice(3..5).get_u16();
     chunk.advance(HEAD);
     let mut values = Vec::with_capacity(entries.into());
     for _ in 0..entries {
         ensure!(chunk.len() >= 4, "truncated chunk");
-        let size = usize::try_from(chunk.get_i32()).context("entries of several messages")?;
+        let size =
+            usize::try_from(chunk.get_i32()).context("sub-entry batches are not supported")?;
         ensure!(chunk.len() >= size, "truncated chunk");
         values.push(unwrapped(chunk.split_to(size))?);
     }

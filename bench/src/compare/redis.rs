@@ -30,7 +30,7 @@ pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> 
         "redis-everysec" => "in the server's memory; synced every second",
         _ => "synced",
     };
-    let address = server.addresses.first().context("no address is given")?;
+    let address = server.addresses.first().context("the server has no address")?;
     let driver = Redis { client: Client::open(format!("redis://{address}/"))? };
     let _: () = redis::cmd("PING").query_async(&mut driver.connection().await?).await?;
     sides.push(Box::new(Peer::new(&server.setting, durability, &server.pids, driver)));

@@ -163,7 +163,7 @@ impl Table {
         let note = note.map_or_else(String::new, |note| format!(" {note}."));
         let slow = if self.optimized { "" } else { " NOT an optimised build." };
         format!(
-            "Medians of {rounds} rounds of {seconds} s, sides taking turns. {}.{note}{slow}",
+            "Medians of {rounds} rounds of {seconds} s, alternating between systems. {}.{note}{slow}",
             self.machine
         )
     }
@@ -276,7 +276,7 @@ impl Table {
     fn throughput(&self, f: &mut fmt::Formatter<'_>, workload: &str) -> fmt::Result {
         writeln!(
             f,
-            "| side | durable when acknowledged | records/s | MB/s | cold, MB/s | server CPU-s per million | server memory, MiB | Highwater, 1 node | Highwater, 3 nodes |"
+            "| system | durability at acknowledgement | records/s | MB/s | cold round, MB/s | server CPU-s per million records | server memory, MiB | speedup of Highwater, 1 node | speedup of Highwater, 3 nodes |"
         )?;
         writeln!(f, "| --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: |")?;
         for Measurement { side, durability, .. } in self.sides(workload) {
@@ -305,7 +305,7 @@ impl Table {
     fn latency(&self, f: &mut fmt::Formatter<'_>, workload: &str) -> fmt::Result {
         writeln!(
             f,
-            "| side | durable when acknowledged | records/s | ack p50, us | ack p99 | ack p99.9 | end to end p50 | end to end p99 | p99 of Highwater, 1 node | p99 of Highwater, 3 nodes |"
+            "| system | durability at acknowledgement | records/s | ack p50, us | ack p99 | ack p99.9 | end to end p50 | end to end p99 | ack p99 ratio, 1-node Highwater / this row | ack p99 ratio, 3-node Highwater / this row |"
         )?;
         writeln!(f, "| --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | ---: |")?;
         for Measurement { side, durability, .. } in self.sides(workload) {

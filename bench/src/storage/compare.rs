@@ -251,7 +251,10 @@ impl fmt::Display for Report {
         if !self.optimized {
             writeln!(f, "NOT optimised: build with --release")?;
         }
-        writeln!(f, "| case | bare | log | of bare | p50 | p99 | rate | target | reached |")?;
+        writeln!(
+            f,
+            "| case | bare | log | speed vs bare | p50 ratio | p99 ratio | rate | target | met |"
+        )?;
         writeln!(f, "| --- | ---: | ---: | ---: | ---: | ---: | ---: | --- | --- |")?;
         for row in &self.rows {
             let Row { case, bare, log, of_bare, gb_per_s, target, reached } = row;
@@ -265,13 +268,13 @@ impl fmt::Display for Report {
             )?;
         }
         if !self.ways.is_empty() {
-            writeln!(f, "\n| way | us | p99 |\n| --- | ---: | ---: |")?;
+            writeln!(f, "\n| strategy | us | p99 |\n| --- | ---: | ---: |")?;
             for Strategy { way, figures } in &self.ways {
                 writeln!(f, "| {way} | {figures} | {:.0} |", figures.p99_us)?;
             }
         }
         if !self.facts.is_empty() {
-            writeln!(f, "\n| what | | target | reached |\n| --- | ---: | --- | --- |")?;
+            writeln!(f, "\n| measurement | value | target | met |\n| --- | ---: | --- | --- |")?;
             for Fact { what, value, target, reached } in &self.facts {
                 writeln!(f, "| {what} | {value} | {target} | {} |", verdict(*reached))?;
             }

@@ -23,7 +23,7 @@ pub(super) fn open(report: &mut Report, dir: &Path, gib: u32) -> anyhow::Result<
         Ok(())
     };
     let case = Case {
-        name: "open a large log (bare: the log with 1 GiB in it)",
+        name: "open a large log (bare: a 1 GiB log)",
         calls: 5,
         // The large log may take at most 20 % longer.
         target: Target::Speed(1.0 / 1.2),

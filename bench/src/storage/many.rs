@@ -108,39 +108,39 @@ pub(super) fn one_durable_point(
     }
     cold.sort();
     report.fact(
-        "4 KiB to each of many partitions, cold: a journal never written before, median".into(),
+        "4 KiB to each of many partitions, cold (first pass over the journal), median".into(),
         cold[cold.len() / 2].as_secs_f64() * 1e3,
         "ms",
         None,
     );
     let mut ways: Vec<(&'static str, Box<dyn Side + '_>)> = vec![
         (
-            "a write to each, one syncfs",
+            "write each file, one syncfs",
             Box::new(Repeat(|| {
                 all.write()?;
                 Ok(rustix::fs::syncfs(&root)?)
             })),
         ),
         (
-            "one journal for all, written out as it is filled, fdatasync; nothing in their own files",
+            "shared journal with early writeback, fdatasync; no per-partition files",
             Box::new(Repeat(|| journal.write())),
         ),
         (
-            "one journal for all, written out as it is filled, fdatasync, then a write to each that is not synced",
+            "shared journal with early writeback, fdatasync, then an unsynced write to each file",
             Box::new(Repeat(|| {
                 ahead.write()?;
                 behind.write()
             })),
         ),
         (
-            "a write to each, fdatasync one by one",
+            "write each file, fdatasync one by one",
             Box::new(Repeat(|| {
                 each.write()?;
                 each.files.iter().try_for_each(|file| Ok(file.sync_data()?))
             })),
         ),
         (
-            "a write to each, fadvise(DONTNEED) to start writing them all, then fdatasync one by one",
+            "write each file, fadvise(DONTNEED) to start writeback, then fdatasync one by one",
             Box::new(Repeat(|| {
                 ranges.write()?;
                 for file in &ranges.files {
@@ -150,7 +150,7 @@ pub(super) fn one_durable_point(
             })),
         ),
         (
-            "a write to each, fdatasync in 8 threads",
+            "write each file, fdatasync in 8 threads",
             Box::new(Repeat(|| {
                 threads.write()?;
                 let chunk = threads.files.len().div_ceil(THREADS);
@@ -166,13 +166,16 @@ pub(super) fn one_durable_point(
     let cases = [
         (
             case(
-                "4 KiB to each of many partitions, one durable point for all (bare: syncfs)",
+                "4 KiB to each of many partitions, one group sync (bare: syncfs)",
                 Target::Speed(0.8),
             ),
             0,
         ),
-        (case("the same (bare: one journal, and nothing in their own files)", Target::None), 1),
-        (case("the same (bare: one journal, then their own files)", Target::Speed(0.8)), 2),
+        (case("group sync (bare: shared journal, no per-partition files)", Target::None), 1),
+        (
+            case("group sync (bare: shared journal, then per-partition files)", Target::Speed(0.8)),
+            2,
+        ),
     ];
     report.compare_ways(&cases, &mut ways)?;
     drop(ways);
@@ -201,7 +204,7 @@ impl Settler {
 
     fn stop(self) -> anyhow::Result<()> {
         self.stopping.store(true, Ordering::Relaxed);
-        Ok(self.thread.join().map_err(|_| anyhow::anyhow!("the settling thread panicked"))??)
+        Ok(self.thread.join().map_err(|_| anyhow::anyhow!("the checkpoint thread panicked"))??)
     }
 }
 
@@ -294,13 +297,13 @@ pub(super) fn empty(report: &mut Report, dir: &Path, partitions: u32) -> anyhow:
     )?;
     let each = |bytes: u64| bytes as f64 / 1024.0 / f64::from(partitions);
     report.fact(
-        format!("open {partitions} empty partitions, and close them, slowest"),
+        format!("open and close {partitions} empty partitions, slowest round"),
         slowest,
         "s",
         Some(5.0),
     );
-    report.fact("private memory of each".into(), each(private), "KiB", Some(16.0));
-    report.fact("disk of each".into(), each(disk_bytes(&root)?), "KiB", Some(64.0));
+    report.fact("private memory per partition".into(), each(private), "KiB", Some(16.0));
+    report.fact("disk space per partition".into(), each(disk_bytes(&root)?), "KiB", Some(64.0));
     Ok(())
 }
 

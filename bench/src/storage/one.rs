@@ -30,7 +30,11 @@ pub(super) fn appends(report: &mut Report, dir: &Path) -> anyhow::Result<()> {
             true,
             After::Checksum,
         ),
-        (Case { name: "the same, cold: fresh blocks", ..unsynced }, false, After::Checksum),
+        (
+            Case { name: "1 MiB, append, not synced, cold (fresh blocks)", ..unsynced },
+            false,
+            After::Checksum,
+        ),
         (
             Case {
                 name: "4 KiB, append and sync (bare: write and fdatasync)",
@@ -44,7 +48,7 @@ pub(super) fn appends(report: &mut Report, dir: &Path) -> anyhow::Result<()> {
         ),
         (
             Case {
-                name: "the same, cold: fresh blocks",
+                name: "4 KiB, append and sync, cold (fresh blocks)",
                 calls: 100,
                 bytes: 4 * KIB,
                 ..Case::default()
@@ -64,7 +68,12 @@ pub(super) fn appends(report: &mut Report, dir: &Path) -> anyhow::Result<()> {
             After::Sync,
         ),
         (
-            Case { name: "the same, cold: fresh blocks", calls: 20, bytes: MIB, ..Case::default() },
+            Case {
+                name: "1 MiB, append and sync, cold (fresh blocks)",
+                calls: 20,
+                bytes: MIB,
+                ..Case::default()
+            },
             false,
             After::Sync,
         ),
@@ -91,7 +100,7 @@ pub(super) fn reads(report: &mut Report, dir: &Path) -> anyhow::Result<()> {
         append(&mut log, &body)?;
     }
     sync(&mut log)?;
-    let sealed = *log.segments().first().context("a sealed segment")?;
+    let sealed = *log.segments().first().context("the log has no sealed segment")?;
     let bare_path = dir.join("read");
     let bare = open_new(&bare_path)?;
     bare.write_all_at(&payload(FILE_BYTES), 0)?;
@@ -151,7 +160,7 @@ fn sequential(report: &mut Report, reader: &LogReader, sealed: SegmentInfo) -> a
             Target::None,
         ),
         (
-            "sealed segment, read, verified, and every byte checksummed by the reader (bare: the same once)",
+            "sealed segment, read, verified, and every byte checksummed by the reader (bare: one checksum of memory)",
             true,
             Target::Rate(5.0),
         ),
@@ -186,7 +195,7 @@ fn read_all(reader: &LogReader, sealed: SegmentInfo, checksum: bool) -> anyhow::
 fn ensure_no_copies(reader: &LogReader, sealed: SegmentInfo) -> anyhow::Result<()> {
     let payload_of = |index: u64| -> anyhow::Result<(usize, usize)> {
         let read = reader.entries(index, index + 1, 0)?;
-        let payload = &read.first().context("an entry")?.payload;
+        let payload = &read.first().context("the read returned no entry")?.payload;
         Ok((payload.as_ptr().addr(), payload.len()))
     };
     let (first, len) = payload_of(sealed.first_index)?;
@@ -222,7 +231,7 @@ fn cold(report: &mut Report, bare: &Path, log: &Path, sealed: SegmentInfo) -> an
     }
     impl Side for Cold {
         fn operation(&mut self) -> anyhow::Result<()> {
-            let log = self.log.as_ref().context("an open log")?;
+            let log = self.log.as_ref().context("the log is not open")?;
             read_all(&log.reader(), self.sealed, false)
         }
         fn rest(&mut self) -> anyhow::Result<()> {
@@ -239,7 +248,7 @@ fn cold(report: &mut Report, bare: &Path, log: &Path, sealed: SegmentInfo) -> an
     bare.rest()?;
     cold.rest()?;
     let case = Case {
-        name: "sealed segment, cold: from the disk (bare: pread by the MiB and checksum)",
+        name: "sealed segment, cold read from disk (bare: 1 MiB preads and checksum)",
         calls: 1,
         bytes: usize::try_from(sealed.bytes)?,
         ..Case::default()

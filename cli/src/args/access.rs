@@ -37,7 +37,7 @@ pub(crate) enum Auth {
     },
     /// Check whether a user has a permission, and show the rule that decides.
     ///
-    /// WORD may also be a single operation of 'acl add', such as describe-configs.
+    /// ACTION may also be a single operation of 'acl add', such as describe-configs.
     Explain {
         /// The user, for example billing or User:billing.
         principal: String,
@@ -63,7 +63,7 @@ pub(crate) enum User {
         #[arg(long, value_name = "FILE")]
         new_password_file: Option<PathBuf>,
         /// Permission to grant, for example 'publish topic orders.*'; may be repeated.
-        #[arg(long, value_name = "'WORD KIND NAME'")]
+        #[arg(long, value_name = "'ACTION TYPE NAME'")]
         may: Vec<Right>,
     },
     /// List the users.
@@ -165,9 +165,11 @@ pub(crate) enum Quota {
 /// A permission as arguments: an operation, a resource type and, except for the cluster, a name.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RightArgs {
-    /// Operation: see, publish, consume or admin.
+    /// Action: see, publish, consume or admin.
+    #[arg(value_name = "ACTION")]
     pub(crate) word: String,
     /// Resource type: topic, group or cluster.
+    #[arg(value_name = "TYPE")]
     pub(crate) kind: String,
     /// Topic or group name; a trailing '*' matches a prefix, as in 'orders.*'. Omit it for the
     /// cluster.

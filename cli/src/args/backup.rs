@@ -14,6 +14,7 @@ pub(crate) enum Backup {
     /// Save topics and committed offsets as a new run; only new data is written.
     Create {
         /// Backup directory.
+        #[arg(value_name = "DIRECTORY")]
         folder: PathBuf,
         /// Only this topic, or topics with this prefix ('orders*'); may be repeated. Default: all.
         #[arg(long = "topics", value_name = "NAME")]
@@ -24,6 +25,7 @@ pub(crate) enum Backup {
     /// List the runs in a backup directory.
     List {
         /// Backup directory.
+        #[arg(value_name = "DIRECTORY")]
         folder: PathBuf,
         #[command(flatten)]
         out: OutputArgs,
@@ -31,6 +33,7 @@ pub(crate) enum Backup {
     /// Check every file of a backup and list the damaged ones.
     Verify {
         /// Backup directory.
+        #[arg(value_name = "DIRECTORY")]
         folder: PathBuf,
         /// Only this run: a number from 'backup list', or 'latest'. Default: all.
         #[arg(long)]
@@ -47,6 +50,7 @@ pub(crate) enum Backup {
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
     /// Backup directory.
+    #[arg(value_name = "DIRECTORY")]
     pub(crate) folder: PathBuf,
     /// Only this topic, or topics with this prefix ('orders*'); may be repeated. Default: all.
     #[arg(long = "topics", value_name = "NAME")]
@@ -54,7 +58,8 @@ pub(crate) struct Restore {
     /// The name of each restored topic, for example 'restored-{topic}'.
     #[arg(long = "as", value_name = "NAME", default_value = "{topic}")]
     pub(crate) name: String,
-    /// A number from 'backup list', or 'latest'. Default: the newest copy of every topic.
+    /// Run to restore: a number from 'backup list', or 'latest'. Default: the newest copy of every
+    /// topic.
     #[arg(long)]
     pub(crate) run: Option<RunChoice>,
     /// Override a saved topic setting, for example retention.ms=-1; may be repeated.
@@ -67,7 +72,7 @@ pub(crate) struct Restore {
     /// Restore the intact topics even if others are damaged; still exits with 1.
     #[arg(long)]
     pub(crate) skip_damaged: bool,
-    /// Run every check and show what would be restored.
+    /// Run every check and list the topics to restore, without restoring them.
     #[arg(long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]
@@ -78,6 +83,7 @@ pub(crate) struct Restore {
 #[command(group(ArgGroup::new("policy").required(true).multiple(true)))]
 pub(crate) struct Prune {
     /// Backup directory.
+    #[arg(value_name = "DIRECTORY")]
     pub(crate) folder: PathBuf,
     /// Keep the newest N complete runs of each --topics selection.
     #[arg(long, value_name = "N", group = "policy", value_parser = clap::value_parser!(u32).range(1..))]
@@ -88,7 +94,7 @@ pub(crate) struct Prune {
     /// Delete this run; may be repeated.
     #[arg(long = "run", value_name = "RUN", group = "policy", conflicts_with_all = ["keep_last", "keep_within"])]
     pub(crate) runs: Vec<u64>,
-    /// Show what would be deleted.
+    /// List the runs to delete, without deleting them.
     #[arg(long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]

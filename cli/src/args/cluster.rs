@@ -63,7 +63,7 @@ pub(crate) enum Cluster {
         /// Partition number.
         #[arg(short = 'p', long)]
         partition: u32,
-        /// ID of the node whose replica to replace.
+        /// ID of the node that holds the replica.
         #[arg(long, value_name = "NODE")]
         node: u64,
     },

@@ -113,7 +113,7 @@ fn confirm_losses(yes: bool, steps: &[Step]) -> Result<(), Failure> {
     let mut what: Vec<&str> = removals.iter().map(|step| step.what.as_str()).collect();
     what.dedup();
     if !what.is_empty() {
-        losses.push(format!("makes the planned removals for {}", what.join(", ")));
+        losses.push(format!("applies the planned removals to {}", what.join(", ")));
     }
     confirm(yes, &losses.join(", and "))
 }

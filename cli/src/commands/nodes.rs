@@ -80,7 +80,7 @@ pub(crate) async fn rebalance(
     out: OutputArgs,
 ) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
-    let plan = session.with_timeout("planning", admin.rebalance(execute)).await?;
+    let plan = session.with_timeout("planning a rebalance", admin.rebalance(execute)).await?;
     let view = PlanView::from(plan);
     output::show(session.format(out), &view, |plan| match plan.moves.is_empty() {
         true => "already balanced, nothing to move\n".to_owned(),

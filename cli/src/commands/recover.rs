@@ -109,7 +109,7 @@ fn show(session: &Session, out: OutputArgs, copies: CopiesView) -> Result<(), Fa
                 },
             ]
         });
-        let mut text = table(&["node", "leader epoch", "last entry", "next offset", "state"], rows);
+        let mut text = table(&["node", "leader epoch", "last index", "end offset", "state"], rows);
         if !copies.silent_nodes.is_empty() {
             let silent = list(&copies.silent_nodes);
             text +=

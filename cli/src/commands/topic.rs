@@ -110,7 +110,7 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
             let log_start_offset = trimmed.map_err(|why| {
                 why.hint_if(
                     reason::OFFSET_OUT_OF_RANGE,
-                    "'topic describe' shows where the partition begins and ends",
+                    "'topic describe' shows the partition's start and end offsets",
                 )
             })?;
             let trim = TrimView { topic: name, partition, log_start_offset };
@@ -299,7 +299,7 @@ fn describe(topic: &TopicView) -> String {
     let quarantined: Vec<[String; 4]> = quarantined.collect();
     let quarantined = match quarantined.is_empty() {
         true => String::new(),
-        false => table(&["partition", "node", "quarantined because", "repair"], quarantined) + "\n",
+        false => table(&["partition", "node", "quarantine reason", "repair"], quarantined) + "\n",
     };
     format!("topic {}, id {}\n\n{partitions}\n{quarantined}{config}", topic.name, topic.id)
 }

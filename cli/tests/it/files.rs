@@ -58,7 +58,7 @@ fn apply_makes_the_cluster_match_the_file_and_is_idempotent() {
     ");
     cluster.run_ok(&["apply", path]);
     let left = cluster.cli(&["apply", "--plan", path]);
-    assert_eq!(left.status.code(), Some(0), "only what --prune would remove: {}", stdout(&left));
+    assert_eq!(left.status.code(), Some(0), "only --prune removals remain: {}", stdout(&left));
     assert_eq!(stdout(&left).lines().count(), 2);
 
     let unconfirmed = cluster.cli(&["apply", "--prune", path]);

@@ -22,7 +22,7 @@ fn wait_fails_while_a_node_is_down_and_succeeds_when_it_returns() {
         let printed = stdout(&impatient);
         assert_eq!(impatient.status.code(), Some(10), "{printed}");
         assert!(printed.contains("node 3") && !printed.contains("listen.advertise"), "{printed}");
-        assert!(!patient.is_finished(), "it gave up, or reported a healthy cluster");
+        assert!(!patient.is_finished(), "the command gave up, or reported a healthy cluster");
         runtime.block_on(cluster.start_node(2));
         assert_eq!(stdout(&patient.join().expect("the command exits")), "healthy\n");
     });

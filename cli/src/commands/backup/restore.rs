@@ -102,7 +102,7 @@ impl Restorer<'_> {
             match delete.await {
                 Ok(true) => {}
                 Ok(false) => warn(format!(
-                    "'{name}' was created and not removed again, because it is in use"
+                    "'{name}' was created by this restore, but was not deleted because it has records"
                 )),
                 Err(error) => {
                     return warn(format!(
@@ -186,7 +186,7 @@ fn show(session: &Session, arguments: &Restore, plan: &Plan) -> Result<(), Failu
         lines.push(format!("{verb} '{name}' from run {run}: {}", count(records, "record")));
         for (key, value) in *held_back {
             warn(format!(
-                "'{name}' gets {key}=-1, because its saved value would delete restored records; to apply that: broker-cli topic alter {name} -c {key}={value}"
+                "'{name}' is restored with {key}=-1, because the saved value would delete restored records; to apply the saved value: broker-cli topic alter {name} -c {key}={value}"
             ));
         }
     }

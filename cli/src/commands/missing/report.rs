@@ -90,7 +90,8 @@ impl Report {
             text += &table(&headings, self.unauthenticated.iter().map(row));
         }
         if !self.hidden.is_empty() {
-            let title = "\nLeft out of lists under 'auth on' (affects pattern subscriptions)";
+            let title =
+                "\nOmitted from list responses under 'auth on' (affects pattern subscriptions)";
             text += &section(title, &self.hidden);
         }
         text

@@ -70,7 +70,7 @@ impl Source<'_> {
         let message =
             format!("retention or compaction changed {self} in each of {ATTEMPTS_MAX} reads");
         Err(Failure::error(message)
-            .hint("raise its retention or min.compaction.lag.ms, and try again"))
+            .hint("raise the topic's retention or min.compaction.lag.ms, and try again"))
     }
 
     async fn attempt(

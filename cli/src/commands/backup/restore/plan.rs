@@ -79,7 +79,9 @@ impl Restorer<'_> {
         let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
         let level = cluster.broker.feature_level;
         if level < FEATURE_LEVEL_MIN {
-            let message = format!("the cluster has feature level {level}, not {FEATURE_LEVEL_MIN}");
+            let message = format!(
+                "the cluster has feature level {level}; a restore requires {FEATURE_LEVEL_MIN}"
+            );
             return Err(Failure::error(message).hint("upgrade all nodes"));
         }
         let nodes = cluster.nodes.iter().filter(|node| node.state != NodeState::Draining).count();
@@ -153,9 +155,9 @@ impl Restorer<'_> {
                 }
                 Some(_) => {
                     let message =
-                        format!("'{}' is left from another, unfinished restore", found.name);
+                        format!("'{}' belongs to a different, unfinished restore", found.name);
                     return Err(Failure::error(message)
-                        .hint("resume that with its own --run, --topics and --as, or delete it"));
+                        .hint("resume that restore with its original --run, --topics and --as, or delete the topic"));
                 }
                 None => unmarked.push((index, has_same_partitions)),
             }
@@ -245,7 +247,9 @@ impl Restorer<'_> {
                 settings::hold_back_retention(config, &defaults, &overrides, contents, now_ms);
             let (saved, possible) = (job.topic.copy.replication_factor, job.replication_factor);
             if possible < saved {
-                warn(format!("'{name}' gets replication factor {possible} instead of {saved}"));
+                warn(format!(
+                    "'{name}' is restored with replication factor {possible} instead of {saved}"
+                ));
             }
         }
         Ok(())

@@ -63,7 +63,9 @@ pub(super) fn select(folder: &Folder, arguments: &Restore) -> Result<Vec<Selecte
     let names: Vec<&str> = clusters.keys().map(String::as_str).collect();
     check_patterns(&arguments.topics, &names, "the backup")?;
     if names.len() > 1 && !arguments.name.contains("{topic}") {
-        return Err(Failure::usage("several topics would get one name: put {topic} into --as"));
+        return Err(Failure::usage(
+            "several topics would get the same name: include {topic} in --as",
+        ));
     }
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     if let Some([a, b]) = topics.windows(2).find(|pair| pair[0].name == pair[1].name) {

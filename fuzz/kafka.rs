@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 // This module does not depend on the rest of the broker.
-#[expect(dead_code, reason = "only what reads is tried here")]
+#[expect(dead_code, reason = "only the decoder is fuzzed")]
 #[path = "../broker/src/kafka/wire.rs"]
 mod wire;
 
@@ -37,7 +37,8 @@ fn fields(reader: &mut Reader, schema: &[u8], bytes: usize) -> Result<(), Malfor
             _ => {
                 let rest = &schema[at + 1..];
                 // In real requests every list item takes at least one byte.
-                let item = |reader: &mut Reader| reader.i8().and_then(|_| fields(reader, rest, bytes));
+                let item =
+                    |reader: &mut Reader| reader.i8().and_then(|_| fields(reader, rest, bytes));
                 assert!(reader.list(item)?.len() <= bytes);
                 return Ok(());
             }

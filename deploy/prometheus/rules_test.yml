@@ -99,7 +99,7 @@ tests:
               summary: "n1 is refusing client connections"
               action: "find the client that leaks connections, or raise limits.connections"
 
-  - name: groups keep rebalancing; a deployment is fine
+  - name: groups keep rebalancing; a deployment does not fire
     interval: 1m
     input_series:
       - {series: 'highwater_group_rebalances_total{job="highwater",instance="n1"}', values: '0+60x50'}
@@ -114,7 +114,7 @@ tests:
               summary: "consumer groups keep rebalancing"
               action: "broker-cli group describe NAME; look for members that crash or exceed their progress timeout"
 
-  - name: a follower falls behind; one that catches up is fine
+  - name: a follower falls behind; one that catches up does not fire
     interval: 1m
     input_series:
       - {series: 'highwater_follower_lag_entries{job="highwater",instance="n1",topic="orders",partition="0",node="2"}', values: '2000+500x40'}
@@ -129,7 +129,7 @@ tests:
               summary: "node 2 is not catching up on orders/0"
               action: "its disk or its network is too slow; compare highwater_sync_seconds across the nodes"
 
-  - name: a replica stays damaged; one that is repaired is fine
+  - name: a replica stays damaged; a repaired one does not fire
     interval: 1m
     input_series:
       - {series: 'highwater_partition_quarantined{job="highwater",instance="n1",topic="orders",partition="0"}', values: '0 1x50'}
@@ -224,7 +224,7 @@ tests:
               summary: "the certificate for clients on n1 expires in 9d 22h 0m 0s"
               action: "replace the files: the node reloads them within tls.reload_ms, without a restart"
 
-  - name: certificate files are rejected; replacing a certificate just before its key is fine
+  - name: certificate files are rejected; replacing a certificate just before its key does not fire
     interval: 1m
     input_series:
       - {series: 'highwater_tls_files_refused{job="highwater",instance="n1"}', values: '0 1x10'}
@@ -239,7 +239,7 @@ tests:
               summary: "n1 cannot load its new certificate files and is still using the old ones"
               action: "the node's log shows the configuration key and the error"
 
-  - name: a group does not catch up; one that does is fine, and so is one that was late for a moment
+  - name: a group keeps lagging; one that catches up or lags briefly does not fire
     interval: 1m
     input_series:
       - {series: 'highwater_group_lag_seconds{job="highwater",instance="n1",group="billing",topic="orders"}', values: '0+60x60'}
@@ -292,7 +292,7 @@ tests:
               summary: "n1 restarted 4 times in the last 30 minutes"
               action: "the last log line before each start shows why the node exited"
 
-  - name: one more failure stops writing; a restart is fine, and so are partitions that never had a replica to spare
+  - name: one more failure would stop writes; restarts and partitions that never had a spare replica do not fire
     interval: 1m
     input_series:
       - {series: 'highwater_partition_replicas{job="highwater",instance="n1",topic="orders",partition="0"}', values: '3x40'}
@@ -328,7 +328,7 @@ tests:
               summary: "the disk of n1 is full, so the node accepts no new records"
               action: "docs/operations.md, 'A disk is full'"
 
-  - name: a disk is full within a day; one that is half empty or fills slowly is fine
+  - name: a disk will fill within a day; one that is half empty or fills slowly does not fire
     interval: 1m
     input_series:
       - {series: 'highwater_disk_free_bytes{job="highwater",instance="n1"}', values: '400-0.3x400'}

@@ -136,7 +136,7 @@ impl std::fmt::Display for Compression {
 #[non_exhaustive]
 pub enum BatchError {
     /// The input ends before the batch does.
-    #[error("the batch ends early: {have} bytes, but at least {need} are needed")]
+    #[error("the batch is truncated: {have} bytes, but at least {need} are needed")]
     Truncated {
         /// The number of bytes available.
         have: usize,
@@ -191,7 +191,7 @@ pub enum BatchError {
         extra: usize,
     },
     /// The header's max timestamp is not the largest timestamp of the records.
-    #[error("max timestamp is stated as {stated} but is {actual}")]
+    #[error("max timestamp mismatch: the header has {stated}, but the records have {actual}")]
     MaxTimestampMismatch {
         /// The max timestamp in the header.
         stated: i64,

@@ -64,7 +64,7 @@ impl Quantity {
     pub fn example(self) -> &'static str {
         match self {
             Self::Count => "",
-            Self::Size => "; with a unit: 64MiB (1024 each) or 64MB (1000 each)",
+            Self::Size => "; with a unit: 64MiB (powers of 1024) or 64MB (powers of 1000)",
             Self::Duration => "; with a unit: 50ms, 30s, 15m, 12h or 7d",
         }
     }

@@ -44,7 +44,7 @@ fn append_one(log: &mut Log, body: &[u8]) {
     let index = log.last_index() + 1;
     // Drop sealed segments so that the disk does not fill up.
     if log.will_roll(body.len()) {
-        log.truncate_prefix(index).expect("room");
+        log.truncate_prefix(index).expect("a prefix truncation");
     }
     black_box(log.append(&meta(index), &[body]).expect("an append"));
 }

@@ -27,7 +27,7 @@ pub enum StorageError {
         detail: String,
     },
     /// The requested entries are before the start of the log.
-    #[error("entries below index {first_index} are no longer kept")]
+    #[error("entries below index {first_index} are no longer retained")]
     Compacted {
         /// The first index that is kept.
         first_index: u64,
@@ -47,7 +47,7 @@ pub enum StorageError {
         got: u64,
     },
     /// An entry's term is lower than that of the entry before it.
-    #[error("term {got} of entry {index} is below the last one, {last}")]
+    #[error("term {got} of entry {index} is lower than the previous entry's term {last}")]
     TermDecreased {
         /// The entry.
         index: u64,
@@ -57,7 +57,7 @@ pub enum StorageError {
         got: u64,
     },
     /// The entry's offsets would overflow `u64`.
-    #[error("no offsets are left after {next_offset}")]
+    #[error("the offsets of an entry at {next_offset} would overflow")]
     OffsetsExhausted {
         /// The base offset that the entry would have had.
         next_offset: u64,
@@ -78,7 +78,7 @@ pub enum StorageError {
         bytes_max: u32,
     },
     /// The directory holds no (completely created) log.
-    #[error("{} holds no log", dir.display())]
+    #[error("no log found in {}", dir.display())]
     NotFound {
         /// The directory.
         dir: PathBuf,

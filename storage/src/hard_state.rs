@@ -166,7 +166,7 @@ impl HardStateJournal {
             (generation, _) => load(&*files[live], &dir.join(FILE_NAMES[live]), generation)?,
         };
         let [a, b] = <[Arc<dyn DiskFile>; 2]>::try_from(files)
-            .map_err(|_| StorageError::corrupt(dir, 0, "a journal has two files"))?;
+            .map_err(|_| StorageError::corrupt(dir, 0, "expected exactly two journal files"))?;
         let mut journal = Self {
             dir: dir.to_path_buf(),
             files: [a, b],

@@ -36,7 +36,7 @@ impl Identity {
         };
         Self::decode(&body)
             .map(Some)
-            .ok_or_else(|| StorageError::corrupt(&path, 0, "the identity does not decode"))
+            .ok_or_else(|| StorageError::corrupt(&path, 0, "cannot decode the identity"))
     }
 
     /// Writes the identity into `dir`, atomically and durably. The directory must exist.

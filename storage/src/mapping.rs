@@ -1,7 +1,7 @@
 //! Read-only file mappings and the SIGBUS handler: the only unsafe code in this crate.
 //!
 //! Reads return `Bytes` that keep the mapping alive. This module never writes or resizes a file.
-#![expect(unsafe_code, reason = "slices of a mapped file cannot be made otherwise; see `Slice`")]
+#![expect(unsafe_code, reason = "slicing a mapped file requires it; see `Slice`")]
 
 use std::fs::File;
 use std::io;

@@ -188,7 +188,7 @@ pub fn read_small_file(
     let bytes = file.read(0, len).io_context("read", path)?;
     let body = bytes.slice(HEADER_BYTES..);
     if bytes[0..8] != magic {
-        return Err(StorageError::corrupt(path, 0, "not a file of this kind"));
+        return Err(StorageError::corrupt(path, 0, "wrong file type (magic bytes do not match)"));
     }
     if le_u32(&bytes[16..20]) != checksum(&bytes[..16], &body) {
         return Err(StorageError::corrupt(path, 0, "wrong checksum"));

@@ -314,7 +314,7 @@ where
                 }
                 None if this.received.has_remaining() => {
                     this.received.clear();
-                    let status = Status::internal("the stream ended within a message");
+                    let status = Status::internal("the stream ended in the middle of a message");
                     return Poll::Ready(Some(Err(status)));
                 }
                 None => return Poll::Ready(None),
@@ -573,12 +573,16 @@ mod tests {
         let responses = vec![Ok(one.clone()), Err(Status::not_found("gone"))];
         let messages = tokio_stream::iter(responses.clone());
         let (data, end) = collect(MessageBody::new(messages, true)).await;
-        assert_eq!(data.concat(), expected(std::slice::from_ref(&one)), "what came before is sent");
+        assert_eq!(
+            data.concat(),
+            expected(std::slice::from_ref(&one)),
+            "messages before the error are sent"
+        );
         let status = Status::from_header_map(&end.unwrap().unwrap()).unwrap();
         assert_eq!((status.code(), status.message()), (Code::NotFound, "gone"));
         let messages = tokio_stream::iter(vec![Ok(one.clone()), Ok(one.clone())]);
         let (data, end) = collect(MessageBody::new(messages, true)).await;
-        assert_eq!(data.len(), 1, "small ones are gathered");
+        assert_eq!(data.len(), 1, "small messages are coalesced");
         assert_eq!(end.unwrap().unwrap()["grpc-status"], "0");
         let (_, end) = collect(MessageBody::new(tokio_stream::iter(responses), false)).await;
         assert_eq!(end.unwrap_err().code(), Code::NotFound);

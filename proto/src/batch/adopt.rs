@@ -68,7 +68,7 @@ mod tests {
                     validate(&wrong, ValidateDepth::Structure, &BatchLimits::default()).is_err()
                 );
                 let (taken, header) = adopt(wrong, &BatchLimits::default()).unwrap();
-                assert_eq!(taken, corrected, "to the last byte");
+                assert_eq!(taken, corrected, "the batches must be identical");
                 assert_eq!(header.max_timestamp_ms, 9_000);
                 let times = BatchView::parse(taken).unwrap();
                 let times = times.records().unwrap().map(|record| record.unwrap().timestamp_ms);

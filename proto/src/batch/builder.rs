@@ -128,7 +128,7 @@ impl BatchBuilder {
             self.write_nullable(value);
         }
         self.record_count += 1;
-        debug_assert_eq!(self.buffer.len(), bytes, "the size was computed as it was written");
+        debug_assert_eq!(self.buffer.len(), bytes, "the written size must match the computed size");
         Ok(())
     }
 

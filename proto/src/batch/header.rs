@@ -100,7 +100,7 @@ impl BatchHeader {
             problem,
         };
         if self.batch_length < BATCH_LENGTH_MIN {
-            return Err(invalid("batch length", self.batch_length, "a header alone has 49 bytes"));
+            return Err(invalid("batch length", self.batch_length, "the minimum is 49"));
         }
         if self.last_offset_delta < 0 {
             return Err(invalid("last offset delta", self.last_offset_delta, "it is negative"));
@@ -255,7 +255,8 @@ fn crc_of(batch: &[u8]) -> u32 {
 /// least a header and at most `i32::MAX` bytes long, which the builder's limits ensure.
 pub(super) fn seal(batch: &mut [u8], header: &BatchHeader) {
     let bytes_after_length = batch.len() - LENGTH_END;
-    let batch_length = i32::try_from(bytes_after_length).expect("a batch is far below 2 GiB");
+    let batch_length =
+        i32::try_from(bytes_after_length).expect("the batch size limit is below 2 GiB");
     batch[..HEADER_BYTES].copy_from_slice(&BatchHeader { batch_length, ..*header }.to_bytes());
     let crc = crc_of(batch);
     batch[CRC_AT..CRC_COVERS_FROM].copy_from_slice(&crc.to_be_bytes());

@@ -143,7 +143,11 @@ pub(super) fn check_header(header: &BatchHeader, limits: &BatchLimits) -> Result
 pub(super) fn check_producer(header: &BatchHeader) -> Result<(), BatchError> {
     let invalid = |field, value, problem| Err(BatchError::InvalidField { field, value, problem });
     if header.producer_id < -1 {
-        return invalid("producer id", header.producer_id, "only -1 means none");
+        return invalid(
+            "producer id",
+            header.producer_id,
+            "it must be -1 (no producer) or non-negative",
+        );
     }
     if header.is_idempotent() {
         if header.producer_epoch < 0 {

@@ -7,7 +7,7 @@ mod batch;
 fn batch_decode_corpus_passes() {
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/corpus/batch_decode");
     let mut inputs = 0;
-    for entry in std::fs::read_dir(dir).expect("the corpus is kept") {
+    for entry in std::fs::read_dir(dir).expect("the corpus directory exists") {
         let path = entry.expect("the corpus can be read").path();
         // Print the path first, so that a panic identifies its input.
         println!("{}", path.display());

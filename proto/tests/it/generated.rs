@@ -17,8 +17,8 @@ fn generated_code_is_up_to_date() {
         files.push(name);
     }
     for package in ["protos/highwater/v1", "protos/highwater/internal/v1"] {
-        for entry in proto.join(package).read_dir().expect("the package is a folder") {
-            let name = entry.expect("the folder can be read").file_name();
+        for entry in proto.join(package).read_dir().expect("the package is a directory") {
+            let name = entry.expect("the directory is readable").file_name();
             let name = format!("{package}/{}", name.to_string_lossy());
             assert!(files.contains(&name.as_str()), "{name} is new: run proto/generate");
         }

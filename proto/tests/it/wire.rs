@@ -554,9 +554,9 @@ fn fields_of_the_first_release_keep_their_number_and_type() {
     let gone: Vec<&str> = text.lines().filter(|line| !now.contains(*line)).collect();
     assert!(
         gone.is_empty(),
-        "these are relied on by other versions, give what is new another number: {gone:#?}"
+        "released fields were changed or removed; restore them and use new field numbers: {gone:#?}"
     );
-    assert!(text.lines().count() > 300, "the fixture is whole");
+    assert!(text.lines().count() > 300, "the fixture is truncated");
 }
 
 #[test]
@@ -565,7 +565,7 @@ fn messages_of_the_first_release_round_trip_unchanged() {
     let kept: BTreeMap<&str, &str> =
         text.lines().map(|line| line.split_once(' ').unwrap()).collect();
     let samples = samples();
-    assert_eq!(kept.len(), samples.len(), "every line is looked at");
+    assert_eq!(kept.len(), samples.len(), "every fixture line needs a sample");
     for sample in samples {
         let kept = unhex(kept[sample.name.as_str()]);
         assert_eq!(hex(&(sample.round_trip)(&kept)), hex(&kept), "{}", sample.name);

@@ -470,7 +470,7 @@ impl Shared {
         match self.failed.get() {
             // Include the cause: the process may exit before the thread whose sync failed logs it.
             Some(why) => Err(io::Error::other(format!(
-                "another sync has failed: {why}; what was written since may be lost"
+                "another sync has failed: {why}; later writes may be lost"
             ))),
             None => Ok(()),
         }

@@ -524,7 +524,7 @@ mod tests {
             .collect();
         assert!(disk.syncfs_targets(&files, &[dir.path().to_owned()]).unwrap().is_none());
         disk.sync_many(&files, &[dir.path().to_owned()]).unwrap();
-        assert_eq!(disk.room(dir.path()).unwrap(), None, "what was reserved there stays");
+        assert_eq!(disk.room(dir.path()).unwrap(), None, "preallocation is reliable on tmpfs");
     }
 
     #[test]

@@ -776,7 +776,7 @@ mod tests {
             disk.sync_dir(Path::new("d")).unwrap();
             file.write_at(9000, &[b"maybe"]).unwrap();
             disk.crash();
-            assert!(file.read(0, 1).is_err(), "handles of before the crash are stale");
+            assert!(file.read(0, 1).is_err(), "handles opened before the crash are stale");
             let file = disk.open(Path::new("d/f"), 0).unwrap();
             assert_eq!(&file.read(5000, 4).unwrap()[..], b"kept");
         }

@@ -28,7 +28,7 @@ pub fn hard_state(data: &[u8]) {
     journal.put(&[(3, put)]).expect("a put");
     states.insert(3, put);
     drop(journal);
-    let (_, again) = HardStateJournal::open(disk, dir).expect("what opened once opens again");
+    let (_, again) = HardStateJournal::open(disk, dir).expect("reopening succeeds");
     assert_eq!(again, states);
 }
 

@@ -65,7 +65,7 @@ fn progress_is_monotonic_keeps_votes_and_is_removed_with_its_group() {
     let reached =
         |commit, sequence, index| Reached { commit, promised: Some(Promised { sequence, index }) };
     journal.note(&[(1, reached(5, 1, 9))]).unwrap();
-    assert_eq!(journal.saved(1), Saved::default(), "a group that has promised nothing");
+    assert_eq!(journal.saved(1), Saved::default(), "a group without a hard state is skipped");
     journal.put(&[(1, state(1)), (2, state(2))]).unwrap();
     journal.note(&[(1, reached(12, 3, 9)), (2, reached(3, 1, 4))]).unwrap();
     journal.note(&[(1, reached(11, 2, 20))]).unwrap();

@@ -183,7 +183,7 @@ impl Compacted {
     /// After an error the call can be retried, and the replacement may take effect on reopening.
     pub fn install(&mut self, staged: &mut StagedCompaction) -> Result<(), StorageError> {
         let shared = &self.shared;
-        assert!(staged.is_of(shared), "a replacement is installed where it was staged");
+        assert!(staged.is_of(shared), "the replacement was staged for a different compacted part");
         let manifest = staged.manifest().clone();
         let segments = manifest
             .segments
@@ -227,7 +227,7 @@ fn open_segment(
     }
     let file = disk.open(&path, 0).io_context("open", &path)?;
     if file.len() < info.bytes {
-        return Err(corrupt("the file is shorter than the manifest says"));
+        return Err(corrupt("the file is shorter than its length in the manifest"));
     }
     let bytes = file.read(0, SEGMENT_HEADER_BYTES).io_context("read", &path)?;
     match SegmentHeader::decode(&bytes) {

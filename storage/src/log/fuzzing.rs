@@ -58,7 +58,7 @@ pub fn frame_decode(data: &[u8]) {
     sealed[8..16].copy_from_slice(&identity.to_le_bytes());
     let crc = crc32fast::hash(&sealed[..76]);
     sealed[76..].copy_from_slice(&crc.to_le_bytes());
-    assert!(accepted(&sealed).is_some(), "a sealed header is valid");
+    assert!(accepted(&sealed).is_some(), "a header with a corrected checksum is valid");
 
     SegmentHeader::decode(bytes);
     let mut sealed = [0; SEGMENT_HEADER_BYTES];
@@ -175,7 +175,7 @@ pub fn segment_recovery(data: &[u8]) {
     let open = |floor| Log::open(Arc::clone(&disk), dir, options(), floor);
     let Ok((mut log, _)) = open(floor) else { return };
     let entries = read_all(&log);
-    assert!(log.last_index() >= floor, "the log ends below what had been durable");
+    assert!(log.last_index() >= floor, "the log ends below the durable floor");
     // Payloads up to the floor are not read when the log is opened.
     assert!(floor > 0 || entries.is_ok(), "{entries:?}");
     let (next_offset, last_index) = (log.next_offset(), log.last_index());
@@ -190,8 +190,8 @@ pub fn segment_recovery(data: &[u8]) {
     let appended = log.append(&meta, &[b"appended"]).is_ok();
     assert!(appended || next_offset == u64::MAX || last_index == u64::MAX - 1);
     drop(log);
-    let (log, report) = open(floor).expect("what opened once opens again");
-    assert_eq!(report.cut_from, None, "nothing is cut twice");
+    let (log, report) = open(floor).expect("reopening succeeds");
+    assert_eq!(report.cut_from, None, "the second open must not truncate");
     assert_eq!(log.last_index(), last_index + u64::from(appended));
     if let (Ok(before), Ok(after)) = (entries, read_all(&log)) {
         assert_eq!(before[..], after[..before.len()]);
@@ -235,7 +235,7 @@ pub fn index_load(data: &[u8]) {
         write_small_file_lazily(&*disk, &path, index::MAGIC, index::VERSION, &body)
             .expect("a file");
     } else {
-        disk.remove_file(&path).expect("it exists");
+        disk.remove_file(&path).expect("the index file exists");
         let file = disk.create(&path, 0).expect("a file");
         file.write_at(0, &[input.bytes(usize::MAX)]).expect("a write");
     }
@@ -244,8 +244,8 @@ pub fn index_load(data: &[u8]) {
 
 fn index_body(disk: &dyn Disk, path: &Path) -> Vec<u8> {
     let (_, body) = crate::small_file::read_small_file(disk, path, index::MAGIC, index::VERSION)
-        .expect("it is whole")
-        .expect("it exists");
+        .expect("the index file is intact")
+        .expect("the index file exists");
     body.to_vec()
 }
 

@@ -399,7 +399,7 @@ impl<'a> Recovery<'a> {
             let whole = scan.info.bytes <= file.len();
             self.whole.push(IntactSegment { candidate, header, scan });
             if !whole {
-                let detail = "the file is shorter than its index says";
+                let detail = "the file is shorter than its length in the index file";
                 return Err(StorageError::corrupt(
                     &candidate.path,
                     header.start.first_index,

@@ -74,7 +74,7 @@ proptest! {
         prop_assert_eq!(again == Compacted::Unchanged, !stamps_now);
         if new.delete_horizon_ms().is_some() || expected.len() < before.len() {
             let refused = validate(&rebuilt, ValidateDepth::Structure, &BatchLimits::default());
-            prop_assert!(refused.is_err(), "a client may not publish it");
+            prop_assert!(refused.is_err(), "clients must not be able to publish a compacted batch");
         }
     }
 }

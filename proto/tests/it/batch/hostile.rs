@@ -40,18 +40,20 @@ fn run_all(bytes: &[u8]) {
     let _ = restamp_producer(bytes, 1, 1, 1);
     let view = BatchView::parse(Bytes::copy_from_slice(bytes));
     let Ok(view) = view else {
-        assert!(validated.is_err(), "what cannot be parsed must not be valid");
+        assert!(validated.is_err(), "an unparsable batch passed validation");
         return;
     };
     let Ok(records) = view.records() else {
-        assert!(validated.is_err(), "what cannot be decompressed must not be valid");
+        assert!(validated.is_err(), "a batch that fails to decompress passed validation");
         return;
     };
     let mut read = 0_i64;
     for record in records {
         match record {
             Ok(_) => read += 1,
-            Err(_) => assert!(validated.is_err(), "what cannot be read must not be valid"),
+            Err(_) => {
+                assert!(validated.is_err(), "a batch with an unreadable record passed validation")
+            }
         }
     }
     if let Ok(header) = validated {

@@ -36,18 +36,22 @@ pub fn append_journal(data: &[u8]) {
         return;
     }
     let contents: Vec<_> = kept.iter().map(|path| read(&sim, path)).collect();
-    assert_eq!(contents[2], [0x55; FILE_BYTES], "outside");
+    assert_eq!(contents[2], [0x55; FILE_BYTES], "replay changed a file outside the root");
     for bytes in &contents {
-        assert!(bytes.len() <= FILE_BYTES + 3 * data.len(), "a hole in {} bytes", bytes.len());
+        assert!(
+            bytes.len() <= FILE_BYTES + 3 * data.len(),
+            "replay left a hole: the file has {} bytes",
+            bytes.len()
+        );
     }
     assert!(!sim.exists(&root.join("gone")));
-    open().expect("what opened once opens again");
+    open().expect("reopening succeeds");
     let again: Vec<_> = kept.iter().map(|path| read(&sim, path)).collect();
     assert_eq!(again, contents);
 }
 
 fn read(disk: &SimDisk, path: &Path) -> Vec<u8> {
-    let file = disk.open(path, 0).expect("the file is there");
+    let file = disk.open(path, 0).expect("the file exists");
     let len = usize::try_from(file.len()).expect("a small file");
     file.read(0, len).expect("its bytes").to_vec()
 }

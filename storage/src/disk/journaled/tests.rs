@@ -159,13 +159,16 @@ impl World {
         for (number, model) in self.files.iter().enumerate() {
             let len = usize::try_from(model.file.len()).unwrap();
             let bytes = model.file.read(0, len).unwrap();
-            assert!(len >= model.synced, "file {number} lost its end");
+            assert!(len >= model.synced, "file {number} lost synced bytes");
             assert!(bytes[..model.synced] == model.bytes[..model.synced], "file {number}");
             // Crash garbage is random, so a run of equal bytes comes from another incarnation.
             let is_foreign = |run: &[u8]| {
                 ![0, model.incarnation].contains(&run[0]) && run.iter().all(|byte| *byte == run[0])
             };
-            assert!(!bytes.windows(8).any(is_foreign), "file {number} holds bytes of another");
+            assert!(
+                !bytes.windows(8).any(is_foreign),
+                "file {number} holds bytes of another incarnation"
+            );
         }
     }
 }
@@ -257,7 +260,7 @@ fn group_sync_syncs_only_the_journal() {
     world.sim.clear_failures();
     world.write(0, 50);
     world.sim.fail_next(SimOp::Sync, io::ErrorKind::Other);
-    assert!(!world.sync(&[0, 1]), "a sync of the journal that fails is an error");
+    assert!(!world.sync(&[0, 1]), "a failed journal sync must be reported");
 }
 
 #[test]
@@ -344,11 +347,11 @@ fn failed_sync_blocks_reuse_and_the_next_start_replays() {
         let message = world.disk.settle_all().unwrap_err().to_string();
         assert!(
             message.contains("simulated failure of Sync"),
-            "the first cause is named: {message}"
+            "the error must include the first failure: {message}"
         );
         world.write(0, 50);
         world.write(1, 50);
-        assert!(!world.sync(&[0, 1]), "nothing is acknowledged any more");
+        assert!(!world.sync(&[0, 1]), "later syncs must fail");
         world.sim.crash();
         world.reopen();
         assert!(world.files.iter().take(2).all(|file| file.synced == 100));

@@ -114,7 +114,7 @@ impl CompactedManifest {
         let manifest = Self::from_words(&words).filter(Self::is_sound);
         manifest
             .map(Some)
-            .ok_or_else(|| StorageError::corrupt(&path, 0, "the manifest does not decode"))
+            .ok_or_else(|| StorageError::corrupt(&path, 0, "cannot decode the manifest"))
     }
 
     fn from_words(words: &[u64]) -> Option<Self> {

@@ -167,18 +167,18 @@ impl World {
         let mut live: BTreeMap<u8, u64> = BTreeMap::new();
         for entry in &entries {
             let (key, payload) = &self.all[&entry.base_offset];
-            assert_eq!(entry.payload, payload, "an entry is as it was appended");
+            assert_eq!(entry.payload, payload, "the payload must be unchanged");
             live.insert(*key, entry.base_offset);
         }
         let expected: BTreeMap<u8, u64> =
             self.all.iter().map(|(offset, (key, _))| (*key, *offset)).collect();
-        assert_eq!(live, expected, "the last entry of every key is there");
+        assert_eq!(live, expected, "the last entry of every key must survive");
         let reader = self.part.reader();
         let compacted = reader.read_offsets(0, u64::MAX, u64::MAX).unwrap();
         for from in (0..reader.end_offset()).step_by(7) {
             let expected = compacted.iter().find(|entry| entry.end_offset() > from);
             let found = reader.read_offsets(from, u64::MAX, 1).unwrap();
-            assert_eq!(found.first(), expected, "reading on from {from}");
+            assert_eq!(found.first(), expected, "reading from offset {from}");
         }
         for time in [0, 20, 60, 10_000] {
             let expected = compacted.iter().find(|entry| entry.meta.max_timestamp_ms >= time);
@@ -282,7 +282,7 @@ fn flipped_bits_and_missing_files_are_reported_as_corrupt() {
     let data = reader.read_file(info.file, 0, info.bytes).unwrap().unwrap();
     assert!(
         receiver.take(&data).unwrap_err().is_corrupt(),
-        "the checksum of the whole file says so"
+        "the file checksum must detect the corruption"
     );
     flipped.sim.flip(&path, 3, 1).unwrap();
     assert!(

@@ -61,7 +61,7 @@ fn log_shortened_below_its_saved_durable_position_is_corrupt() {
     };
     // Keep the header and three frames of 184 bytes.
     shorten(128 + 3 * 184);
-    assert_eq!(open(&disk).0.last_index(), 3, "by itself it looks whole");
+    assert_eq!(open(&disk).0.last_index(), 3, "without a floor the loss is undetectable");
     expect_corrupt(try_open(&disk, floor), 4);
     expect_corrupt(
         Repair::begin(Arc::clone(&disk), Path::new(DIR), options(), floor).map(|_| unreachable!()),
@@ -104,7 +104,7 @@ fn look_finds_the_same_end_as_open_and_changes_nothing() {
         let contents = || contents().map(|name| bytes(Path::new(DIR).join(name)));
         let before: Vec<_> = contents().collect();
         let end = Log::look(&*disk, Path::new(DIR)).unwrap();
-        assert!(contents().eq(before), "seed {seed}: the look changed something");
+        assert!(contents().eq(before), "seed {seed}: the files were modified");
         let (log, report) = open(&disk);
         assert_eq!(end, log.end(), "seed {seed}");
         torn += u64::from(report.cut_from.is_some());

@@ -34,7 +34,7 @@ fn scrub_reads_every_sealed_byte_once_in_steps_of_the_requested_size() {
     assert_eq!(scrub_all(&log, u64::MAX), (Vec::new(), 1, sealed));
     let (findings, steps, bytes) = scrub_all(&log, 1);
     assert_eq!((findings, bytes), (Vec::new(), sealed));
-    assert!(steps >= 20, "one frame a step: {steps}");
+    assert!(steps >= 20, "one frame per step: {steps}");
     log.truncate_prefix(12).unwrap();
     assert!(scrub_all(&log, 300).2 < sealed);
 }
@@ -156,7 +156,7 @@ fn logs_skip_their_own_sync_after_a_tree_sync() {
     // Without a `SyncedTree`, opening also syncs the directory.
     try_open(&disk, 9).unwrap_err();
     sim.crash();
-    assert_eq!(all(&open(&disk).0), entries, "it was durable");
+    assert_eq!(all(&open(&disk).0), entries, "the entries must survive the crash");
 }
 
 #[test]

@@ -153,7 +153,7 @@ fn truncated_indexes_are_reused() {
         let (log, report) = open(&disk);
         check(&log);
         assert_eq!(report.cut_from, None);
-        assert_eq!(old.len(), 11, "what a reader holds does not change");
+        assert_eq!(old.len(), 11, "entries that were already read must not change");
         assert_eq!(&old[10].payload[..], &payload(11)[..]);
     }
 }

@@ -136,9 +136,8 @@ impl Checker {
                         let slowest = &mut self.verdict.acknowledgement_ms_slowest;
                         *slowest = at_ms.saturating_sub(event.at_ms).max(*slowest);
                     }
-                    None => {
-                        self.problem(format!("event {sequence} was acknowledged, not published"))
-                    }
+                    None => self
+                        .problem(format!("event {sequence} was acknowledged but never published")),
                 }
             }
             Happening::Refused { sequence, may_have_been_written, .. } => {
@@ -199,7 +198,7 @@ impl Checker {
         match self.events.get(&sequence) {
             None => wrong.push("was never published".to_owned()),
             Some(event) if event.hash != hash || event.key != key => {
-                wrong.push("was read with other bytes than published".to_owned());
+                wrong.push("differs from the published key or value".to_owned());
             }
             Some(Publication { position: Some(acknowledged), .. }) if *acknowledged != position => {
                 wrong.push(format!("was acknowledged at {}", show(*acknowledged)));
@@ -208,7 +207,7 @@ impl Checker {
         }
         let (first, first_hash) = *self.first_reads.entry(position).or_insert((sequence, hash));
         if (first, first_hash) != (sequence, hash) {
-            wrong.push(format!("was event {first} when it was read first"));
+            wrong.push(format!("is at an offset that first returned event {first}"));
         }
         reader.found.altered += u64::from(wrong.len() > before);
         for why in wrong {
@@ -255,7 +254,7 @@ impl Display for Verdict {
         for (what, value) in [
             ("published", self.published.to_string()),
             ("acknowledged", self.acknowledged.to_string()),
-            ("  written by an earlier try", self.deduplicated.to_string()),
+            ("  deduplicated retries", self.deduplicated.to_string()),
             ("not acknowledged", self.unacknowledged.to_string()),
             ("longest pause", seconds(self.pause_ms_longest)),
             ("slowest acknowledgement", seconds(self.acknowledgement_ms_slowest)),

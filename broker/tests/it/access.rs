@@ -296,7 +296,7 @@ async fn audit_log_records_changes_and_denials_and_is_read_only() {
 
     // The pattern `*` does not match the audit log, and not even an administrator can write to it.
     if let Ok(mut events) = shop.consumer("__audit").subscribe().await {
-        soon("a refusal", events.next()).await.unwrap().unwrap_err();
+        soon("an error", events.next()).await.unwrap().unwrap_err();
     }
     if let Ok(ticket) = ada.producer("__audit").build().send("a lie").await {
         ticket.await.unwrap_err();

@@ -210,7 +210,7 @@ async fn stopped_node_is_reported_while_the_others_serve() {
     let gone = stopped.node().id();
     soon("stopping", stopped.stop()).await;
     drop(stopped);
-    until("the problem", || async {
+    until("health reporting the stopped node", || async {
         let request = v1::GetHealthRequest {};
         let health = three.clients(0).cluster().get_health(request).await.unwrap().into_inner();
         !health.healthy

@@ -299,10 +299,8 @@ async fn silent_connection_times_out_and_frees_its_slot() {
                 metrics.lines().find_map(|line| line.strip_prefix("highwater_connections "));
             count.and_then(|count| count.parse::<u32>().ok())
         };
-        until("the silent connections filling all slots", || async {
-            connected().await == Some(2)
-        })
-        .await;
+        until("the idle connections filling all slots", || async { connected().await == Some(2) })
+            .await;
         until("the slots being freed", || async { connected().await == Some(0) }).await;
         drop((silent, half));
     }

@@ -50,7 +50,7 @@ async fn rebalance_revokes_only_the_partitions_that_move() {
     b.assigned(0, 0).await;
     let revoking = a.assigned(6, 3).await;
     for partition in revoking.iter().filter(|partition| !partition.is_wanted_back) {
-        assert!(all.contains(partition), "what stays keeps its epoch");
+        assert!(all.contains(partition), "a partition that is not revoked keeps its epoch");
     }
     a.release(&wanted_back(&revoking)).await;
     let of_b = b.assigned(3, 0).await;
@@ -147,7 +147,7 @@ async fn member_is_fenced_by_a_new_stream_with_its_member_id_or_static_id() {
     let back = v1::JoinInit { returns: true, ..init("a") };
     let status = clients.try_join(back).await.map(drop).unwrap_err();
     assert_eq!(reason(&status), "MEMBER_FENCED");
-    assert_eq!(third.commit(&after[0], 1).await.fenced, [], "its successor stays");
+    assert_eq!(third.commit(&after[0], 1).await.fenced, [], "the new member is not fenced");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -440,7 +440,11 @@ async fn offsets_of_an_empty_group_expire() {
         .await;
     until("the group expiring", || async { fetch_offsets(&clients, "nobody").await.is_empty() })
         .await;
-    assert_eq!(fetch_offsets(&clients, "billing").await, [(0, 0)], "it has a member");
+    assert_eq!(
+        fetch_offsets(&clients, "billing").await,
+        [(0, 0)],
+        "a group with a member keeps its offsets"
+    );
     a.send(v1::join_request::Message::Leave(v1::LeaveGroup {})).await;
     a.ended().await;
     until("the group expiring", || async { fetch_offsets(&clients, "billing").await.is_empty() })

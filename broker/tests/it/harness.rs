@@ -77,7 +77,7 @@ impl TestBroker {
 
     /// Starts a broker that must fail to start, and returns the error.
     pub(crate) async fn start_error(config: Config) -> StartError {
-        Broker::start(config).await.expect_err("it must not start")
+        Broker::start(config).await.expect_err("the broker must fail to start")
     }
 
     pub(crate) fn clients(&self) -> Clients {
@@ -236,7 +236,7 @@ impl Clients {
             outbound.metadata_mut().insert("authorization", authorization.parse().unwrap());
         }
         let first = v1::JoinRequest { message: Some(v1::join_request::Message::Init(init)) };
-        sender.send(first).await.expect("the receiver is there");
+        sender.send(first).await.expect("the receiver is open");
         let inbound = self.groups().join(outbound).await?.into_inner();
         let mut member = Member { sender, inbound };
         match member.next().await {
@@ -267,7 +267,7 @@ impl ProduceStream {
     pub(crate) async fn send(&self, message: v1::produce_stream_request::Message) {
         let request = v1::ProduceStreamRequest { message: Some(message) };
         // If the broker has closed the stream, the response half reports it.
-        let _ = self.sender.as_ref().expect("not closed").send(request).await;
+        let _ = self.sender.as_ref().expect("the request stream is open").send(request).await;
     }
 
     pub(crate) async fn send_batch(&self, batch: v1::ProduceBatch) {

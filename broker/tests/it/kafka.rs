@@ -187,7 +187,7 @@ impl KafkaConnection {
     async fn join(&mut self, group: &str, member: &str) -> JoinGroupResponse {
         let protocol = JoinGroupRequestProtocol::default()
             .with_name(text("range"))
-            .with_metadata(Bytes::from_static(b"what a consumer says"));
+            .with_metadata(Bytes::from_static(b"subscription metadata"));
         let request = JoinGroupRequest::default()
             .with_group_id(GroupId(text(group)))
             .with_session_timeout_ms(10_000)
@@ -235,7 +235,7 @@ async fn records_are_shared_between_kafka_and_grpc() {
     assert_eq!(
         records[..expected.len()],
         expected,
-        "the whole batch that holds the offset, as it came"
+        "the whole batch that holds the offset, unmodified"
     );
     let behind = BatchView::parse(records.slice(expected.len()..)).unwrap();
     assert_eq!(behind.header().base_offset, 2);
@@ -317,7 +317,7 @@ async fn classic_group_assigns_partitions_and_shares_offsets_with_grpc() {
     assert_eq!((joined.error_code, joined.generation_id), (0, 1));
     assert_eq!(joined.leader, joined.member_id);
     let member = joined.member_id.clone();
-    assert_eq!(joined.members[0].metadata, "what a consumer says");
+    assert_eq!(joined.members[0].metadata, "subscription metadata");
     let given = SyncGroupRequestAssignment::default()
         .with_member_id(member.clone())
         .with_assignment(Bytes::from_static(b"all"));

@@ -141,7 +141,7 @@ async fn invalid_batch_fails_without_ending_the_stream() {
         assert!(!error.message.is_empty());
     }
     stream.send_batch(to("orders", 0, 9, batch(&["fine"]))).await;
-    assert_eq!(stream.ack().await.base_offset, 0, "nothing of the bad ones was written");
+    assert_eq!(stream.ack().await.base_offset, 0, "the invalid batches were not written");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -40,7 +40,11 @@ async fn topic_is_created_described_listed_and_deleted() {
     let list = v1::TopicServiceListRequest::default();
     let listed = clients.topics().list(list).await.unwrap().into_inner().topics;
     assert_eq!((listed.len(), listed[0].partitions), (1, 3));
-    assert_eq!(listed[0].config, config(&[("retention.ms", "60000")]), "only what differs");
+    assert_eq!(
+        listed[0].config,
+        config(&[("retention.ms", "60000")]),
+        "only overridden settings are listed"
+    );
     let delete = v1::TopicServiceDeleteRequest { name: "orders".into() };
     let deleted = clients.topics().delete(delete.clone()).await.unwrap().into_inner();
     assert_eq!(deleted.id, created.id);

@@ -250,7 +250,7 @@ async fn buffered_bytes_stay_within_the_credit() {
     // The test consumes nothing, so the nodes exhaust their credit and stop sending.
     let message_bytes = 2 * 3 * 600;
     let mut given = 0;
-    until("nodes stop at the bound", || {
+    until("the nodes stopping at the credit limit", || {
         let before = std::mem::replace(&mut given, fake.world.lock().given_bytes);
         given >= bound && given == before
     })

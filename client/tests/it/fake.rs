@@ -83,7 +83,7 @@ impl Log {
     /// duplicate.
     pub(crate) fn append(&mut self, batch: &Bytes) -> Result<(i64, bool), v1::ErrorDetail> {
         let header = BatchHeader::read(batch).expect("clients send whole batches");
-        BatchView::parse(batch.clone()).expect("clients send right checksums");
+        BatchView::parse(batch.clone()).expect("clients send valid checksums");
         if header.is_idempotent() {
             if let Some(original) = self.check(&header)? {
                 return Ok((original, true));

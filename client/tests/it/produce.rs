@@ -280,7 +280,7 @@ async fn evicted_producer_fails_batches_with_unknown_outcome_rather_than_duplica
     }
     // The third batch is not full, so it stays in the client while the other two are in flight.
     sent.extend(send_numbered(&producer, 5..8).await);
-    until("two are written", || fake.world.lock().logs[0].next == 7).await;
+    until("two more events being written", || fake.world.lock().logs[0].next == 7).await;
     fake.world.lock().logs[0].forget_producers();
     // Break the stream, so that the outcome of the in-flight batches is unknown.
     fake.kill(0);
@@ -318,7 +318,7 @@ async fn idle_producer_closes_its_stream_and_reopens_it_on_demand() {
         until("no stream", || fake.world.lock().open_publications == 0).await;
     }
     assert_eq!(fake.world.lock().logs[0].values(), ["a", "b"]);
-    assert_eq!(fake.world.lock().next_producer_id, 101, "it stays the same producer");
+    assert_eq!(fake.world.lock().next_producer_id, 101, "the producer keeps its id");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -422,7 +422,7 @@ async fn keyless_events_avoid_an_unresponsive_partition() {
     fake.world.lock().produce_faults.push_back(Some(ProduceFault::Swallow));
     let producer = fake.client().await.producer(TOPIC).build();
     let mut sent = vec![producer.send("swallowed").await.unwrap()];
-    until("the first arrives", || !fake.world.lock().arrivals.is_empty()).await;
+    until("the first batch arriving", || !fake.world.lock().arrivals.is_empty()).await;
     let next = (fake.world.lock().arrivals[0].0 + 1) % 3;
     fake.world.lock().held = Some(next as usize);
     soon(async {

@@ -216,7 +216,7 @@ fn check(histories: &Histories, read: &[Event]) {
         }
         assert!(numbers.is_sorted(), "partition {partition} is out of order");
         numbers.dedup();
-        assert_eq!(numbers.len(), log.len(), "partition {partition} holds repeats");
+        assert_eq!(numbers.len(), log.len(), "partition {partition} holds duplicates");
     }
 }
 

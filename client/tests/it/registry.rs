@@ -230,11 +230,11 @@ async fn invalid_arguments_are_permanent_errors_and_connection_failures_retriabl
     }
     let registration = registry.announce(SERVICE, at("h1")).await.unwrap();
     broker.faults().refuse();
-    let announcing = soon("giving up", registry.announce(SERVICE, at("h2"))).await;
+    let announcing = soon("the call failing", registry.announce(SERVICE, at("h2"))).await;
     assert!(announcing.unwrap_err().is_retriable());
-    let error = soon("giving up", registry.watch(SERVICE)).await.unwrap_err();
+    let error = soon("the call failing", registry.watch(SERVICE)).await.unwrap_err();
     assert!(error.is_retriable() && !error.may_have_been_written(), "{error}");
-    let error = soon("giving up", registration.close()).await.unwrap_err();
+    let error = soon("the call failing", registration.close()).await.unwrap_err();
     assert!(error.is_retriable(), "{error}");
     broker.stop().await;
 }

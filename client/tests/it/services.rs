@@ -83,7 +83,7 @@ async fn full_disk_fails_immediately_without_wait_for_room() {
     broker.inject_error(FaultPoint::Publish, TOPIC, Refusal::DiskFull);
     let tickets = join_all(["a", "b"].map(|value| producer.send(value))).await;
     for ticket in tickets {
-        let error = soon("a refusal", ticket.unwrap()).await.unwrap_err();
+        let error = soon("an error", ticket.unwrap()).await.unwrap_err();
         assert_eq!(error.reason(), reason::DISK_FULL, "{error}");
         assert!(!error.may_have_been_written());
     }
@@ -236,7 +236,7 @@ fn client_outlives_the_runtime_that_created_it() {
         assert!(soon("the end", plain.next()).await.is_none());
         let error = soon("an error", member.next()).await.unwrap().unwrap_err();
         assert_eq!(error.reason(), "STOPPED", "{error}");
-        assert!(soon("the rest", member.collect::<Vec<_>>()).await.len() <= 1);
+        assert!(soon("the remaining events", member.collect::<Vec<_>>()).await.len() <= 1);
         // New calls work.
         send(&producer, "2").await.unwrap();
         send(&client.producer(TOPIC).build(), "3").await.unwrap();

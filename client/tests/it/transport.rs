@@ -227,7 +227,10 @@ async fn calls_and_events_resume_when_the_proxy_recovers() {
         proxy.play(script);
         let before = proxy.answered.load(Ordering::SeqCst);
         let back = async {
-            until("a first refusal", async || proxy.answered.load(Ordering::SeqCst) > before).await;
+            until("the proxy's first error response", async || {
+                proxy.answered.load(Ordering::SeqCst) > before
+            })
+            .await;
             proxy.play(Script::Pass);
         };
         let sent = async { producer.send(number.to_string()).await?.await };

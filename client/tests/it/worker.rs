@@ -130,7 +130,7 @@ async fn events_with_the_same_key_are_handled_in_order_despite_retries() {
         assert_eq!(case.log.of(order), (0..30).collect::<Vec<_>>(), "{order}");
     }
     let retried = worker.stats().retried;
-    assert_eq!(retried, 4 * 7, "3, 10, 17 and 24 of each");
+    assert_eq!(retried, 4 * 7, "events 3, 10, 17 and 24 of each key are retried");
     soon("shutting down", worker.shutdown(DRAIN)).await.unwrap();
     assert_eq!(case.lag().await, 0);
 }
@@ -233,7 +233,7 @@ async fn returned_dead_letter_is_handled_only_by_its_original_group() {
     let (billing, shipping) =
         (start(case.builder().on(note)).await, start(shipping.on(note)).await);
     case.handled(1).await;
-    until("passed over", async || shipping.stats().skipped == 1).await;
+    until("the other group skipping the event", async || shipping.stats().skipped == 1).await;
     assert_eq!((others.count(), billing.stats().skipped), (0, 0));
 }
 
@@ -308,7 +308,7 @@ async fn worker_shutdown_finishes_events_in_progress_and_leaves_the_rest() {
     case.handled(20).await;
     soon("shutting down", worker.shutdown(DRAIN)).await.unwrap();
     let first = case.log.count();
-    assert!(first < 400, "the rest is for the next one");
+    assert!(first < 400, "the remaining events are left for the next worker");
     let worker = start(case.builder().on(handler)).await;
     case.handled(400).await;
     for order in ["a", "b", "c", "d"] {

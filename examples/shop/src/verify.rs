@@ -61,7 +61,9 @@ impl Stores {
             self.inventory.rows::<Reservation>(RESERVATIONS)?.into_iter().collect();
         let mut report = Report::default();
         if orders.len() != expected {
-            report.problems.push(format!("{} orders, {expected} were placed", orders.len()));
+            report
+                .problems
+                .push(format!("found {} orders, but {expected} were placed", orders.len()));
         }
         let mut taken: BTreeMap<&str, u32> = BTreeMap::new();
         for (order_id, order) in &orders {
@@ -94,7 +96,9 @@ impl Stores {
         for (item, free) in self.inventory.rows::<u32>(STOCK)? {
             let taken = taken.get(item.as_str()).copied().unwrap_or(0);
             if free + taken != PIECES {
-                report.problems.push(format!("{item}: {free} free, {taken} taken, of {PIECES}"));
+                report.problems.push(format!(
+                    "{item}: {free} available and {taken} reserved, but the total must be {PIECES}"
+                ));
             }
         }
         report_duplicates(&self.payments.rows(CHARGES)?, "charged", &mut report.problems);

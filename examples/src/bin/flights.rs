@@ -399,7 +399,7 @@ async fn read_again(common: &Common, reader: &str) -> anyhow::Result<()> {
                 *end = (offset + 1).max(*end);
             }
             Happening::Read { reader: earlier, .. } if earlier == reader => {
-                bail!("the history has a reader '{reader}' already");
+                bail!("the history already has a reader '{reader}'; choose another name");
             }
             _ => {}
         }

@@ -58,7 +58,10 @@ pub(crate) struct File {
 }
 
 pub(crate) fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("examples/ lies in the root").to_owned()
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .expect("examples/ is in the repository root")
+        .to_owned()
 }
 
 /// Returns every file with one of these suffixes, skipping build output, generated code and hidden

@@ -7,7 +7,10 @@ const PACKAGES: [&str; 7] =
     ["proto", "storage", "broker", "client", "client/derive", "client/testing", "cli"];
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("examples/ lies in the root").to_owned()
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .expect("examples/ is in the repository root")
+        .to_owned()
 }
 
 fn manifest(name: &str) -> toml::Table {

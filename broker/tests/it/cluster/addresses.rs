@@ -176,7 +176,7 @@ async fn second_cluster_at_the_addresses_of_removed_nodes_is_reported() {
     for index in 0..3 {
         nodes.run(index).await;
     }
-    until("the other cluster being founded", || async { !nodes.cluster_id(0).is_empty() }).await;
+    until("the other cluster bootstrapping", || async { !nodes.cluster_id(0).is_empty() }).await;
     let other = nodes.cluster_id(0);
     assert_ne!(other, cluster);
     until("the first cluster detecting the second", || async {

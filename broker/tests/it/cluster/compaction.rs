@@ -177,7 +177,7 @@ async fn wiped_replica_that_is_replaced_gets_the_compacted_segments() {
     nodes.stop(wiped).await;
     std::fs::remove_dir_all(nodes.group_dir(wiped, group)).unwrap();
     nodes.run(wiped).await;
-    until("the loss being noticed", || async {
+    until("the lost replica being detected", || async {
         nodes.checks(wiped).contains("have the cluster replace the replica")
     })
     .await;

@@ -69,8 +69,11 @@ async fn quorum_acks_fail_with_two_nodes_down_and_acknowledged_events_survive() 
     assert_eq!(found.len() as i64, ack.base_offset + 1);
     for value in ["quorum", "fsync", "leader", "late"] {
         let times = found.iter().filter(|found| *found == value).count();
-        assert!(times <= 1, "{value} is there {times} times: {found:?}");
-        assert!(times == 0 || !refusals.contains(&value), "{value} was refused: {found:?}");
+        assert!(times <= 1, "{value} is stored {times} times: {found:?}");
+        assert!(
+            times == 0 || !refusals.contains(&value),
+            "{value} was rejected but is stored: {found:?}"
+        );
     }
     nodes.stop_all().await;
 }

@@ -78,7 +78,7 @@ async fn assert_kept(client: &Client, outcomes: &BTreeMap<u32, Result<Ack, SendE
             let before = last_of_key.insert(key, number);
             assert!(before.is_none_or(|before| before < number), "{number} after {before:?}");
             let twice = found.insert(number, (partition, *offset));
-            assert_eq!(twice, None, "{number} is there twice");
+            assert_eq!(twice, None, "event {number} is stored twice");
         }
     }
     for (number, outcome) in outcomes {
@@ -92,7 +92,10 @@ async fn assert_kept(client: &Client, outcomes: &BTreeMap<u32, Result<Ack, SendE
             Err(_) => {}
         }
     }
-    assert!(found.keys().all(|number| outcomes.contains_key(number)), "nothing else is there");
+    assert!(
+        found.keys().all(|number| outcomes.contains_key(number)),
+        "the topic holds only published events"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -116,7 +119,7 @@ async fn killing_a_leader_under_load_loses_nothing() {
     }
     let outcomes = publisher.all_kept(&client).await;
     let duplicates = outcomes.values().flatten().filter(|ack| ack.duplicate).count();
-    println!("{} events, {duplicates} of them recognised as sent before", outcomes.len());
+    println!("{} events, {duplicates} of them deduplicated", outcomes.len());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -166,7 +169,7 @@ async fn acknowledged_events_survive_killing_and_stopping_all_nodes() {
         assert_eq!(node.ended().await.code(), Some(0));
     }
     cluster.run_all().await;
-    assert_eq!(read_all(&client, TOPIC).await, before, "nothing is different");
+    assert_eq!(read_all(&client, TOPIC).await, before, "the records are unchanged");
     assert_kept(&client, &outcomes).await;
 }
 

@@ -179,7 +179,7 @@ async fn partition_recovered_without_the_metadata_fences_its_old_replicas() {
     nodes.stop(3).await;
     nodes.stop(4).await;
     let is_alive = |node| nodes.broker(0).node().is_alive(node);
-    until("the loss being noticed", || async { !is_alive(4) && !is_alive(5) }).await;
+    until("the two nodes being marked dead", || async { !is_alive(4) && !is_alive(5) }).await;
     recover(&nodes.clients(0), "orders", 3).await;
     // After this wait the metadata lists the old replicas as removed. Their nodes would normally
     // delete them, but must set them aside instead.
@@ -202,11 +202,11 @@ async fn recovery_from_older_metadata_reuses_no_id() {
     let moved = create_on(&nodes, "moved", &[1]).await;
     settled(&nodes.clients(0)).await;
     nodes.stop(2).await;
-    until("node 3 being missed", || async { !nodes.broker(0).node().is_alive(3) }).await;
+    until("node 3 being marked dead", || async { !nodes.broker(0).node().is_alive(3) }).await;
     let salaries = create_on(&nodes, "salaries", &[1]).await;
     let salary = publish_one(&nodes.clients(0), "salaries", "salary", v1::Acks::QuorumFsync).await;
     move_to(&nodes, "moved", &[2]).await;
-    until("the old replica going", || async { !nodes.group_dir(0, moved).exists() }).await;
+    until("the old replica being deleted", || async { !nodes.group_dir(0, moved).exists() }).await;
     let unknown = nodes.join_another().await;
     let producer_id = nodes.broker(0).node().allocate_producer_id().await.unwrap();
     let lost = nodes.broker(0).node().view();
@@ -246,7 +246,7 @@ async fn metadata_of_an_older_release_is_recovered_once_the_running_nodes_are_up
     nodes.run_all().await;
     nodes.stop_all().await;
     nodes.run(0).await;
-    until("the recovery being refused", || async {
+    until("the recovery being rejected", || async {
         let refused = try_recover(&nodes.clients(0), METADATA, 1).await.unwrap_err();
         refused.message().contains("node 1 runs an older version")
     })

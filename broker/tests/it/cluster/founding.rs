@@ -60,7 +60,7 @@ async fn bootstrap_waits_for_all_seeds_in_any_start_order() {
         nodes.stop_all().await;
         nodes.run_all().await;
         assert_one_cluster(&nodes);
-        assert_eq!(nodes.cluster_id(0), founded, "founded once");
+        assert_eq!(nodes.cluster_id(0), founded, "the cluster must bootstrap only once");
         nodes.stop_all().await;
     }
 }

@@ -111,7 +111,7 @@ fn ends(handled: &[(u32, u32, i64)]) -> BTreeMap<u32, i64> {
 /// Waits until the group has advanced in every partition.
 async fn until_all_flow(log: &Path) {
     let before = ends(&handled(log));
-    until("all partitions flowing", || async {
+    until("all partitions advancing", || async {
         let now = ends(&handled(log));
         (0..PARTITIONS).all(|partition| now.get(&partition) > before.get(&partition))
     })

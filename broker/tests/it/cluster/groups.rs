@@ -49,7 +49,7 @@ async fn group_keeps_its_state_when_its_coordinator_stops() {
     let before = a.assigned(4, 0).await;
     a.commit(&before[0], 3).await;
     let other = (index + 1) % 3;
-    until("the hint", || async {
+    until("the coordinator hint", || async {
         let status = three.clients(other).try_join(init("b")).await.map(drop).unwrap_err();
         reason(&status) == "NOT_COORDINATOR"
             && fact(&status, "leader_address")

@@ -101,7 +101,7 @@ async fn replica_whose_directory_is_gone_is_replaced_on_the_same_node() {
     nodes.stop(victim).await;
     std::fs::remove_dir_all(nodes.group_dir(victim, group)).unwrap();
     nodes.run(victim).await;
-    until("the loss being noticed", || async {
+    until("the lost replica being detected", || async {
         nodes.checks(victim).contains("have the cluster replace the replica")
     })
     .await;

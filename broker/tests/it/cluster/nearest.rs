@@ -208,7 +208,7 @@ async fn consumer_goes_back_to_the_leader_when_the_replica_in_its_rack_falls_beh
     // Some of these events exist only on the leader and the third node.
     flow.publish(50).await;
     flow.read().await;
-    assert!(!is_in_sync().await, "it is still behind");
+    assert!(!is_in_sync().await, "the follower must still be out of sync");
     // The consumer returns to the follower once it has caught up.
     std::fs::remove_file(ballast).unwrap();
     flow.flow_from(&cluster.nodes[near]).await;
@@ -237,7 +237,7 @@ async fn quiesced_follower_serves_committed_records_without_waking() {
         }
         true
     };
-    until("all replicas sleeping", asleep).await;
+    until("all replicas quiescing", asleep).await;
     flow.events = subscribe(&client, near).await;
     flow.read = 0;
     flow.read().await;

@@ -90,7 +90,7 @@ async fn wiped_node_waits_for_add_node_and_stale_copy_exits() {
 
     std::fs::remove_dir_all(&current).unwrap();
     cluster.nodes[2].run();
-    until("the hint", || async {
+    until("the add-node hint", || async {
         cluster.nodes[2]
             .http_response("/readyz?verbose")
             .await
@@ -218,7 +218,7 @@ async fn paused_follower_behind_retention_catches_up() {
     cluster.nodes[behind].pause();
     publish_large(&client, TOPIC, 24).await;
     shorten_retention(&client).await;
-    until("retention passing what the follower has", || async { log_start(&client).await > 6 })
+    until("retention passing the follower's log end", || async { log_start(&client).await > 6 })
         .await;
     // The leader deletes the segments without waiting for the paused follower.
     until("the first segments being gone", || async {
@@ -231,7 +231,10 @@ async fn paused_follower_behind_retention_catches_up() {
     cluster.lead(&client, TOPIC, behind).await;
     let after = read_all(&client, TOPIC).await;
     // Retention may have deleted more in the meantime.
-    assert!(!after[0].is_empty() && before[0].ends_with(&after[0]), "the same at the same offsets");
+    assert!(
+        !after[0].is_empty() && before[0].ends_with(&after[0]),
+        "the same records at the same offsets"
+    );
     let page = client.admin().fetch(TOPIC, 0, FetchOptions::default()).await.unwrap();
     assert!(page.log_start_offset > 6, "the follower's log starts after the deleted entries");
 }

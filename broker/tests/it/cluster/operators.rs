@@ -87,7 +87,7 @@ async fn reassignment_to_a_dead_node_is_rejected() {
     let group = create_in_small_segments(&nodes, 3).await;
     publish(&nodes, group, 0..5).await;
     nodes.stop(2).await;
-    until("the death being noticed", || async { !nodes.broker(0).node().is_alive(3) }).await;
+    until("the node being marked dead", || async { !nodes.broker(0).node().is_alive(3) }).await;
     let why = reassign(&nodes, 0, &[1, 3], &[]).await.unwrap_err();
     assert!(why.contains("node 3 is unreachable"), "{why}");
     let fourth = nodes.join_another().await;
@@ -146,7 +146,7 @@ async fn node_is_unsafe_to_stop_while_another_is_down() {
     safe(&nodes, 0).await;
     until("node 2 being safe to stop", || async { check(&nodes, 0, 2).await.is_safe }).await;
     nodes.stop(2).await;
-    until("node 2 being needed", || async { !check(&nodes, 0, 2).await.is_safe }).await;
+    until("node 2 becoming unsafe to stop", || async { !check(&nodes, 0, 2).await.is_safe }).await;
     let problems = check(&nodes, 0, 2).await.problems;
     let texts: Vec<&str> = problems.iter().map(|problem| problem.text.as_str()).collect();
     assert!(texts.iter().any(|text| text.starts_with("orders/0 needs node 2")), "{texts:?}");

@@ -9,7 +9,7 @@ const TOPIC: &str = "quiet";
 const PARTITIONS: u32 = 6;
 
 async fn all_asleep(nodes: &[Process]) {
-    until("all replicas sleeping", || async {
+    until("all replicas quiescing", || async {
         for node in nodes.iter().filter(|node| node.is_running()) {
             // The count excludes the metadata group, which never quiesces.
             if node.metric("highwater_replicas_asleep").await != Some(f64::from(PARTITIONS)) {

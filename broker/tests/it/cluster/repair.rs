@@ -127,7 +127,10 @@ async fn damaged_replica_does_not_lead_though_its_log_is_the_longest() {
         }
         tokio::time::sleep(LEADERLESS / 30).await;
     }
-    assert!(nodes.broker(victim).node().replica(group).is_none(), "it is out of service");
+    assert!(
+        nodes.broker(victim).node().replica(group).is_none(),
+        "the damaged replica must be offline"
+    );
     nodes.run(leader).await;
     nodes.all_ready().await;
     let found = nodes.leader(group).await;
@@ -235,7 +238,7 @@ async fn unrepairable_corruption_is_reported_and_never_served_or_truncated() {
     })
     .await;
     let observer = (index + 1) % 3;
-    until("the quarantine being shown", || async {
+    until("the quarantine being reported", || async {
         let request = v1::TopicServiceGetRequest { name: "orders".into() };
         let topic = nodes.clients(observer).topics().get(request).await.unwrap().into_inner();
         let partition = topic.topic.unwrap().partitions.remove(0);
@@ -250,7 +253,7 @@ async fn unrepairable_corruption_is_reported_and_never_served_or_truncated() {
     let health = nodes.clients(observer).cluster().get_health(v1::GetHealthRequest {}).await;
     let problems = health.unwrap().into_inner().problems.join("\n");
     assert!(problems.contains("orders/0 is quarantined on node"), "{problems}");
-    assert_eq!(segments(&dir), files, "nothing is cut or removed");
+    assert_eq!(segments(&dir), files, "nothing is truncated or removed");
     nodes.stop_all().await;
 }
 
@@ -268,7 +271,7 @@ async fn replica_of_the_metadata_group_that_cannot_be_repaired_is_replaced_and_v
     let aside = std::fs::read_dir(dir.join("set-aside")).unwrap();
     let aside: Vec<String> =
         aside.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-    assert_eq!(aside, ["0-unknown"], "the old one is kept");
+    assert_eq!(aside, ["0-unknown"], "the old replica is set aside");
     healthy(&client).await;
     // With another node down, a majority needs the new replica's vote.
     cluster.nodes[0].kill();

@@ -51,7 +51,7 @@ impl Members {
     async fn join(&mut self, id: u64) {
         let seeds: Vec<String> = self.nodes.iter().map(|node| node.internal.clone()).collect();
         self.add(id, free_address(), &seeds, Path::new(BROKER));
-        self.nodes.last().expect("it was added").process.ready().await;
+        self.nodes.last().expect("the node was just added").process.ready().await;
     }
 
     async fn client(&self) -> Client {

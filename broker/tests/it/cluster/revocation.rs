@@ -173,7 +173,7 @@ async fn users_are_managed_during_a_rolling_upgrade() {
     for revoked in join_all(keys.iter().map(|key| admin.revoke_key("ada", &key.id))).await {
         revoked.unwrap();
     }
-    admin.remove_user("ada").await.expect_err("it is the last administrator");
+    admin.remove_user("ada").await.expect_err("the last administrator cannot be removed");
     for index in 0..3 {
         rig.until(index, &ada, Outcome::Accepted).await;
         for key in &keys {

@@ -170,7 +170,7 @@ async fn registry_requires_all_nodes_upgraded_and_survives_restarts() {
         nodes.run_all().await;
     }
     let hour = Duration::from_secs(3_600);
-    until("the level having risen", || async {
+    until("the feature level rising", || async {
         register(&nodes.clients(0), instance("a", hour)).await.is_ok()
     })
     .await;

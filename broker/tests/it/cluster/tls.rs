@@ -87,7 +87,7 @@ async fn node_without_a_certificate_cannot_join() {
     nodes.config(fourth).internal_tls = Default::default();
     nodes.run(fourth).await;
     nodes.waits_for(fourth, &["waiting cluster"]).await;
-    until("refused handshakes", || async {
+    until("rejected handshakes", || async {
         let text = http_get(nodes.broker(0).http_addr(), "/metrics").await.1;
         let failed = text.lines().find_map(|line| {
             line.strip_prefix("highwater_tls_handshakes_failed_total ")?.parse::<u64>().ok()
@@ -196,7 +196,7 @@ async fn raft_messages_that_impersonate_a_node_are_rejected() {
     plain.exchange_as(hello(3), evil()).await.expect_err("plain text");
     intruder(None).exchange_as(hello(3), evil()).await.expect_err("no certificate");
     let refused = intruder(Some(&foreign.node(3))).exchange_as(hello(3), evil()).await;
-    refused.expect_err("a certificate of another authority");
+    refused.expect_err("a certificate from another CA");
     let nameless = pki.authority.issue(pki.dir.path(), "nameless", &certs::local());
     let refused = intruder(Some(&nameless)).exchange_as(hello(3), evil()).await;
     refused.expect_err("a certificate that names no node");
@@ -212,7 +212,10 @@ async fn raft_messages_that_impersonate_a_node_are_rejected() {
         boot_counter: own.boot_counter,
         ..hello(2)
     };
-    let _stream = intruder(Some(&second)).exchange_as(own, evil()).await.expect("it is a member");
+    let _stream = intruder(Some(&second))
+        .exchange_as(own, evil())
+        .await
+        .expect("a cluster member may open a stream");
 
     // Calls that claim to come from another node or another cluster are rejected.
     let channel = intruder(Some(&second)).connect().await.unwrap();
@@ -239,9 +242,11 @@ async fn raft_messages_that_impersonate_a_node_are_rejected() {
     // certificates. Only this vote's term takes effect.
     let third = pki.node(3);
     let batch = vote(&nodes, 3, 1, 1_000);
-    let _stream =
-        intruder(Some(&third)).exchange_as(hello(3), batch).await.expect("it is the node");
-    until("another term", || async { nodes.status(0, 0).leader_epoch > 1_000 }).await;
+    let _stream = intruder(Some(&third))
+        .exchange_as(hello(3), batch)
+        .await
+        .expect("the certificate matches the claimed node");
+    until("the Raft term increasing", || async { nodes.status(0, 0).leader_epoch > 1_000 }).await;
     assert!(nodes.status(0, 0).leader_epoch < 2_000);
     nodes.stop_all().await;
 }
@@ -301,13 +306,13 @@ async fn cluster_ca_is_rotated_without_downtime() {
         let request = internal::GetFoundingStateRequest::default();
         NodeServiceClient::new(channel).get_founding_state(request).await.is_ok()
     };
-    until("the second authority being known", || is_accepted(&pki.authority, &third)).await;
+    until("the second CA being trusted", || is_accepted(&pki.authority, &third)).await;
     // A certificate for another node id is not loaded.
     let stranger = successor.node(7);
     let own = pki.dir.path().join("node-1-cert.pem");
     std::fs::copy(&stranger.certificate, &own).unwrap();
     std::fs::copy(&stranger.key, pki.dir.path().join("node-1-key.pem")).unwrap();
-    until("the refusal", || async {
+    until("the invalid TLS files being rejected", || async {
         let (_, text) = http_get(nodes.broker(0).http_addr(), "/metrics").await;
         text.contains("\nhighwater_tls_files_refused 1\n")
     })
@@ -323,7 +328,7 @@ async fn cluster_ca_is_rotated_without_downtime() {
     std::fs::write(old, std::fs::read(new).unwrap()).unwrap();
     let former = TestPki { authority: pki.authority, dir: tempfile::tempdir().unwrap() };
     let former = former.authority.issue(former.dir.path(), "node-3", &certs::node(3));
-    until("the first authority being forgotten", || async {
+    until("the first CA no longer being trusted", || async {
         !is_accepted(&successor.authority, &former).await
     })
     .await;

@@ -81,7 +81,7 @@ async fn deleted_topic_is_removed_from_every_disk_and_recreated_with_a_new_id() 
     }
     let refused = clients.fetch("orders", 0, start()).await.unwrap_err();
     assert_eq!(reason(&refused), "UNKNOWN_TOPIC");
-    assert!(!gone(&nodes, 2), "nothing is deleted on a node that is away");
+    assert!(!gone(&nodes, 2), "nothing is deleted on a stopped node");
     let second = clients.create_topic("orders", 1).await;
     assert_ne!(second.id, first.id);
     nodes.run_all().await;

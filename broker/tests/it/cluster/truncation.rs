@@ -40,7 +40,7 @@ impl Scenario {
         let request = v1::FetchOffsetsRequest { group: "billing".into() };
         _ = nodes.clients(0).groups().fetch_offsets(request).await;
         publish(&nodes, raft_group, "kept", 0..5).await;
-        until("the first node having them", || async {
+        until("the first node having the records", || async {
             nodes.replica(0, raft_group).high_watermark() == 5
         })
         .await;

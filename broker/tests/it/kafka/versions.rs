@@ -374,7 +374,11 @@ fn check(version: i16, response: &ResponseKind) {
                 .iter()
                 .map(|it| it.error_code)
                 .collect();
-            assert_eq!(codes, [84, 3], "it leads already, and there is no such partition");
+            assert_eq!(
+                codes,
+                [84, 3],
+                "the preferred leader already leads, and the other partition does not exist"
+            );
             it.error_code
         }
         ResponseKind::OffsetDelete(it) => it.error_code,

@@ -274,7 +274,7 @@ async fn dead_letters_are_returned_once() {
     let back = site.page_of("/v1/topics/orders/events?max=1000").await;
     let values = back["events"].as_array().unwrap().iter().map(|it| it["value"].as_str().unwrap());
     let expected: Vec<String> = (0..120).map(|number| format!("event {number}")).collect();
-    assert_eq!(values.collect::<Vec<_>>(), expected, "in their order");
+    assert_eq!(values.collect::<Vec<_>>(), expected, "the events keep their order");
     let small = NewTopic::new("small").config("max.message.bytes", "200");
     client.admin().create_topic(small).await.unwrap();
     for (topic, value) in [

@@ -113,7 +113,7 @@ async fn batch_is_acknowledged_only_when_the_next_is_requested() {
         done.append(&mut last);
         let batch = soon(events.next_batch()).await.unwrap().unwrap();
         last = batch.events().iter().map(number_of).collect();
-        assert!(last.is_disjoint(&done), "{last:?} came twice");
+        assert!(last.is_disjoint(&done), "{last:?} was delivered twice");
     }
     // Dropping the stream commits and leaves the group. The last batch is not committed, because no
     // later one was requested.
@@ -217,7 +217,7 @@ async fn partition_is_not_reassigned_while_its_event_is_being_handled() {
     // the static member's session expires.
     soon(async {
         while b.partitions().is_empty() {
-            assert_eq!(drain(&mut b).await, BTreeSet::new(), "it is done");
+            assert_eq!(drain(&mut b).await, BTreeSet::new(), "the event must not be redelivered");
         }
     })
     .await;

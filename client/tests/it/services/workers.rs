@@ -184,9 +184,10 @@ async fn single_failing_event_is_dead_lettered_without_opening_the_breaker() {
     for order in ["a", "failing", "b", "c"] {
         publish(&client, &placed(order)).await;
     }
-    until("the good ones", async || shop.done.lock().len() == 3).await;
-    until("the bad one", async || worker.stats().dead_lettered == 2).await;
-    assert!(!breaker.has_changed().unwrap(), "it never opened");
+    until("the valid events being handled", async || shop.done.lock().len() == 3).await;
+    until("the failing event being dead-lettered", async || worker.stats().dead_lettered == 2)
+        .await;
+    assert!(!breaker.has_changed().unwrap(), "the circuit breaker must stay closed");
     assert_eq!(*breaker.borrow(), BreakerState::Closed);
     assert_eq!(broker.records(DEAD).await.len(), 2);
 }
@@ -200,11 +201,16 @@ async fn events_that_fail_together_are_dead_lettered_only_after_another_succeeds
     }
     let policy = BreakerPolicy { open_for: Duration::from_millis(20), ..BreakerPolicy::default() };
     let worker = start(builder(&client, &shop).on(handle_order).breaker(policy)).await;
-    until("many tries", async || shop.calls() > 40).await;
-    assert_eq!(worker.stats().dead_lettered, 0, "it may be an outage");
+    until("more than 40 attempts", async || shop.calls() > 40).await;
+    assert_eq!(
+        worker.stats().dead_lettered,
+        0,
+        "nothing is dead-lettered during a possible outage"
+    );
     publish(&client, &placed("good")).await;
-    until("the good one", async || shop.done.lock().len() == 1).await;
-    until("the others", async || worker.stats().dead_lettered == 3).await;
+    until("the valid event being handled", async || shop.done.lock().len() == 1).await;
+    until("the failing events being dead-lettered", async || worker.stats().dead_lettered == 3)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -213,16 +219,16 @@ async fn dead_lettering_survives_deletion_of_its_topic() {
     let shop = Shop::new();
     let worker = start(builder(&client, &shop).on(handle_order)).await;
     publish(&client, &placed("bad")).await;
-    until("the first", async || worker.stats().dead_lettered == 1).await;
+    until("the first event", async || worker.stats().dead_lettered == 1).await;
     soon("deleting", client.admin().delete_topic(DEAD)).await.unwrap();
     broker.create_topic(DEAD, 2).await;
     publish(&client, &placed("bad")).await;
     publish(&client, &placed("good")).await;
-    until("the second", async || worker.stats().dead_lettered == 2).await;
+    until("the second event", async || worker.stats().dead_lettered == 2).await;
     // This time the worker must recreate the topic itself.
     soon("deleting", client.admin().delete_topic(DEAD)).await.unwrap();
     publish(&client, &placed("bad")).await;
-    until("the third", async || worker.stats().dead_lettered == 3).await;
+    until("the third event", async || worker.stats().dead_lettered == 3).await;
     until("committed offsets", async || committed(&client).await == 4).await;
     assert_eq!(broker.records(DEAD).await.len(), 1);
 }
@@ -282,7 +288,7 @@ impl Inbox for PanickingInbox {
         &'a self,
         _: &'a EventId,
     ) -> futures::future::BoxFuture<'a, Result<bool, highwater_client::event::Cause>> {
-        assert!(self.0.fetch_add(1, Ordering::SeqCst) > 1, "the inbox is shaky");
+        assert!(self.0.fetch_add(1, Ordering::SeqCst) > 1, "injected inbox panic");
         Box::pin(std::future::ready(Ok(false)))
     }
 
@@ -290,7 +296,7 @@ impl Inbox for PanickingInbox {
         &'a self,
         _: &'a EventId,
     ) -> futures::future::BoxFuture<'a, Result<(), highwater_client::event::Cause>> {
-        assert!(self.0.fetch_add(1, Ordering::SeqCst) > 5, "the inbox is shaky");
+        assert!(self.0.fetch_add(1, Ordering::SeqCst) > 5, "injected inbox panic");
         Box::pin(std::future::ready(Ok(())))
     }
 }
@@ -320,16 +326,16 @@ async fn worker_waits_for_its_topic_and_survives_its_deletion() {
     };
     let (worker, ()) = futures::join!(start(builder(&client, &shop).on(handle_order)), later);
     publish(&client, &placed("a")).await;
-    until("the first", async || worker.stats().done == 1).await;
+    until("the first event", async || worker.stats().done == 1).await;
     recreate(&broker, &client, 2).await;
     publish(&client, &placed("b")).await;
-    until("the second", async || worker.stats().done == 2).await;
+    until("the second event", async || worker.stats().done == 2).await;
     broker.start_empty().await;
     broker.create_topic(TOPIC, 1).await;
     let fresh = broker.client().await;
     publish(&fresh, &placed("c")).await;
     publish(&fresh, &placed("bad")).await;
-    until("the third", async || worker.stats().done == 3).await;
+    until("the third event", async || worker.stats().done == 3).await;
     until("the dead letter", async || worker.stats().dead_lettered == 1).await;
     soon("shutting down", worker.shutdown(DRAIN)).await.unwrap();
 }

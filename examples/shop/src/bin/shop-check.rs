@@ -120,7 +120,7 @@ async fn place(shop: &str, number: usize) -> Result<()> {
         }
     };
     let accepted = tokio::time::timeout(TIMEOUT, accepted).await;
-    accepted.with_context(|| format!("order {number} was not taken within {TIMEOUT:?}"))
+    accepted.with_context(|| format!("order {number} was not accepted within {TIMEOUT:?}"))
 }
 
 async fn summary(shop: &str) -> Result<Summary> {

@@ -243,7 +243,8 @@ pub(crate) struct Core {
     timeout_ticks: usize,
     /// Remaining ticks during which a new group's preferred leader campaigns early.
     early_campaign_ticks: u32,
-    /// The commit index at the last two samples, one election timeout apart, for `in_sync`.
+    /// The last two samples of the commit index, one election timeout apart. A follower that has
+    /// reached the older one is in sync.
     committed_before: [u64; 2],
     ticks: u64,
     elections: u64,

@@ -115,7 +115,7 @@ impl Engine {
         self.inner.journal.lock().remove(state.map_or(group, journal_key))
     }
 
-    /// Returns the journal's record of the replica on disk.
+    /// Returns the journal record of the group's on-disk replica.
     pub(super) fn saved(&self, group: u64) -> Result<Saved, StorageError> {
         let key = self.state_of(group)?.map_or(group, |state| journal_key(&state));
         Ok(self.inner.journal.lock().saved(key))

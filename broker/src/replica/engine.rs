@@ -77,7 +77,7 @@ pub struct EngineConfig {
     pub compaction_map_bytes: u64,
     /// Receives requests to fetch the compacted segments of a snapshot.
     pub pulls: mpsc::UnboundedSender<SegmentTransfer>,
-    /// Worker threads.
+    /// The number of worker threads.
     pub workers: usize,
     /// Whether runtime threads may fsync inline on a fast disk, at most one per worker at a time.
     pub may_wait: bool,
@@ -104,7 +104,7 @@ struct WorkerThread {
     inbox: Arc<Inbox>,
     /// The worker's tick count.
     ticks: Arc<AtomicU64>,
-    /// How many of its replicas were ever quarantined.
+    /// The number of quarantines on this worker so far.
     quarantines: Arc<AtomicU64>,
     syncer: Arc<Syncer>,
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -284,8 +284,8 @@ impl Engine {
         self.open_as(group, settings, machine, None)
     }
 
-    /// Opens a replica of a partition that was on disk before `settle` and has not been in service
-    /// since.
+    /// Opens a partition replica without syncing its files again. It must have been on disk before
+    /// the call to `settle`, and not in service since.
     pub fn open_settled(
         &self,
         group: u64,
@@ -370,7 +370,7 @@ impl Engine {
         handle
     }
 
-    /// The replica of a group, if it is in service here.
+    /// Returns a group's replica if it is in service on this node.
     pub fn get(&self, group: u64) -> Option<PartitionHandle> {
         self.inner.replicas.read().get(&group).cloned()
     }
@@ -387,12 +387,12 @@ impl Engine {
         !self.inner.config.reserve.is_whole()
     }
 
-    /// How many replicas are in service here.
+    /// Returns the number of replicas in service on this node.
     pub fn count(&self) -> usize {
         self.inner.replicas.read().len()
     }
 
-    /// All replicas in service here.
+    /// Returns all replicas in service on this node, ordered by group ID.
     pub fn all(&self) -> Vec<(u64, PartitionHandle)> {
         let mut all: Vec<_> =
             self.inner.replicas.read().iter().map(|(id, handle)| (*id, handle.clone())).collect();

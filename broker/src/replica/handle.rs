@@ -62,7 +62,7 @@ impl Future for AppendTicket {
 /// A replica's view of its partition. Only the leader's is complete.
 #[derive(Clone, Debug, Default)]
 pub struct PartitionStatus {
-    /// Whether this replica leads.
+    /// Whether this replica is the leader.
     pub is_leader: bool,
     /// Node of the leader; 0 if none is known.
     pub leader_node: u64,
@@ -324,7 +324,7 @@ impl PartitionHandle {
         Ok(self.prove_leadership().await?.high_watermark)
     }
 
-    /// Whether this replica leads.
+    /// Whether this replica is the leader.
     pub fn is_leader(&self) -> bool {
         self.shared.visible.borrow().is_leader
     }
@@ -387,7 +387,8 @@ impl PartitionHandle {
         let _ = tokio::time::timeout(SETTLED_MAX, settled).await;
     }
 
-    /// Waits until this replica, leading or not, knows that the record at `offset` is committed.
+    /// Waits until this replica, leader or follower, knows that the record at `offset` is
+    /// committed.
     async fn wait_committed(&self, offset: u64) -> Result<(), BrokerError> {
         let mut visible = self.shared.visible.subscribe();
         loop {

@@ -46,14 +46,14 @@ pub(crate) enum Input {
     Step { group: u64, node: u64, message: Message, wants_appended: bool },
     /// A follower has appended entries, but may not have fsynced them yet.
     PeerAppended {
-        /// The node it came from.
+        /// The sender's node.
         node: u64,
         /// The acknowledgement.
         ack: AppendedAck,
     },
     /// A quiescence message from another replica.
     Quiesce {
-        /// The node it came from.
+        /// The sender's node.
         node: u64,
         /// The message.
         incoming: Quiesce,

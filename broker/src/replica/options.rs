@@ -18,7 +18,7 @@ pub trait PeerSender: Send + Sync + 'static {
 /// A request to fetch a snapshot's compacted segments from its sender, before the snapshot is
 /// installed. A group has at most one in progress. `done` must always be called.
 pub struct SegmentTransfer {
-    /// The group.
+    /// The Raft group ID.
     pub group: u64,
     /// The node that has the segments.
     pub from_node: u64,
@@ -70,13 +70,13 @@ impl Default for PartitionSettings {
 /// A replica to create.
 #[derive(Clone, Debug)]
 pub struct NewReplica {
-    /// Its group.
+    /// The Raft group ID.
     pub group: u64,
-    /// Its id.
+    /// The replica ID.
     pub replica: u64,
-    /// Its topic; empty for the metadata group.
+    /// The topic ID; empty for the metadata group.
     pub topic_id: String,
-    /// Its partition's number.
+    /// The partition number.
     pub partition: u32,
     /// The initial voters and their nodes. If this and `learners` are empty, the replica joins an
     /// existing group.
@@ -89,7 +89,7 @@ pub struct NewReplica {
     pub preferred: bool,
     /// Whether the replica is one of the group's initial members, even if it is created later.
     pub is_founding: bool,
-    /// Its settings.
+    /// The partition's settings.
     pub settings: PartitionSettings,
 }
 

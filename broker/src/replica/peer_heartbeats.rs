@@ -1,7 +1,7 @@
 //! Tracks node liveness, which sleeping groups rely on instead of Raft heartbeats.
 //!
 //! This module counts the batches received from each node and uses no clock. A worker samples the
-//! counts once per tick, so a stall of the worker is not mistaken for a peer's silence.
+//! counts once per tick, so a stall of the worker is not mistaken for an unresponsive peer.
 
 use std::collections::BTreeSet;
 
@@ -63,7 +63,7 @@ const NEVER: PeerState = PeerState {
 pub(super) enum Change {
     /// The node sent no heartbeat for an election timeout, or has restarted.
     Silent(u64),
-    /// A silent node sent a heartbeat.
+    /// An unresponsive node sent a heartbeat.
     Back(u64),
 }
 

@@ -45,8 +45,7 @@ impl ReplicaCopy {
         Self { leader_epoch: 0, last_index: 0, end_offset: 0, damage: Some(why), set_aside }
     }
 
-    /// Returns a sort key. Of two copies, the higher-ranked one has all the acknowledged entries of
-    /// the other.
+    /// Returns a sort key. A higher-ranked copy has every acknowledged entry of a lower-ranked one.
     pub(crate) fn rank(&self) -> (bool, u64, u64) {
         (self.damage.is_none(), self.leader_epoch, self.last_index)
     }

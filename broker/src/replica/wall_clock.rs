@@ -1,7 +1,8 @@
 //! Decides whether the wall clock can be trusted, since deletion by age is irreversible.
 //!
 //! The clock is compared with its own history and with other nodes' clocks. A real-time clock may
-//! be wrong until it is synchronized, and a restored machine's clock has stood still.
+//! be wrong until it is synchronized, and a restored machine's clock is behind by the time that it
+//! was suspended.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -95,7 +95,7 @@ pub(crate) struct Worker {
     pub(crate) ticks: u64,
     /// A copy of `ticks` for other threads.
     pub(crate) ticks_seen: Arc<AtomicU64>,
-    /// How many replicas were ever quarantined, for other threads.
+    /// The number of quarantines so far, readable by other threads.
     pub(crate) quarantines: Arc<AtomicU64>,
     /// Commit messages that have not been sent yet.
     pub(super) held: DelayedCommits,
@@ -116,7 +116,7 @@ impl Worker {
         due_at.saturating_sub(self.clock.monotonic())
     }
 
-    /// Runs one iteration over all queued inputs. On the worker's own thread (`ticks`), it also
+    /// Runs one iteration over all queued inputs. On the worker's own thread, it also
     /// ticks and applies retention.
     pub(crate) fn run_once(&mut self, may_sync: MaySync, ticks: bool) -> IterationResult {
         let mut inputs = std::mem::take(&mut self.inputs);

@@ -4,9 +4,9 @@
 //! request. Once all agree, it sleeps too. Any other input wakes a replica: a proposal, a message,
 //! or a change in the liveness of a member's node.
 //!
-//! Sleep is not a Raft state. Time merely stops for the replica, and it makes no new promises.
-//! Waking too often is therefore cheap, and only waking too late is harmful. Three independent
-//! events wake a follower whose leader has failed:
+//! Sleep is not a Raft state. The replica only stops ticking, and neither votes nor acknowledges
+//! anything new. Waking too often is therefore cheap, and only waking too late is harmful. Three
+//! independent events wake a follower whose leader has failed:
 //! - The leader's node is unreachable for an election timeout. Nodes send one heartbeat for all
 //!   their groups.
 //! - The connection to that node breaks.
@@ -59,7 +59,7 @@ pub(super) struct Quiescence {
     fingerprint: IdleFingerprint,
     /// Consecutive sleep requests that timed out.
     failures: u32,
-    /// How often the replica has fallen asleep or renewed its sleep.
+    /// The number of times that the replica has fallen asleep or renewed its sleep.
     sleeps: u64,
     /// The number of the current sleep request, so that stale agreements are ignored.
     round: u64,

@@ -32,11 +32,11 @@ pub(super) struct Group {
     pub(super) cut: BTreeSet<u64>,
     pub(super) answers: HashMap<u64, Result<CoreResponse, BrokerError>>,
     tokens: u64,
-    /// Batches that were acknowledged.
+    /// The number of acknowledged batches.
     pub(super) acknowledged: u64,
     /// Messages of this kind are lost.
     pub(super) lose: Option<MessageType>,
-    /// Messages that were sent.
+    /// The types of all sent messages.
     pub(super) sent: Vec<MessageType>,
     /// Restarts so far.
     boots: u64,

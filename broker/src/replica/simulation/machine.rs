@@ -171,7 +171,7 @@ impl PeerSender for Sent {
 }
 
 impl Running {
-    /// The replica.
+    /// Returns the replica's core.
     pub(super) fn core(&self) -> &Core {
         &self.worker.replicas[&GROUP].core
     }
@@ -676,7 +676,7 @@ struct Before {
     first_index: u64,
     last: (u64, Option<u64>),
     is_asleep: bool,
-    /// Its inbox was empty.
+    /// The worker's inbox was empty.
     is_alone: bool,
     /// The producer states, saved only for the `ReuseOffset` bug.
     producers: Option<Producers>,

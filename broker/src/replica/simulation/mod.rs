@@ -41,7 +41,7 @@ const SLICES_PER_SECOND: u64 = 100;
 const SPARE_MACHINES: u64 = 3;
 /// Ticks between two steps of a membership change.
 const TICKS_PER_STEP: u64 = 4;
-/// Lines of the trace that a failure shows.
+/// The number of trace lines in a failure report.
 const TRACE_LINES: usize = 80;
 
 /// The complete state of one run: machines, network, clients and oracle.
@@ -63,7 +63,7 @@ pub(super) struct World {
     /// The slice since which a majority has been healthy and connected, and its nodes as a bit set.
     healthy: (u64, u64),
     last_progress: u64,
-    /// The newest term in which there was a leader; it may be down by now.
+    /// The newest term that had a leader, which may have failed since.
     newest_term: u64,
     /// The end of the current idle period, at which the leader is paused.
     quiet_until: Option<u64>,

@@ -52,7 +52,7 @@ pub(super) struct View {
     log_start: u64,
     /// The state machine's applied index.
     applied: u64,
-    /// The term in which the replica was the leader at the last observation, if any.
+    /// The replica's term at the last observation, if it was the leader.
     leads_in: Option<u64>,
     is_new: bool,
     /// The replica's applied membership. `before` is the previous one, if it has just changed.

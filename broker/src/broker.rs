@@ -45,7 +45,7 @@ pub struct BrokerOptions {
     /// The highest feature level that the node advertises. Tests change it to imitate another
     /// version.
     pub feature_level: u32,
-    /// A hook that injects failures into client calls.
+    /// The fault injection hook, with which tests make client calls fail. `None` injects nothing.
     pub screen: Option<FaultHook>,
 }
 
@@ -301,7 +301,7 @@ impl Broker {
         self.http_address
     }
 
-    /// The node.
+    /// Returns the broker's cluster node.
     pub fn node(&self) -> &Node {
         &self.node
     }

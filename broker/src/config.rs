@@ -128,7 +128,7 @@ pub enum ConfigError {
     },
 }
 
-/// `node.*`
+/// `node.*`: the node's identity, data directory and seeds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeSection {
     /// The node's id; `None`: the id stored in the data directory, or else one that the cluster
@@ -144,7 +144,7 @@ pub struct NodeSection {
     pub shutdown_ms_max: u64,
 }
 
-/// `listen.*`
+/// `listen.*`: the listeners that every node has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenSection {
     /// The bind address of the default client listener.
@@ -249,7 +249,7 @@ pub struct InternalTlsSection {
     pub ca_file: Option<PathBuf>,
 }
 
-/// `raft.*`
+/// `raft.*`: heartbeat and election timing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftSection {
     /// Raft's clock tick, in milliseconds.
@@ -260,7 +260,7 @@ pub struct RaftSection {
     pub election_ticks: u32,
 }
 
-/// `cluster.*`
+/// `cluster.*`: replica moves, leader balancing and replica replacement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterSection {
     /// The maximum number of partitions whose replicas this node moves concurrently.
@@ -271,7 +271,7 @@ pub struct ClusterSection {
     pub replace_damaged: bool,
 }
 
-/// `topics.*`
+/// `topics.*`: topic defaults and retention checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicsSection {
     /// The default replication factor, capped at the number of nodes.
@@ -303,7 +303,7 @@ pub struct GroupsSection {
     pub members: u32,
 }
 
-/// `storage.*`
+/// `storage.*`: reserved disk space, scrubbing and compaction memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageSection {
     /// Disk space reserved for essential writes on a full disk, in bytes; 0 means none.
@@ -316,7 +316,7 @@ pub struct StorageSection {
     pub compaction_map_bytes: u64,
 }
 
-/// `limits.*`
+/// `limits.*`: limits on connections, memory, topics and partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LimitsSection {
     /// Open client connections of this node.
@@ -401,7 +401,7 @@ pub struct Config {
     pub groups: GroupsSection,
     /// Limits.
     pub limits: LimitsSection,
-    /// `storage.*`
+    /// `storage.*`: reserved disk space, scrubbing and compaction memory.
     pub storage: StorageSection,
     /// Metrics.
     pub metrics: MetricsSection,

@@ -178,7 +178,7 @@ pub enum BrokerError {
         /// The service.
         service: String,
     },
-    /// The instance received the request but did not reply in time.
+    /// The request timed out: the instance received it but did not reply in time.
     #[error("service '{service}' did not reply in time; it may have processed the request")]
     NoAnswer {
         /// The service.

@@ -592,12 +592,12 @@ impl Metrics {
     }
 }
 
-/// Records that went through this node since it started.
+/// The number of records that this node has handled since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Totals {
-    /// Acknowledged to publishers.
+    /// Records acknowledged to publishers.
     pub(crate) published: u64,
-    /// Sent to consumers.
+    /// Records sent to consumers.
     pub(crate) read: u64,
 }
 

@@ -57,7 +57,7 @@ pub(crate) struct Call {
     moments: Arc<Mutex<Vec<SpanEvent>>>,
 }
 
-/// A call that has ended.
+/// A completed call, ready for export.
 struct Span {
     call: Call,
     ended_ns: i64,

@@ -38,7 +38,7 @@ pub(super) struct LocalReplicas {
     repairing: Mutex<BTreeSet<GroupId>>,
     /// Monotonic time at which each unrepairable replica was last replaced.
     replaced: Mutex<LiteMap<GroupId, Duration>>,
-    /// See [`LocalReplicas::clean_index`].
+    /// The metadata index up to which the data of deleted topics has been removed from disk.
     clean_index: AtomicU64,
 }
 

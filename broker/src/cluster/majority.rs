@@ -57,7 +57,8 @@ fn is_given_up_for(
 }
 
 impl Node {
-    /// Handles `NodeService.GetMembers`.
+    /// Handles `NodeService.GetMembers`: reports the members of the requested Raft groups that this
+    /// node leads, and the node's own health.
     pub async fn members_of_led(&self, request: &GetMembersRequest) -> GetMembersResponse {
         let led = request.group_ids.iter().filter_map(|group| {
             let replica = self.replica(*group).filter(PartitionHandle::is_leader)?;

@@ -328,7 +328,7 @@ impl Node {
         self.engine().get(METADATA_GROUP).map_or(0, |replica| replica.status().leader_node)
     }
 
-    /// Handles `NodeService.GetFoundingState`.
+    /// Handles `NodeService.GetFoundingState`: returns this node's bootstrap and membership state.
     pub fn founding_state(
         &self,
         request: &internal::GetFoundingStateRequest,

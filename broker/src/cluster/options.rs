@@ -93,7 +93,7 @@ pub enum StartError {
     Config {
         /// The configuration key.
         key: &'static str,
-        /// What is wrong and how to fix it.
+        /// The problem and how to fix it.
         why: String,
     },
     /// Storage failed or is corrupt: exit code 1.
@@ -101,7 +101,7 @@ pub enum StartError {
     Storage {
         /// The data directory.
         data_dir: PathBuf,
-        /// What failed.
+        /// The storage error.
         source: StorageError,
     },
     /// A thread or socket could not be created: exit code 1.

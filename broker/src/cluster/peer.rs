@@ -222,7 +222,7 @@ pub trait PeerEvents: Send + Sync + 'static {
     fn deliver(&self, from: NodeId, batch: internal::PeerBatch);
     /// Reports that the stream to a peer broke or could not be opened.
     fn unreachable(&self, node: NodeId);
-    /// Reports that an established stream closed, which usually means that the peer's process
-    /// exited.
+    /// Reports that the peer disconnected: an established stream closed, which usually means that
+    /// the peer's process exited.
     fn broke(&self, node: NodeId);
 }

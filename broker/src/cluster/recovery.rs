@@ -137,7 +137,7 @@ impl Node {
         found
     }
 
-    /// Handles `NodeService.GetCopies`.
+    /// Handles `NodeService.GetCopies`: lists this node's copies of a Raft group's log.
     pub async fn copies_here(&self, group: GroupId) -> Vec<v1::ReplicaCopy> {
         let engine = self.engine().clone();
         let copies = self.off_thread(move || engine.copies(group)).await;
@@ -236,7 +236,7 @@ impl Node {
         assigned.ok_or_else(|| BrokerError::NotReady { why: "the topic was deleted".into() })
     }
 
-    /// Handles `NodeService.RecoverGroup`.
+    /// Handles `NodeService.RecoverGroup`: recovers a Raft group from this node's copy.
     pub async fn recover_here(&self, request: &RecoverGroupRequest) -> Result<(), BrokerError> {
         // Spawn a task, so that a caller's timeout cannot leave the replica locked and half
         // replaced.

@@ -34,9 +34,9 @@ pub(crate) struct SharedView {
     pub(crate) access: Arc<Access>,
     pub(crate) log_history: Arc<LogHistory>,
     pub(crate) leaders: Leaders,
-    /// See [`SharedView::led_by`].
+    /// The number of partitions that each node leads.
     led: LiteMap<NodeId, usize>,
-    /// See [`SharedView::copied`].
+    /// The public form of this view, built on first use.
     copied: OnceLock<Arc<ClusterView>>,
 }
 

@@ -92,7 +92,7 @@ impl PartitionView {
         placed.iter().map(|(_, node)| *node)
     }
 
-    /// Whether a replica was a member when the group was created.
+    /// Whether a replica is an initial member: one that the Raft group was created with.
     pub fn is_founding(&self, replica: ReplicaId) -> bool {
         self.joined_from == 0 || replica < self.joined_from
     }

@@ -1,8 +1,8 @@
-//! The table of configuration keys: name, default, accepted values, meaning, and how to read and
-//! write each.
+//! The table of configuration keys: each key's name, default, accepted values, parser and
+//! formatter.
 //!
-//! Owns: the one list that loading, `config print`, the nearest-key hint and the documentation test
-//! share. Never: where a value comes from.
+//! Loading, `config print`, the nearest-key hint and the documentation test all use this table.
+//! `sources` collects the values.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -25,11 +25,11 @@ use crate::net::url::redacted;
 pub(super) struct Key {
     /// `section.key`.
     pub(super) name: &'static str,
-    /// Accepted values, for people.
+    /// A human-readable description of the accepted values.
     pub(super) values: &'static str,
     /// Parses and stores a value. The error describes what is accepted.
     pub(super) set: fn(&mut Config, &str) -> Result<(), String>,
-    /// Writes the value as `set` would read it.
+    /// Formats the value in a form that `set` accepts.
     pub(super) get: fn(&Config) -> String,
 }
 
@@ -500,7 +500,7 @@ pub(super) fn defaults() -> Config {
     }
 }
 
-/// The key with this name.
+/// Looks up a key by name.
 pub(super) fn find(name: &str) -> Option<&'static Key> {
     KEYS.iter().find(|key| key.name == name)
 }
@@ -522,7 +522,7 @@ pub(super) fn listener_key(key: &str) -> Option<(ListenerProtocol, &str, &str)> 
     matches!(field, "bind" | "advertise" | "tls").then_some((protocol, name, field))
 }
 
-/// Sets one field of a named listener, which thereby exists.
+/// Sets one field of a named listener, and creates the listener if necessary.
 pub(super) fn set_listener(
     config: &mut Config,
     protocol: ListenerProtocol,
@@ -570,7 +570,7 @@ pub(super) fn show_tls(listener: &NamedListener) -> &'static str {
     if listener.is_plain { "off" } else { "auto" }
 }
 
-/// The known key that takes the fewest edits to get to.
+/// Returns the known key with the smallest edit distance to `key`.
 pub(super) fn nearest(key: &str) -> String {
     let patterns = ["listeners.NAME.bind", "listeners.NAME.advertise", "listeners.NAME.tls"];
     KEYS.iter()
@@ -605,8 +605,8 @@ fn edits(from: &str, to: &str) -> usize {
     row.last().copied().unwrap_or_default()
 }
 
-/// A number with optional underscores and a unit that fits the key. Binary sizes go with every key,
-/// as they always have.
+/// Parses a number with optional underscores and a unit that fits the key. For backward
+/// compatibility, every key accepts binary size units.
 fn parse_number<T>(key: &str, text: &str, range: std::ops::RangeInclusive<u64>) -> Result<T, String>
 where
     T: TryFrom<u64>,
@@ -629,7 +629,7 @@ fn second_of(first: &str, second: &str, text: &str) -> Result<bool, String> {
     }
 }
 
-/// Text that may be missing.
+/// Parses optional text; empty text is `None`.
 fn parse_text(text: &str) -> Option<String> {
     Some(text.trim().to_owned()).filter(|text| !text.is_empty())
 }
@@ -658,7 +658,7 @@ fn parse_auto(text: &str) -> Option<String> {
     }
 }
 
-/// An advertised address as it would be written.
+/// Formats an advertised address; the inverse of [`parse_auto`].
 pub(super) fn show_auto(value: &Option<String>) -> String {
     value.clone().unwrap_or_else(|| "auto".to_owned())
 }

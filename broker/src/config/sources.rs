@@ -1,7 +1,6 @@
-//! Where values come from: the file, the environment and the flags, each turned into plain
-//! assignments of text to keys.
+//! The configuration sources: the file, the environment and the flags.
 //!
-//! Owns: the flags, the environment's names, the file's shape. Never: what a key means.
+//! Each source is converted to assignments of text to keys. `keys` parses the values.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -11,10 +10,9 @@ use highwater_proto::{bounded, typed};
 
 use super::{ConfigError, Origin, keys};
 
-/// Prefix of the environment variables that are ours. Everything that begins with it must be a
-/// known key.
+/// Prefix of the broker's environment variables. Every variable with it must map to a known key.
 const ENVIRONMENT_PREFIX: &str = "HIGHWATER__";
-/// Ending of a variable that names a file which holds the value, for secrets.
+/// Suffix of a variable that holds the path of a file containing the value, for secrets.
 pub(super) const FILE_SUFFIX: &str = "_FILE";
 
 /// One value for one key.
@@ -163,7 +161,7 @@ fn from_environment(environment: Vec<(String, String)>) -> Result<Vec<Assignment
         };
         let origin = Origin::Environment(name.clone());
         let key_of = |tail: &str| tail.to_ascii_lowercase().replace("__", ".");
-        // A key whose own name ends like this holds a path, not what is in the file.
+        // If the key's own name ends in `_file`, its value is the path, not the file's content.
         let value_is_in_file =
             tail.strip_suffix(FILE_SUFFIX).filter(|_| keys::find(&key_of(tail)).is_none());
         let (tail, value) = match value_is_in_file {
@@ -183,7 +181,7 @@ fn from_environment(environment: Vec<(String, String)>) -> Result<Vec<Assignment
         };
         all.push(Assignment { key: key_of(tail), value, origin });
     }
-    // The environment has no order; errors should.
+    // Sort by key, so that errors are reported in a deterministic order.
     all.sort_by(|a, b| a.key.cmp(&b.key));
     Ok(all)
 }
@@ -243,7 +241,7 @@ fn from_file(path: &Path) -> Result<Vec<Assignment>, ConfigError> {
     Ok(all)
 }
 
-/// The same error without the line that it was found in.
+/// Strips the quoted source line, which may hold a secret, from a TOML error.
 fn without_content(error: &toml::de::Error) -> toml::de::Error {
     let text = error.to_string();
     let place = text.lines().next().filter(|line| line.starts_with("TOML parse error"));
@@ -251,7 +249,7 @@ fn without_content(error: &toml::de::Error) -> toml::de::Error {
     serde::de::Error::custom(format!("{place}: {}", error.message()))
 }
 
-/// One `[[listeners]]` table becomes `listeners.NAME.bind` and the other keys of that listener.
+/// Converts one `[[listeners]]` table to `listeners.NAME.bind` and that listener's other keys.
 fn named_listener(
     listener: &toml::Value,
     origin: &Origin,
@@ -273,8 +271,8 @@ fn named_listener(
     Ok(())
 }
 
-/// Tables become dotted keys, lists of text are joined with commas, everything else is written as
-/// text.
+/// Converts a TOML value to assignments. Tables become dotted keys, lists of strings are joined
+/// with commas, and other values are converted to text.
 fn flatten(
     key: &str,
     value: &toml::Value,

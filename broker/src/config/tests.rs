@@ -344,7 +344,7 @@ fn listener_that_requires_credentials_is_not_reported_as_open() {
     let tls = ["tls.cert_file=/c.pem", "tls.key_file=/k.pem"];
     let encrypted = load_set(&[&exposed[..], &tls].concat()).unwrap();
     assert!(encrypted.warnings().is_empty(), "{:?}", encrypted.warnings());
-    // `auth.initial` does not close a cluster that began open.
+    // `auth.initial` has no effect on a cluster that was bootstrapped with authorization off.
     assert!(encrypted.listener_warnings(false)[0].contains("without authentication"));
 }
 

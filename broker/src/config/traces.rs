@@ -9,7 +9,7 @@ use crate::net::url::{REDACTED, redacted};
 const RESERVED_HEADERS: [&str; 4] = ["content-length", "content-type", "host", "transfer-encoding"];
 
 /// Parses `name=value,name=value` with percent-encoded values, the format of
-/// `OTEL_EXPORTER_OTLP_HEADERS`. The error repeats no value.
+/// `OTEL_EXPORTER_OTLP_HEADERS`. The error never includes a value.
 pub(super) fn parse_headers(text: &str) -> Result<HeaderMap, String> {
     let mut headers = HeaderMap::new();
     for (index, pair) in text.split(',').enumerate().filter(|(_, it)| !it.trim().is_empty()) {
@@ -32,7 +32,7 @@ pub(super) fn show_headers(headers: &HeaderMap) -> String {
     pairs.join(",")
 }
 
-/// A rejected value of any key, as the error may repeat it.
+/// Redacts the secrets in a rejected value, so that an error can include it.
 pub(super) fn without_secrets(key: &str, value: String) -> String {
     match key {
         "traces.headers" => REDACTED.to_owned(),

@@ -50,7 +50,7 @@ impl Config {
     }
 }
 
-/// Names without a port, as `web.hosts` takes them.
+/// Parses `web.hosts`: comma-separated host names without a port.
 pub(super) fn parse_hosts(text: &str) -> Result<Vec<String>, String> {
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
     let named = text.split(',').map(|host| highwater_proto::typed::value(host).to_lowercase());

@@ -1,4 +1,4 @@
-//! The request fields that Kafka has an error code of their own for.
+//! The request fields for which Kafka has a specific error code.
 //!
 //! [`BrokerError::InvalidArgument`] carries its field as a string, which clients receive as the
 //! `field` metadata. This module is the only place that writes and parses those strings.

@@ -25,8 +25,8 @@ impl CapacityLimit {
         BrokerError::Overloaded { what: self.description(), limit }
     }
 
-    /// The inverse of [`Self::exceeded`]. The public error variant has no field for the kind of
-    /// limit, so its description serves as the tag, whatever its wording.
+    /// Returns the limit that `error` reports, if any. The public error variant has no field for
+    /// the kind of limit, so the description identifies it.
     pub(crate) fn of(error: &BrokerError) -> Option<Self> {
         let BrokerError::Overloaded { what, .. } = error else { return None };
         Self::ALL.into_iter().find(|limit| limit.description() == *what)

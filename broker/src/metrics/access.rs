@@ -16,7 +16,7 @@ struct RightLabels {
     right: &'static str,
 }
 
-/// The series.
+/// This module's counters and gauges.
 #[derive(Debug, Default)]
 pub(super) struct AccessSeries {
     denials: Family<RightLabels, Counter>,
@@ -63,7 +63,7 @@ impl Metrics {
         self.access.denials.get_or_create(&RightLabels { right }).inc();
     }
 
-    /// Whether the node rejects clients because its users and permissions may be outdated.
+    /// Sets whether the node rejects clients because its users and permissions may be outdated.
     pub(crate) fn set_access_unconfirmed(&self, is_unconfirmed: bool) {
         self.access.unconfirmed.set(i64::from(is_unconfirmed));
     }

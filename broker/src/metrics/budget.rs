@@ -6,7 +6,7 @@ use prometheus_client::registry::Registry;
 
 use super::{GaugeGuard, Metrics};
 
-/// The series.
+/// This module's counters and gauges.
 #[derive(Debug, Default)]
 pub(super) struct BudgetSeries {
     reserved_bytes: Gauge,

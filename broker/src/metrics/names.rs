@@ -74,13 +74,13 @@ pub struct GroupLag {
     pub group: String,
     /// The topic.
     pub topic: String,
-    /// Records that are not done, in all partitions.
+    /// Records that the group has not committed, summed over all partitions.
     pub records: u64,
     /// The age of the oldest of them; `None` if it could not be read.
     pub seconds: Option<f64>,
 }
 
-/// The topics that are counted.
+/// The traffic counters of all topics.
 #[derive(Debug)]
 pub(super) struct TopicSeries {
     by_name: Mutex<LiteMap<String, Arc<TopicTraffic>>>,

@@ -1,6 +1,4 @@
-//! OTLP over HTTP, in JSON.
-//!
-//! Owns: how spans are written. Never: keeps any.
+//! Encodes spans as JSON and sends them to a collector over OTLP/HTTP. `traces` queues them.
 
 use std::time::Duration;
 
@@ -12,7 +10,7 @@ use super::Span;
 use crate::net::url::split_credentials;
 use crate::net::{FetchError, Fetcher};
 
-/// The backoff before each retry, unless the collector names one.
+/// The backoff before each retry, unless the collector sends `Retry-After`.
 const BACKOFFS: [Duration; 3] =
     [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
@@ -20,11 +18,11 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 const RETRIABLE: [u16; 4] = [429, 502, 503, 504];
 /// The collector's URL path for spans, used if the configured address has no path.
 const PATH: &str = "/v1/traces";
-/// OTLP's numbers for "a server's side of a call" and "it failed".
+/// OTLP's enum values for the server span kind and the error status.
 const SERVER: u8 = 2;
 const ERROR: u8 = 2;
 
-/// A collector.
+/// Sends spans to one collector.
 pub(super) struct Exporter {
     fetcher: Fetcher,
     address: String,

@@ -92,6 +92,7 @@ const fn only(
     }
 }
 
+/// Marks a setting that Kafka has removed.
 const fn past(key: KafkaKey) -> KafkaKey {
     KafkaKey { default_value: None, ..key }
 }

@@ -37,15 +37,15 @@ const FAILURE_DELAY: Duration = Duration::from_secs(5);
 /// The maximum number of buckets, not counting those that a pending check uses.
 const BUCKETS_MAX: usize = 20_000;
 
-/// How a client proves its password. Separate queues keep clients that retry SCRAM from delaying
-/// the others.
+/// The mechanism by which a client presents its password. Separate queues keep clients that retry
+/// SCRAM from delaying the others.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) enum Method {
     Plain,
     Scram,
 }
 
-/// The check did not get its turn within [`WAIT_MAX`].
+/// The check was still queued after [`WAIT_MAX`].
 #[derive(Debug)]
 pub(crate) struct TooManyAttempts;
 
@@ -219,7 +219,7 @@ mod tests {
     }
 
     impl Node {
-        /// An attempt, unless it would have to wait.
+        /// Begins an attempt, or returns `None` if it would have to wait.
         fn try_begin(&self, user: &str, host: &str) -> Option<Attempt> {
             let begin = self.attempts.begin(&self.clock, Method::Plain, user, host);
             unconstrained(begin).now_or_never().map(Result::unwrap)

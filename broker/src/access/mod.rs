@@ -150,6 +150,6 @@ pub(crate) enum Resource<'a> {
     Topic(&'a str),
     /// A consumer group, or a service in the registry.
     Group(&'a str),
-    /// Everything else.
+    /// The cluster: everything that is not a topic or a group.
     Cluster,
 }

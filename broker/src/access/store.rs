@@ -55,7 +55,7 @@ impl Access {
         })
     }
 
-    /// The quota that is stored for exactly this user.
+    /// The user's own quota, without the fallback to the default quota.
     pub(crate) fn own_quota(&self, user: &str) -> Option<&Quota> {
         self.quotas.get(user)
     }
@@ -65,7 +65,7 @@ impl Access {
         self.quotas.iter().map(|(_, quota)| quota)
     }
 
-    /// Returns the empty state of a newly bootstrapped cluster.
+    /// Returns the empty state of a newly bootstrapped cluster. `is_on` enforces authorization.
     pub(crate) fn bootstrap(is_on: bool) -> Self {
         Self { state: is_on.then_some(AuthState::On), ..Self::default() }
     }

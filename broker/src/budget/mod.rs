@@ -1,7 +1,7 @@
 //! Node-wide limits on the memory and CPU time that go into decompressing and decoding records.
 //!
-//! A batch of a few kilobytes can decompress to 32 MiB, so its stored size says nothing about what
-//! it costs. See ADR 27.
+//! A batch of a few kilobytes can decompress to 32 MiB, so its stored size does not predict its
+//! cost. See ADR 27.
 
 mod cache;
 mod decompressor;

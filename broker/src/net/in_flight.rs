@@ -78,7 +78,7 @@ impl InFlight {
         self.connection.is_untouched()
     }
 
-    /// Waits until both limits have room.
+    /// Waits until `bytes` fit into both limits.
     pub(crate) async fn acquire(&self, bytes: usize) -> InFlightPermit {
         // Connection first, so that a connection at its own limit holds none of the node's budget.
         let connection = self.connection.acquire(bytes).await;

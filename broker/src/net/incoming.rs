@@ -67,17 +67,17 @@ pub(crate) struct ConnectionLimits {
 /// The state of a client connection, available in each request's extensions.
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
-    /// The limits on its produce bytes.
+    /// The limits on the connection's in-flight produce bytes.
     pub(crate) in_flight: Arc<InFlight>,
-    /// Its slot in the user's connection quota.
+    /// The connection's slot in the user's connection quota.
     pub(crate) slot: Arc<ConnectionSlot>,
     /// The peer's IP address, as text.
     pub(crate) host: Arc<str>,
     /// The user named in the client certificate.
     pub(crate) user: Option<Arc<str>>,
-    /// Whether it came through the admin socket in the data directory.
+    /// Whether the client connected through the admin socket in the data directory.
     pub(crate) is_socket: bool,
-    /// Whether it is safe from eavesdropping: encrypted, or local to the machine.
+    /// Whether the connection is safe from eavesdropping: encrypted, or local to the machine.
     pub(crate) is_private: bool,
     /// The password that was last verified on this connection.
     pub(crate) password: Arc<Mutex<Option<Fingerprint>>>,

@@ -138,7 +138,7 @@ impl Service {
         self.allocate_producer_id(principal).await
     }
 
-    /// [`Self::append`] without authorization.
+    /// Validates and queues a batch like [`Self::append`], but without authorization.
     pub(super) async fn enqueue(
         &self,
         in_flight: &InFlight,

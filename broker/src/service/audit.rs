@@ -30,7 +30,7 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 const STOP_FLUSH_MAX: Duration = Duration::from_secs(1);
 const IN_FLIGHT_BYTES: u64 = 4 << 20;
 
-/// A record of the topic.
+/// The JSON value of a record in the audit topic.
 #[derive(Debug, Serialize)]
 struct Entry<'a> {
     time_ms: i64,
@@ -56,7 +56,7 @@ impl Service {
         }
     }
 
-    /// Audits wrong credentials that `auth observe` let in as an anonymous caller.
+    /// Audits wrong credentials that `auth observe` accepted as an anonymous caller.
     /// `user` is the name that they claimed, if any.
     pub(crate) fn audit_tolerated_login(&self, user: &str, host: &str, call: &'static str) {
         if self.auth_state() == v1::AuthState::Observe {

@@ -50,13 +50,14 @@ pub(crate) struct AuditEvent {
     #[serde(skip)]
     category: Category,
     user: String,
-    /// The kind of credential.
+    /// The kind of credential. The field names are the JSON keys of an audit record.
     proof: &'static str,
     /// The client's address.
     from: String,
     /// The method as the metrics name it, or the protocol.
     call: &'static str,
     operation: &'static str,
+    /// The resource or user that the request applies to.
     on: String,
     allowed: bool,
     /// The request would succeed, but its response would leave the resource out.
@@ -244,7 +245,8 @@ impl AuditQueue {
         self.state.lock().queue.len()
     }
 
-    /// The next batch. It stays queued until [`AuditQueue::pop`], so a cancelled write loses nothing.
+    /// The next batch. It stays queued until [`AuditQueue::pop`], so a cancelled write loses
+    /// nothing.
     pub(super) fn peek(&self) -> Vec<(AuditEvent, Count)> {
         self.state.lock().queue.iter().take(BATCH_MAX).cloned().collect()
     }

@@ -47,8 +47,8 @@ impl Service {
         self.authorize_on_cluster(principal).await?.remove_node(node_id).await
     }
 
-    /// Lists the copies of a partition, or of the metadata if no topic is named, and recovers from
-    /// one if a node is named.
+    /// Lists the replicas of a partition, or of the metadata if no topic is named, and recovers
+    /// from one if a node is named.
     pub(crate) async fn recover(
         &self,
         principal: &Principal,

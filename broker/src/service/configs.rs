@@ -10,7 +10,8 @@ use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::error::{Argument, BrokerError};
 
-/// The broker settings that tools ask for, with the values that apply here. All are read-only.
+/// The broker settings that Kafka's tools request, with the values that apply here. All are
+/// read-only.
 const BROKER_CONFIG: &[(&str, &str, ValueKind)] = &[
     ("compression.type", "producer", ValueKind::Text),
     ("log.cleanup.policy", "delete", ValueKind::List),

@@ -90,7 +90,7 @@ pub(crate) struct Piece {
     pub(crate) is_lost: bool,
     /// Whether the partition can be read at `next` without waiting.
     pub(crate) has_more: bool,
-    /// The reservation for `records`.
+    /// The memory reservation for `records`.
     pub(crate) memory: Reservation,
 }
 

@@ -64,7 +64,7 @@ impl Service {
         self.partitions_of(&visible.cloned().collect::<Vec<_>>(), DescribeFor::Health).await
     }
 
-    /// [`Self::describe_topic`], with an empty configuration if `principal` may not see it.
+    /// Describes a topic, with an empty configuration if `principal` may not see the configuration.
     pub(super) async fn describe_permitted(
         &self,
         principal: &Principal,

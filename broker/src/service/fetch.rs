@@ -61,7 +61,7 @@ pub(crate) struct Chunk {
     pub(crate) record_count: u64,
     /// Whether it skips offsets whose records no longer exist.
     pub(crate) has_gaps: bool,
-    /// The reservation for the decompressed records. Keep it until they are sent.
+    /// The reservation for the decompressed records. Hold it until they are sent.
     pub(crate) memory: Reservation,
 }
 
@@ -77,7 +77,7 @@ impl Chunk {
     }
 }
 
-/// A response, and the reservation that covers its records. Keep the reservation until they are
+/// A response, and the reservation that covers its records. Hold the reservation until they are
 /// sent.
 pub(crate) type Fetched = (v1::FetchResponse, Reservation);
 
@@ -230,8 +230,8 @@ impl Service {
         self.while_authorized(principal, Right::Consume, topic, fetching).await?
     }
 
-    /// Fetches within the principal's quota. It holds no credit while it waits for records, and no
-    /// records while it waits for a credit.
+    /// Fetches within the principal's quota. It holds no prepaid quota while it waits for records,
+    /// and no records while it waits for quota.
     async fn fetch_metered(
         &self,
         principal: &Principal,

@@ -10,7 +10,7 @@ use crate::cluster::{GroupId, METADATA_GROUP};
 use crate::metrics::{ReplicaFigures, ScrapeFigures};
 use crate::replica::PartitionHandle;
 
-/// Topic name under which the metadata group is shown.
+/// The `topic` label of the metadata group's metrics.
 const METADATA_TOPIC: &str = "__metadata";
 
 /// A partition's metric labels, and its target number of replicas.

@@ -1,7 +1,7 @@
 //! Lists, describes and deletes consumer groups on behalf of a caller.
 //!
 //! Coordinators report everything. The node that the caller is connected to checks the permissions
-//! and removes hidden topics, so this also holds while other nodes run an older version.
+//! and removes hidden topics, so the filtering also works while other nodes run an older version.
 
 use highwater_proto::coverage::Coverage;
 use highwater_proto::v1;

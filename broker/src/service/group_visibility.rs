@@ -1,4 +1,4 @@
-//! Removes the topics that a caller may not see from what a consumer group reports.
+//! Removes the topics that a caller may not see from the description of a consumer group.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! Facts about this node and its peers that every authenticated client may know.
+//! Information about this node and its peers that every authenticated client may know.
 //!
 //! Nothing here depends on topics, groups or users, so nothing here takes a principal.
 

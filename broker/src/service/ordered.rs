@@ -104,7 +104,7 @@ mod tests {
         let first = ticket(&mut ordered, "a");
         assert!(ready(&mut ordered).is_empty());
         let second = ticket(&mut ordered, "a");
-        // The earlier one wakes after the later one was added, as on a real stream.
+        // The first future wakes after the second was added, as on a real stream.
         second.send(2).unwrap();
         first.send(1).unwrap();
         assert_eq!(ready(&mut ordered), [1, 2]);

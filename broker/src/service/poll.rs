@@ -172,7 +172,7 @@ impl Service {
         poll
     }
 
-    /// Like [`Self::fill`], but acquires a quota credit for each read.
+    /// Like [`Self::fill`], but prepays quota for each read.
     async fn fill_metered(
         &self,
         principal: &Principal,
@@ -198,8 +198,8 @@ impl Service {
                 || left.is_zero()
                 || tokio::time::timeout(left, poll.wait_for_any()).await.is_err()
             {
-                // A short wait may only mean that another read had not settled its credit yet. Do
-                // not report that as throttling.
+                // A short wait may only mean that another read had not returned its unused quota
+                // yet. Do not report that as throttling.
                 return (poll, Throttle { waited: Duration::ZERO, ..throttle }.hold().await);
             }
         }
@@ -368,8 +368,8 @@ impl Reading {
         self.polled.log_start_offset = self.handle.log_start_offset();
     }
 
-    /// Whether everything was read. A read stops short at a size limit and at the end of the
-    /// compacted part; the client then fetches again immediately.
+    /// Whether the read has reached the high watermark. A read stops short at a size limit and at
+    /// the end of the compacted part; the client then fetches again immediately.
     fn is_waiting(&self) -> bool {
         !self.is_redirected() && self.next_offset >= self.polled.high_watermark
     }

@@ -61,7 +61,7 @@ pub(crate) struct Page {
     pub(crate) lost: Vec<(u32, i64, i64)>,
     /// Whether the scan has reached the current end in its direction.
     pub(crate) is_over: bool,
-    /// The reservation for `records`. Keep it until they are sent.
+    /// The memory reservation for `records`. Hold it until they are sent.
     pub(crate) memory: Reservation,
 }
 

@@ -1,4 +1,4 @@
-//! The state of a Subscribe stream: reads many partitions in turn while the client has credit.
+//! The state of a Subscribe stream: reads many partitions round-robin while the client has credit.
 //!
 //! The protocol layer awaits [`Subscription::due`] alongside its client's requests, passes the
 //! result to [`Subscription::advance`], and sends every [`Subscription::next_event`] before it does
@@ -56,7 +56,7 @@ type CanReach = Box<dyn Fn(NodeId) -> bool + Send>;
 pub(crate) enum Event {
     /// Reading of a partition has started. The protocol layer fills in `broker`.
     Assigned(v1::Assigned),
-    /// Records, and the reservation to keep until they are sent.
+    /// Records, and the memory reservation to hold until they are sent.
     Batch(v1::FetchedBatch, Reservation),
     Heartbeat,
     /// This stream no longer reads a partition.
@@ -434,7 +434,7 @@ impl Subscription {
         let Some(cursor) = self.cursors.get(&cursor_id) else { return };
         let mut chunk = match outcome {
             Ok(chunk) => chunk,
-            // No memory became free. The stream's other partitions get a turn before the retry.
+            // No memory became free. The stream's other partitions are read before the retry.
             Err(BrokerError::Overloaded { .. }) => return self.ready.push_back(cursor_id),
             Err(error) => return self.end(cursor_id, error.into()),
         };
@@ -511,7 +511,7 @@ impl Subscription {
         if groups.is_empty() {
             return;
         }
-        // Clients give up on a silent follower sooner than on a leader, because they can read
+        // Clients time out sooner on an idle follower than on a leader, because they can read
         // elsewhere.
         self.send(Event::Heartbeat);
         if self.sync_check.is_none() {

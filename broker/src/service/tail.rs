@@ -2,7 +2,7 @@
 //!
 //! Waiting and reading are separate steps. All partitions wait concurrently, which holds no
 //! records, and only one is read at a time. A reader that stops polling therefore holds nothing but
-//! the piece that it took last.
+//! the slice that it received last.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ pub(crate) struct Tail {
     waiting: FuturesUnordered<BoxFuture<'static, u32>>,
 }
 
-/// Why a piece is read.
+/// The purpose of a read.
 #[derive(Clone, Copy)]
 enum Purpose {
     /// For the client, within its quota.
@@ -87,7 +87,7 @@ impl Service {
 }
 
 impl Tail {
-    /// The position after all pieces that were returned.
+    /// The position after all slices that were returned.
     pub(crate) fn cursor(&self) -> &Cursor {
         &self.cursor
     }

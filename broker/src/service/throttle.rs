@@ -1,8 +1,8 @@
 //! Delays requests to keep each user within its rate limits on this node.
 //!
 //! A request waits before it takes any memory or permit that users share, and before it has any
-//! effect. A write is charged its size. A read gets a [`Credit`], is cut to that size, and settles
-//! the difference.
+//! effect. A write is charged its size. A read gets a [`Credit`], is cut to that size, and is then
+//! charged for the bytes that it actually used.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -70,7 +70,7 @@ impl Credit {
         self.grant.as_ref().map(|(_, grant)| grant.amount)
     }
 
-    /// The part of `wanted` that this credit covers.
+    /// The part of `wanted` that the prepaid amount covers.
     pub(super) fn cap(&self, wanted: u64) -> u64 {
         self.amount().map_or(wanted, |amount| amount.min(wanted))
     }
@@ -137,8 +137,8 @@ impl Service {
         }
     }
 
-    /// Waits until `principal` may send a body. If its size is unknown, the credit is a deposit to
-    /// settle once the body has been read; otherwise settling it does nothing.
+    /// Waits until `principal` may send a body. If its size is unknown, the result is a deposit to
+    /// reconcile once the body has been read; otherwise reconciling it does nothing.
     pub(super) async fn prepay_body(
         &self,
         principal: &Principal,
@@ -153,7 +153,7 @@ impl Service {
         }
     }
 
-    /// Waits until `principal` may read. Do not wait for new records while holding the credit,
+    /// Waits until `principal` may read. Do not wait for new records while holding the result,
     /// because that could starve the user's other readers.
     pub(super) async fn read_credit(
         &self,
@@ -190,7 +190,7 @@ impl Service {
         Ok(self.settle(credit, || amount).hold().await)
     }
 
-    /// Adjusts a credit's charge to the amount that was used.
+    /// Adjusts a prepaid charge to the amount that was used.
     pub(super) fn settle(&self, mut credit: Credit, used: impl FnOnce() -> u64) -> Throttle {
         let waited = credit.waited;
         let Some((bucket, grant)) = credit.grant.take() else {

@@ -72,7 +72,7 @@ impl TokenBucket {
         }
     }
 
-    /// Queues a request unless it is already queued, and returns its grant if its turn has come.
+    /// Queues a request unless it is already queued, and returns its grant if it has one.
     /// Otherwise the caller polls again after the returned time, or when `waker` is woken.
     pub(super) fn poll(
         &mut self,

@@ -38,7 +38,7 @@ impl TopicCreation<'_> {
         self.service.is_allowed(self.principal, Operation::DESCRIBE_CONFIGS, topic)
     }
 
-    /// Validates the topic without creating it, and returns what it would be. The ID is empty.
+    /// Validates the topic without creating it, and returns its summary. The ID is empty.
     pub(crate) fn plan(&self, topic: NewTopic) -> Result<v1::TopicSummary, BrokerError> {
         let NewTopic { partitions, replication_factor, config } = self.normalized(topic)?;
         let replicas =

@@ -15,7 +15,7 @@ use crate::access::{Principal, Resource};
 use crate::cluster::{self, Node, TopicView, topic_config};
 use crate::error::{Argument, BrokerError};
 
-/// A topic as lists show it.
+/// Returns a topic's entry in a topic list.
 pub(crate) fn summary(topic: &TopicView) -> v1::TopicSummary {
     v1::TopicSummary {
         name: topic.name.clone(),

@@ -207,7 +207,8 @@ impl Service {
         Ok(cluster.routing(topics, address_of))
     }
 
-    /// [`Self::routing_metadata`] now and after every change; a slow reader gets only the latest.
+    /// Streams [`Self::routing_metadata`] now and after every change; a slow reader gets only the
+    /// latest.
     ///
     /// The stream ends once a named topic becomes hidden, because omitting it would report a
     /// deletion.

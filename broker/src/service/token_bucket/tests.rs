@@ -29,7 +29,7 @@ struct Behavior {
     batch_ms: u64,
     /// A reader takes as many batches as fit into its grant, and at least one.
     is_reader: bool,
-    /// The time from a grant to its settlement.
+    /// The time from a grant until the client reports its usage.
     work_ms: u32,
     /// It cancels a request after this long, and sends another.
     timeout_ms: Option<u32>,

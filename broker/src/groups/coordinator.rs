@@ -108,7 +108,7 @@ impl Groups {
         &self.inner.deps.options
     }
 
-    /// Joins a member to a group; `returns` is set if it was a member before. The receiver yields
+    /// Joins a member to a group; `returns` is set for a former member. The receiver yields
     /// the coordinator's messages, and closes when this node stops coordinating the group.
     pub(crate) async fn join(
         &self,

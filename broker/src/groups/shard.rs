@@ -74,9 +74,9 @@ pub(super) struct Shard {
     pending_responses: Vec<PendingResponse>,
     /// The view for the current iteration, fixed so that all of its commands see the same topics.
     view: Arc<SharedView>,
-    /// The metadata index up to which topic changes have been applied. `seen` is the highest such
-    /// index stored in the offsets topic.
+    /// The metadata index up to which topic changes have been applied.
     applied_index: u64,
+    /// The highest `applied_index` that is stored in the offsets topic.
     seen: u64,
     expires_at: Duration,
     /// When the last committed write was started. No other coordinator had taken over by then.
@@ -196,7 +196,7 @@ impl Shard {
         let now = self.now();
         for (name, value) in values {
             let empty_for = Duration::from_millis(value.empty_for_ms);
-            // The old coordinator may have renewed sessions for up to `PROOF_AGE_MAX` longer.
+            // The old coordinator may have kept renewing sessions for `PROOF_AGE_MAX`.
             let group = records::restore(now + PROOF_AGE_MAX, value);
             self.groups.entry(name).or_default().restored(now, group, empty_for);
         }
@@ -444,8 +444,8 @@ impl Shard {
                 limit,
             });
         }
-        // Each record raises a group's epoch by at most one, so the log position is at least every
-        // epoch of an earlier group of this name.
+        // Each record raises a group's epoch by at most one, so no earlier group of this name
+        // reached an epoch above the log position.
         let epoch = self.handle.high_watermark() + self.outcome.records.len() as u64;
         let new = || GroupState::new(Group::new(epoch));
         Ok(self.groups.entry(name.to_owned()).or_insert_with(new))
@@ -492,8 +492,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Runs `act` if `ticket` is the member's current stream. The effects of all joins and leaves
-    /// are applied together at the end of the iteration.
+    /// Runs `act` if `ticket` is the member's current stream. The effects of all joins and
+    /// leaves are applied together at the end of the iteration.
     fn with_member(&mut self, ticket: &MemberSession, act: impl FnOnce(&mut GroupState, &str)) {
         let Some(state) = self.groups.get_mut(&ticket.group) else { return };
         if state.is_current(&ticket.member_id, ticket.session) {

@@ -212,7 +212,8 @@ impl TokenCheck<'_> {
         Ok(Progress::Authenticated(principal, last_token))
     }
 
-    /// `authzid NUL user NUL password` (RFC 4616). The password may be one of the user's API keys.
+    /// Verifies a PLAIN token: `authzid NUL user NUL password` (RFC 4616). The password may be one
+    /// of the user's API keys.
     async fn plain(&mut self, token: &str) -> Result<Principal, BrokerError> {
         if !self.kafka.accepts_secrets {
             return Err(rejected(format!("{TLS_REQUIRED}; or log in with SCRAM")));
@@ -225,7 +226,8 @@ impl TokenCheck<'_> {
         self.kafka.service.identify_user(self.connection, user, password).await
     }
 
-    /// A GS2 header, then `key=value` fields that each end with byte 1 (RFC 7628, 3.1).
+    /// Verifies an OAUTHBEARER token: a GS2 header, then `key=value` fields that each end with
+    /// byte 0x01 (RFC 7628, 3.1).
     async fn oauth_bearer(&self, token: &str) -> Result<Principal, BrokerError> {
         if !self.kafka.accepts_secrets {
             return Err(rejected(TLS_REQUIRED));

@@ -59,7 +59,7 @@ pub(crate) struct Kafka {
     caller: Principal,
     /// The listener's name, which selects the addresses advertised to its clients.
     listener: String,
-    /// Replaced together with `caller`.
+    /// The state cached for `caller`, which is reset when the caller changes.
     session: Arc<Session>,
     /// Whether the connection may carry passwords and tokens.
     accepts_secrets: bool,
@@ -75,9 +75,9 @@ struct Session {
 /// Per-connection client state.
 struct Client {
     host: Arc<str>,
-    /// Its slot in the user's connection quota.
+    /// The connection's slot in the user's connection quota.
     slot: Arc<ConnectionSlot>,
-    /// Limits its publishes in flight.
+    /// Limits the connection's publishes in flight.
     in_flight: Arc<InFlight>,
     sequences: sequences::Sequences,
 }

@@ -1,8 +1,8 @@
 //! The next unacknowledged sequence number of each producer and partition on one connection.
 //!
 //! A partition that may have forgotten a producer accepts any first sequence number. If it
-//! accepted a batch that was pipelined behind a rejected one, the client would count both as
-//! delivered. Only the connection sees both batches, so it vetoes the second one.
+//! accepted a batch that was pipelined after a rejected one, the client would count both as
+//! delivered. Only the connection sees both batches, so it flags the second for rejection.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 /// node since, which this connection never learns.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(30);
 /// The limit on producer and partition pairs tracked per connection. Batches of further pairs are
-/// never vetoed.
+/// never flagged.
 const TRACKED_MAX: usize = 4_096;
 
 #[derive(Debug, Default)]

@@ -71,9 +71,9 @@ async fn serve(
     Ok(Response::new(responses))
 }
 
-/// How a stream ends.
+/// The reason that a stream ended.
 enum Ended {
-    /// With an error for the instance.
+    /// An error occurred, and must be sent to the instance.
     Failed(Status),
     /// The instance finished or disconnected.
     Normally,

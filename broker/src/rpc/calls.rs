@@ -1,8 +1,8 @@
 //! Routes gRPC method paths to handlers, and decodes and encodes their messages.
 //!
-//! tonic's generated servers instantiate the whole call machinery, and a `Send` proof for the
-//! broker, per method: checking this crate took 19 s instead of 11. Here only the message code is
-//! per method.
+//! tonic's generated servers instantiate the whole call machinery for each method, and make the
+//! compiler check each time that the broker is `Send`: `cargo check` of this crate took 19 s
+//! instead of 11. Here only message encoding and decoding is instantiated per method.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -37,7 +37,7 @@ pub(super) type CallHandler = Arc<Call>;
 pub(super) struct Calls {
     bytes_max: usize,
     by_path: HashMap<&'static str, Box<Call>>,
-    /// Callers also add the methods that generated tonic servers handle.
+    /// The method table. Callers also add the methods that generated tonic servers handle.
     pub(super) methods: Methods,
 }
 

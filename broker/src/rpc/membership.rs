@@ -58,11 +58,11 @@ pub(super) fn serve(
     Box::pin(ReceiverStream::new(responses))
 }
 
-/// How a stream ends.
+/// The reason that a stream ended.
 enum Ended {
-    /// With an error for the client.
+    /// An error occurred, and must be sent to the client.
     Failed(Status),
-    /// The client has left.
+    /// The client finished or disconnected.
     Gone,
 }
 

@@ -14,7 +14,7 @@ pub(super) enum Admission {
     /// Authentication, and a request quota that delays the call only briefly, because the call
     /// keeps a group membership or a lease alive.
     Session,
-    /// Nothing: load balancers have no credentials, and a busy user must not fail health checks.
+    /// No checks: load balancers have no credentials, and a busy user must not fail health checks.
     Open,
 }
 

@@ -104,7 +104,7 @@ struct Http2Limits {
 }
 
 impl Http2Limits {
-    /// For health and metrics, whose requests have no body.
+    /// The limits for the health and metrics endpoints, whose requests have no body.
     const PAGES: Self = Self {
         streams_max: 200,
         stream_window_bytes: WINDOW_BYTES_MIN,
@@ -248,7 +248,7 @@ impl Servers {
         let handler =
             self.with_forwarded_admin_calls(calls.into_handler(Routes::default()), in_flight);
         let sockets = from_nodes(socket, metrics, self.tls.nodes, HTTP2);
-        // There are few nodes, and what they send is never left unread for long.
+        // Use the largest windows: there are few nodes, and their messages are read promptly.
         let limits = Http2Limits::new(self.service.config.limits.streams_per_connection, None);
         serve(sockets, handler, limits, self.service.tasks.clone(), self.closing).await;
     }

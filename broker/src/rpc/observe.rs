@@ -21,7 +21,7 @@ use crate::env::Clock;
 use crate::metrics::Metrics;
 use crate::traces::{self, Traces};
 
-/// Counts calls.
+/// Records metrics and traces for gRPC calls.
 #[derive(Clone)]
 pub(super) struct Observer {
     pub(super) metrics: Arc<Metrics>,

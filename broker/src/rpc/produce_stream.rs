@@ -29,7 +29,7 @@ use crate::service::{BatchOrigin, Ordered, PublishCache, Throttle};
 /// reading its requests.
 const QUEUED_MAX: usize = 1_024;
 
-/// How long batches that were in flight at the goodbye are still read and rejected.
+/// How long the broker keeps reading and rejecting batches after it has sent `Goodbye`.
 const GOODBYE_LINGER: Duration = Duration::from_secs(1);
 
 /// The unit of ordering: a topic and partition.
@@ -191,7 +191,7 @@ impl Reader {
         self.send(Queued::Pending(lane, response.boxed())).await;
     }
 
-    /// Sends the goodbye, then rejects batches still in flight, so the client knows that they were
+    /// Sends `Goodbye`, then rejects batches still in flight, so the client knows that they were
     /// not written.
     async fn send_goodbye(&self, inbound: &mut Streaming<v1::ProduceStreamRequest>) {
         let message = "this node is shutting down; follow the new leaders".to_owned();

@@ -19,7 +19,7 @@ pub(super) struct HealthReporter {
 }
 
 impl HealthReporter {
-    /// The empty name stands for the broker as a whole.
+    /// Whether the service exists. The empty name stands for the broker as a whole.
     fn has(&self, service: &str) -> bool {
         service.is_empty() || self.services.contains(service)
     }

@@ -63,11 +63,11 @@ pub(super) fn serve(
     response
 }
 
-/// Why a stream ends other than by a drain.
+/// The reason that a stream ended without being drained.
 enum Ended {
-    /// With an error for the client.
+    /// An error occurred, and must be sent to the client.
     Failed(Status),
-    /// The client has left.
+    /// The client finished or disconnected.
     Gone,
 }
 

@@ -37,7 +37,7 @@ fn render_within(
     Ok(out)
 }
 
-/// Keeps the first `bytes_max` bytes, and counts all of them.
+/// A writer that stores up to `bytes_max` bytes, and counts all bytes written.
 struct Rendered {
     text: Vec<u8>,
     bytes: usize,

@@ -60,7 +60,7 @@ pub(crate) fn serve_http1(
 /// A socket whose writes fail once the peer has read nothing for too long.
 struct WriteTimeoutSocket {
     socket: Socket,
-    /// Runs while a write is blocked.
+    /// The timer that runs while a write is blocked.
     stuck: Option<Pin<Box<tokio::time::Sleep>>>,
 }
 

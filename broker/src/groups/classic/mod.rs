@@ -220,7 +220,7 @@ impl<W> ClassicGroup<W> {
         }
     }
 
-    /// Handles `JoinGroup`. `gather` is the initial rebalance delay of an empty group. Returns
+    /// Handles `JoinGroup`. `gather` delays the first rebalance of an empty group. Returns
     /// false if the group is full.
     pub(crate) fn join(
         &mut self,

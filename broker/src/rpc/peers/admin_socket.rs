@@ -229,13 +229,14 @@ fn relay_body(node: NodeId, body: Body, closing: watch::Receiver<bool>) -> Body 
     Body::new(StreamBody::new(frames))
 }
 
-/// The call did not reach `node`, so it had no effect.
+/// Builds the status for a call that did not reach `node`, and so had no effect.
 fn not_forwarded(node: NodeId, why: &str) -> Status {
     let why = format!("cannot forward the call to node {node}: {why}");
     to_status(&BrokerError::NotReady { why })
 }
 
-/// The call may have taken effect. Without error details, clients treat this as a lost connection.
+/// Builds the status for a call that may have taken effect. It has no error details, so clients
+/// treat it as a lost connection.
 fn interrupted(node: NodeId, why: &str) -> Status {
     Status::unavailable(format!("the call to node {node} was interrupted: {why}"))
 }

@@ -27,7 +27,7 @@ use crate::rpc::{
 /// The timeout for connecting, and again for the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The nodes that are known to be at an address.
+/// Looks up the nodes that are expected at an address.
 pub(super) type NodesAt = Box<dyn Fn(&str) -> Vec<NodeId> + Send + Sync>;
 
 /// The only connector type, because tonic instantiates an HTTP/2 client for each. It is passed to

@@ -45,7 +45,7 @@ pub(crate) struct GrpcPeerCalls {
 /// The node whose certificate the peer must present.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Expected {
-    /// The node known to be at the address, if any.
+    /// The node that the cluster metadata lists at the address, if any.
     Known,
     /// Any node, for calls that discover which one is there.
     Any,

@@ -2,7 +2,7 @@
 //!
 //! Workers publish failed events to `GROUP.dead-letter`, with the reason and the origin in headers.
 //! A requeued event is published to its original topic with those headers, which make the workers
-//! of other groups skip it. "Requeue all" commits its progress as a group's offsets, so that a
+//! of other groups skip it. "Requeue all" commits its position as a group's offsets, so that a
 //! second click does not repeat it.
 
 use std::sync::Arc;
@@ -28,7 +28,7 @@ const RETURNED_MAX: usize = 2_000;
 /// Events requeued between commits. If a batch is interrupted, the next click requeues it again.
 const RETURNED_AT_ONCE: usize = 50;
 
-/// Where a dead letter came from, and why it failed.
+/// A dead letter's original position and failure reason.
 #[derive(Debug, PartialEq)]
 pub(super) struct Origin {
     pub(super) topic: String,

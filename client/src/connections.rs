@@ -60,7 +60,7 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// idle connections and the TLS handshake.
 const TCP_KEEPALIVE_RETRIES: u32 = 3;
 /// The most long-lived streams on one connection. Brokers allow 1,024 and proxies often 100, and
-/// unary calls need room too.
+/// unary calls count towards that limit too.
 const STREAMS_MAX: usize = 64;
 
 /// The client's name and version, as sent to brokers.
@@ -284,7 +284,8 @@ impl Connections {
             _ if address.starts_with(SOCKET) => Endpoint::from_shared(address.to_owned())?,
             None => Endpoint::from_shared(format!("http://{address}"))?,
             Some(tls) => {
-                // Without its own timeout, the handshake would wait forever for a silent peer.
+                // Without its own timeout, the handshake would wait forever for an unresponsive
+                // peer.
                 let tls = tls.clone().timeout(self.connect_timeout);
                 Endpoint::from_shared(format!("https://{address}"))?.tls_config(tls)?
             }

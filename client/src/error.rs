@@ -100,6 +100,9 @@ pub struct LeaderHint {
 
 /// An error from a broker or the connection: the status of a failed call, or the failure of one
 /// batch in a stream.
+///
+/// Despite its name, it also covers timeouts and lost connections, after which the request may have
+/// taken effect. Check [`Refusal::may_have_been_written`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message} ({reason})")]
 pub struct Refusal {
@@ -374,7 +377,7 @@ pub enum ConnectError {
         /// A description of the problem and how to fix it.
         why: String,
     },
-    /// A broker rejected the credentials.
+    /// Authentication failed: the credentials are missing, wrong or no longer valid.
     #[error("authentication failed: {0}")]
     NotLetIn(Refusal),
     /// No address responded in time.
@@ -382,7 +385,7 @@ pub enum ConnectError {
     Unreachable {
         /// The connect timeout.
         after: Duration,
-        /// The last error from each address.
+        /// Each address that was tried, with its last error.
         attempts: Vec<(String, Refusal)>,
     },
     /// The call was made outside a Tokio runtime.
@@ -441,7 +444,7 @@ pub enum SendError {
         /// The last error before the timeout, if any.
         last: Option<Refusal>,
     },
-    /// The broker lost track of this producer's sequence, and an earlier attempt may have been
+    /// The broker lost this producer's sequence numbers, and an earlier attempt may have been
     /// written. Sending the event again could duplicate it.
     #[error(
         "the broker lost this producer's sequence numbers: {refusal}; the event may have been written"

@@ -87,6 +87,7 @@ struct State {
     rotation: usize,
     /// The index of the first node in sticky order. It is random, to spread clients over the nodes.
     sticky: usize,
+    /// When each unresponsive address last failed.
     failed: HashMap<Arc<str>, Instant>,
 }
 
@@ -323,11 +324,13 @@ impl Metadata {
 /// The responses collected during one refresh.
 #[derive(Debug, Default)]
 struct Tally {
+    /// Whether any address, including a bootstrap alias, does not know the topic.
     has_unknown: bool,
     /// The number of nodes that do not know the topic.
     unknown: usize,
     /// For each id that differs from the cached one, the number of nodes that report it.
     others: HashMap<String, usize>,
+    /// The last response whose topic id differs from the cached one.
     another: Option<v1::TopicMetadata>,
     last_error: Option<Refusal>,
 }

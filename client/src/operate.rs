@@ -57,13 +57,15 @@ pub struct ReplicaCopy {
     pub last_index: u64,
     /// The log end offset; 0 for metadata.
     pub end_offset: i64,
-    /// Whether the copy was set aside when another replica replaced it.
+    /// Whether the copy was taken out of service, but kept on disk, when another replica replaced
+    /// it.
     pub is_set_aside: bool,
     /// Why the copy is unusable; empty if it is usable.
     pub damage: String,
 }
 
-/// The Raft group that [`Admin::copies`] and [`Admin::recover`] operate on.
+/// The target of a recovery: the Raft group that [`Admin::copies`] and [`Admin::recover`] operate
+/// on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Lost<'a> {

@@ -118,6 +118,7 @@ pub(crate) struct Driver {
     streams: HashMap<u64, BrokerStream>,
     by_address: HashMap<Arc<str>, u64>,
     next_stream: u64,
+    /// The backoff and next retry time of each address whose stream failed.
     avoided: HashMap<Arc<str>, (Backoff, Instant)>,
     refresher: Refresher,
     validations: Validations,

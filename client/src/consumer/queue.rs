@@ -100,7 +100,7 @@ impl ByteBudget {
     }
 }
 
-/// The application's progress in one partition.
+/// The application's read position in one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ReadState {
     /// The next offset to yield.

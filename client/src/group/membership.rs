@@ -285,7 +285,7 @@ impl Membership {
                 self.begin(partition, held.topic_id.clone(), start, generation);
             }
         }
-        // Removing partitions may have made room for more events.
+        // Removing partitions may have brought `unacked` below the limit.
         state.wake();
         drop(state);
         self.changed.notify_one();

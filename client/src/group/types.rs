@@ -75,7 +75,7 @@ pub struct GroupDescription {
     pub epoch: u64,
     /// The coordinator's node id.
     pub coordinator: u64,
-    /// Its members.
+    /// The group's members.
     pub members: Vec<GroupMember>,
     /// Its partitions, by topic and number.
     pub partitions: Vec<GroupPartition>,
@@ -91,9 +91,9 @@ impl GroupDescription {
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMember {
-    /// Its id.
+    /// The member's id.
     pub member_id: String,
-    /// Its static id; empty if it has none.
+    /// The member's static id; empty if it has none.
     pub static_id: String,
     /// The client id that the member reported.
     pub client_id: String,

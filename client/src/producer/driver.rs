@@ -67,7 +67,7 @@ pub(crate) struct Driver {
     streams: HashMap<u64, BrokerStream>,
     by_address: HashMap<Arc<str>, u64>,
     next_stream: u64,
-    /// Addresses that could not be reached, and when to try them again.
+    /// The backoff and next retry time of each address that could not be reached.
     avoided: HashMap<Arc<str>, (Backoff, Instant)>,
     /// The partition and stream of each request in flight.
     requests: HashMap<u64, (u32, u64)>,

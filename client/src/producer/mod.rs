@@ -230,7 +230,8 @@ impl Producer {
         self.admit(record, span).await
     }
 
-    /// Sends a record without adding trace headers. A republished record may have no room for them.
+    /// Sends a record without adding trace headers. They could push a republished record over the
+    /// size limit.
     pub(crate) async fn send_without_trace_headers(
         &self,
         record: Record,

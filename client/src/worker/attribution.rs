@@ -25,7 +25,7 @@ pub(super) struct FailureAttribution {
 /// The failure state of one event in progress.
 #[derive(Debug)]
 pub(super) struct TrackedEvent<'a> {
-    /// When it first failed.
+    /// The logical time of the event's first failure.
     since: Option<u64>,
     attribution: &'a FailureAttribution,
 }

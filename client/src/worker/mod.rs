@@ -580,7 +580,7 @@ pub struct WorkerStats {
     pub retried: u64,
     /// Events published to the dead-letter topic.
     pub dead_lettered: u64,
-    /// Events currently in progress.
+    /// Events in progress: received and not yet finished, including those that are waiting.
     pub at_hand: u32,
     /// Events in progress that are waiting for a retry or for the breaker.
     pub waiting: u32,
@@ -599,7 +599,7 @@ pub enum WorkerError {
     /// The dead-letter topic could not be found or created.
     #[error("cannot find or create the dead-letter topic '{topic}': {error}")]
     DeadLetterTopic {
-        /// Its name.
+        /// The topic's name.
         topic: String,
         /// The cause.
         error: Box<AdminError>,
@@ -612,8 +612,8 @@ pub enum WorkerError {
         "the worker has stopped because its runtime shut down or one of its tasks panicked; start a new worker"
     )]
     Ended,
-    /// A failed event cannot be published to the dead-letter topic, even without the added headers,
-    /// and stays uncommitted.
+    /// Dead-lettering failed: an event cannot be published to the dead-letter topic, even without
+    /// the added headers, and stays uncommitted.
     ///
     /// Raise that topic's `max.message.bytes` to the source topic's, or make the handler skip the
     /// event.

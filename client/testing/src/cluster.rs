@@ -472,7 +472,7 @@ impl Cluster {
     }
 
     /// Advances the brokers' clocks, which expires retention periods, deadlines and the sessions of
-    /// silent group members.
+    /// group members that send no heartbeats.
     ///
     /// Leaders and service instances are unaffected: a node treats the jump as its own stall, and
     /// does not time others out because of it. The clocks of the test and its clients do not

@@ -13,7 +13,7 @@ use crate::env::{Clock, spawn_punctual};
 pub(crate) struct Share {
     /// This producer's index.
     pub(crate) index: u64,
-    /// How many producers there are.
+    /// The number of producers.
     pub(crate) producers: u64,
     /// Records per second across all producers; `None` means full speed.
     pub(crate) rate: Option<u64>,

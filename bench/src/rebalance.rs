@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::env::{Clock, spawn};
 use crate::latency::Latencies;
 
-/// The interval between bursts of records.
+/// The interval between batches of records.
 const PACE: Duration = Duration::from_millis(2);
 
 #[derive(Clone, Debug, Args)]

@@ -109,8 +109,8 @@ impl Failure {
         Self { exit, message, reason: reason.to_owned(), hint: hint.map(str::to_owned) }
     }
 
-    /// Like [`Self::by_reason`], but reports an unknown topic without the broker's advice to
-    /// create it, which does not suit a command such as `topic delete`.
+    /// Creates a failure from a broker error. For an unknown topic it omits the broker's advice to
+    /// create the topic, which does not suit a command such as `topic delete`.
     fn by_refusal(reason: &str, message: String, refusal: Option<&Refusal>) -> Self {
         let topic = refusal.and_then(|refusal| refusal.metadata.get("topic"));
         match topic.filter(|_| reason == reason::UNKNOWN_TOPIC) {

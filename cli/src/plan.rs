@@ -31,6 +31,7 @@ pub(crate) struct Step {
     pub(crate) change: Change,
     /// The affected resource, such as `topic orders`.
     pub(crate) what: String,
+    /// A description of the change, such as `partitions: 3 -> 6`.
     pub(crate) how: String,
     /// Present if the step deletes a topic or lowers one of its limits.
     #[serde(flatten)]
@@ -74,7 +75,7 @@ pub(crate) enum Action {
         from: AuthSetting,
         to: AuthSetting,
     },
-    /// Cannot be done safely on a broker without the ACL service.
+    /// A removal that is not safe on a broker without the ACL service.
     Unsupported,
 }
 

@@ -117,7 +117,7 @@ pub(crate) struct PartitionView {
     pub(crate) epoch: u64,
     pub(crate) replicas: Vec<u64>,
     pub(crate) in_sync: Vec<u64>,
-    /// This and the next two are null if no leader responded.
+    /// Null if no leader responded, as are `high_watermark` and `size_bytes`.
     pub(crate) log_start_offset: Option<i64>,
     pub(crate) high_watermark: Option<i64>,
     pub(crate) size_bytes: Option<u64>,

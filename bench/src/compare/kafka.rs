@@ -27,7 +27,7 @@ const WINDOW: (usize, usize) = (900, 4);
 /// Requests in flight per connection, as in Kafka's clients. Records that arrive meanwhile go into
 /// the next request.
 const IN_FLIGHT: usize = 5;
-/// Kafka's default batch limit, less some room for overhead.
+/// Kafka's default batch limit, minus a margin for overhead.
 const BATCH_BYTES_MAX: usize = 1_000_000;
 /// Kafka's `TOPIC_ALREADY_EXISTS` error code.
 const TOPIC_EXISTS: i16 = 36;

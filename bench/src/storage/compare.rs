@@ -48,7 +48,8 @@ pub(super) enum Target {
     None,
     /// At least this fraction of the bare loop's speed.
     Speed(f64),
-    /// Like `Speed`, and also p50 at most 1.2 times and p99 at most twice the bare loop's.
+    /// At least this fraction of the bare loop's speed, with p50 at most 1.2 times and p99 at most
+    /// twice the bare loop's.
     SpeedAndLatency(f64),
     /// At least this many GB/s.
     Rate(f64),

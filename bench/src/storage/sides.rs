@@ -133,7 +133,7 @@ pub(super) fn append(log: &mut Log, body: &[u8]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Like `append`, for a body whose CRC-32C is known.
+/// Appends a body with a precomputed CRC-32C.
 pub(super) fn append_summed(log: &mut Log, body: &[u8], crc32c: u32) -> anyhow::Result<()> {
     let index = log.last_index() + 1;
     black_box(log.append_summed(&meta(index), &[body], crc32c)?);

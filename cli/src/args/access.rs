@@ -162,7 +162,7 @@ pub(crate) enum Quota {
     },
 }
 
-/// A permission as arguments: an operation, a resource type and, except for the cluster, a name.
+/// A permission as arguments: an action, a resource type and, except for the cluster, a name.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RightArgs {
     /// Action: see, publish, consume or admin.

@@ -14,6 +14,7 @@ use crate::output::{self, list, table};
 #[derive(Debug, Serialize)]
 struct CopiesView {
     copies: Vec<CopyView>,
+    /// Nodes that held a copy but did not respond.
     silent_nodes: Vec<u64>,
 }
 

@@ -170,7 +170,8 @@ async fn count_for_prompt(
     Ok(counted.unwrap_or_else(|| "an unknown number of records".to_owned()))
 }
 
-/// Counts what a trim would delete, as `4 of 10 records`; `None` if the partition is unavailable.
+/// Counts the records that a trim would delete, as `4 of 10 records`. Returns `None` if the
+/// partition is unavailable.
 async fn trimmed_records(
     admin: &Admin,
     name: &str,

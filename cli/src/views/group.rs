@@ -47,7 +47,7 @@ pub(crate) struct GroupPartitionView {
     pub(crate) member_id: Option<String>,
     pub(crate) committed_offset: Option<i64>,
     pub(crate) committed_at_ms: Option<i64>,
-    /// This and the next two are null if the partition's leader did not respond.
+    /// Null if the partition's leader did not respond, as are `high_watermark` and `lag`.
     pub(crate) log_start_offset: Option<i64>,
     pub(crate) high_watermark: Option<i64>,
     pub(crate) lag: Option<i64>,

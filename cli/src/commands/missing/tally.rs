@@ -11,18 +11,22 @@ use crate::shell::printable;
 /// The maximum number of distinct entries in each list.
 const ENTRIES_MAX: usize = 100_000;
 
-/// The fields of an audit record that matter here.
+/// The fields of an audit record that the tally uses.
 #[derive(Debug, Deserialize)]
 struct Record {
     time_ms: i64,
     user: String,
+    /// The kind of credentials that the client presented, such as `key`, `none` or `wrong`.
     proof: String,
+    /// The client's IP address.
     from: String,
     operation: String,
+    /// The resource, such as `topic 'orders'`. For `OVERFLOW`, the category of the dropped events.
     on: String,
     allowed: bool,
     #[serde(default)]
     filtered: bool,
+    /// The number of identical events that the record represents.
     times: u64,
 }
 

@@ -15,7 +15,7 @@ use crate::failure::Failure;
 /// changing it.
 const ATTEMPTS_MAX: usize = 8;
 
-/// The result for one partition.
+/// The result of copying one partition.
 pub(super) struct Copied {
     pub(super) copy: PartitionCopy,
     pub(super) new_records: u64,
@@ -24,6 +24,7 @@ pub(super) struct Copied {
     pub(super) missing: Option<String>,
 }
 
+/// The outcome of one attempt to copy a partition.
 enum Attempt {
     Done(Copied),
     /// This offset was no longer in the partition when the copy reached it.

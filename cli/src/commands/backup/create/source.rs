@@ -9,7 +9,7 @@ use crate::commands::Session;
 use crate::commands::backup::REQUEST_BYTES;
 use crate::failure::Failure;
 
-/// A partition in the cluster.
+/// The partition in the cluster that a backup reads from.
 pub(super) struct Source<'a> {
     pub(super) session: &'a Session,
     pub(super) admin: &'a Admin,
@@ -79,7 +79,7 @@ impl Source<'_> {
     }
 }
 
-/// Reads ranges of a partition and tracks what compaction may have done to them.
+/// Reads ranges of a partition and detects gaps left by compaction.
 pub(super) struct Reader<'a> {
     source: &'a Source<'a>,
     /// The initial bounds, then one entry for each leader epoch in which the end was extended.

@@ -42,7 +42,7 @@ pub(super) struct Job {
     contents: Vec<Contents>,
 }
 
-/// How far an earlier attempt at the same restore got with a topic.
+/// The state in which an earlier attempt at the same restore left a topic.
 #[derive(PartialEq, Eq)]
 pub(super) enum Progress {
     New,
@@ -220,7 +220,7 @@ impl Restorer<'_> {
         })
     }
 
-    /// Has the cluster validate each topic's name, settings, limits and permissions.
+    /// Asks the cluster to validate each topic's name, settings, limits and permissions.
     async fn check_settings(&self, plan: &mut Plan) -> Result<(), Failure> {
         let Self { session, admin, .. } = self;
         let options = session.with_timeout("listing topic settings", admin.topic_options()).await?;

@@ -13,9 +13,9 @@ const TOPIC_NAME_CHARS_MAX: usize = 249;
 
 /// A saved topic to restore.
 pub(super) struct Selected {
-    /// Its name in the backup.
+    /// The topic's name in the backup.
     pub(super) source: String,
-    /// Its name in the cluster.
+    /// The topic's name in the cluster.
     pub(super) name: String,
     pub(super) run: u64,
     pub(super) copy: TopicCopy,
@@ -100,7 +100,7 @@ impl Selection<'_> {
             match self.clusters.get(&source) {
                 None => _ = self.clusters.insert(source.clone(), run.cluster_id.clone()),
                 // A producer can re-create a topic that was deleted by mistake. The deleted one is
-                // then what the user needs, so both are restored.
+                // then the one the user needs, so both are restored.
                 Some(cluster) if *cluster == run.cluster_id || run.cluster_id.is_empty() => {
                     name = deleted_name(&name, &copy.id);
                     warn(format!(

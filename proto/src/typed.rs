@@ -13,7 +13,7 @@ pub fn value(text: &str) -> &str {
     quoted.unwrap_or(text)
 }
 
-/// Parses a path, expanding a leading `~` to `home`.
+/// Parses a user-supplied path, expanding a leading `~` to `home`.
 ///
 /// Rejects control characters, `~user` and a leading `$`, which would put data in an unintended
 /// directory. Errors are phrases that the caller prefixes with the path.

@@ -1,13 +1,13 @@
 #!/usr/bin/env python3
-"""What it costs to make many partitions durable at once, by method. Prints the table behind
+"""Measures the cost of syncing many partitions at once, by method. Prints the table in
 docs/adr/0001-group-sync-and-appends.md.
 
-Every round writes one 4 KiB page to each of N files and makes all of them durable; a figure is the time of
-both, the median of the rounds, with the fastest and the slowest. Rounds of all methods are interleaved.
+Every round writes one 4 KiB page to each of N files and makes all of them durable; each figure is the median time
+of write plus sync, followed by the minimum and maximum. Rounds of all methods are interleaved.
 
   python3 storage/benches/sync_cost.py DIRECTORY [ROUNDS]
 
-Python, so that the crate keeps its only unsafe code in src/mapping.rs: writing through a mapping needs some.
+Written in Python because writing through a mapping needs unsafe Rust, which the crate confines to src/mapping.rs.
 """
 import ctypes, mmap, os, shutil, statistics, sys, tempfile, time
 from concurrent.futures import ThreadPoolExecutor
@@ -55,12 +55,12 @@ def main():
             fds, maps = [], []
             for i in range(max(COUNTS)):
                 fd = os.open(f"{root}/{through}-{i}", os.O_RDWR | os.O_CREAT)
-                # A third of the blocks for each of the counts, so that fresh stays fresh.
+                # Each count uses its own third of the blocks, so that the first pass writes only fresh blocks.
                 os.posix_fallocate(fd, 0, BLOCKS * len(COUNTS) * PAGE)
                 fds.append(fd)
                 maps.append(mmap.mmap(fd, BLOCKS * len(COUNTS) * PAGE) if through == "mapping" else None)
             journal = os.open(f"{root}/{through}-journal", os.O_RDWR | os.O_CREAT)
-            # The journal takes the same pages into one file.
+            # The journal method writes the same pages to a single file.
             os.posix_fallocate(journal, 0, ROUNDS * sum(COUNTS) * PAGE)
             jmap = mmap.mmap(journal, ROUNDS * sum(COUNTS) * PAGE) if through == "mapping" else None
             libc.syncfs(journal)
@@ -89,8 +89,8 @@ def main():
                                 sync(fds[:count])
                             took = (time.perf_counter() - begin) * 1e3
                             results.setdefault((name, through, blocks, count), []).append(took)
-                # The second pass over the same offsets is the recycled one. The files' last unwritten
-                # blocks (those of the counts a file took no part in) are written before it.
+                # The second pass reuses the same offsets. Before it, write the blocks that are still
+                # unwritten because their file was not used for the smaller counts.
                 for i, fd in enumerate(fds):
                     os.pwrite(fd, bytes(BLOCKS * len(COUNTS) * PAGE), 0)
                 os.pwrite(journal, bytes(PAGE), 0)

@@ -153,7 +153,7 @@ impl Log {
     }
 
     /// Returns the end of the log in `dir` without modifying anything, not even a torn tail. Fails
-    /// where `open` would.
+    /// in the same cases as `open`.
     pub fn look(disk: &dyn Disk, dir: &Path) -> Result<LogStart, StorageError> {
         recovery::look(disk, dir)
     }
@@ -692,7 +692,7 @@ impl Log {
         self.options.segment_bytes = bytes;
     }
 
-    /// A reader of this log.
+    /// Returns a reader of this log.
     pub fn reader(&self) -> LogReader {
         LogReader::new(Arc::clone(&self.shared))
     }

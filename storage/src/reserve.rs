@@ -14,7 +14,7 @@ use crate::disk::Disk;
 use crate::error::{IoContext, StorageError};
 
 const FILE_NAME: &str = "reserve";
-/// Where preallocation is unreliable, this much (one segment) must be free on top of the reserve.
+/// The free space (one segment) required on top of the reserve if preallocation is unreliable.
 const ROOM_MIN: u64 = 64 << 20;
 
 /// A node's reserve of disk space, shared by all writers.

@@ -5,12 +5,12 @@
 //! synced. At startup the journal is replayed to restore any appends that a power loss dropped.
 //!
 //! The journal consists of two files, its *halves*, which are used alternately. A full half is
-//! *settled* (checkpointed): the data files that it covers are synced directly ("in place"), and
+//! *checkpointed*: the data files that it covers are synced directly ("in place"), and
 //! only then is the half reused under the next generation. This relies on four rules:
 //! - A file's directory entry is durable before its bytes are journaled. A group sync that includes
 //!   directories bypasses the journal.
 //! - Synced bytes never change, so replay is idempotent.
-//! - A path in the journal is neither reused nor renamed until the journal is settled.
+//! - A path in the journal is neither reused nor renamed until the journal is checkpointed.
 //! - After any failed sync, no half is reused. The kernel reports a write error once and then marks
 //!   the page clean, so the journal may hold the only copy. The next startup replays it.
 
@@ -64,7 +64,7 @@ pub struct JournaledDisk {
 #[derive(Debug)]
 struct Shared {
     journal: Mutex<Journal>,
-    /// Signalled when a half fills up or is settled, or a sync fails.
+    /// Signalled when a half fills up or is checkpointed, or a sync fails.
     changed: Condvar,
     /// The files in each half. This lock is never held during I/O. Lock order: `journal`, then
     /// `names`.
@@ -85,8 +85,8 @@ type Names = BTreeMap<Arc<OsStr>, Option<Arc<dyn DiskFile>>>;
 
 /// The two halves, and which of them is live (receives new records).
 ///
-/// Invariant: a half holds no needed data unless it is live, being settled or waiting to be
-/// settled.
+/// Invariant: a half holds no needed data unless it is live, being checkpointed or waiting for a
+/// checkpoint.
 #[derive(Debug)]
 struct Journal {
     halves: [Half; 2],
@@ -266,8 +266,8 @@ impl JournaledDisk {
         Ok(Self { inner, root: root.to_path_buf(), half_bytes, shared: Arc::new(shared) })
     }
 
-    /// Waits up to `patience` for a half to fill up, and settles it so that appending threads do
-    /// not have to.
+    /// Waits up to `patience` for a half to fill up, and checkpoints it so that appending threads
+    /// do not have to.
     ///
     /// After an error, which may come from another thread's sync, the durability of appends is
     /// unknown and the caller must stop acknowledging them.
@@ -281,7 +281,7 @@ impl JournaledDisk {
         if journal.waits_for_settling() { self.settle_other(journal).map(drop) } else { Ok(()) }
     }
 
-    /// Settles both halves, so that the next startup has nothing to replay.
+    /// Checkpoints both halves, so that the next startup has nothing to replay.
     pub fn settle_all(&self) -> io::Result<()> {
         let mut journal = self.settle_other(self.shared.journal.lock())?;
         if journal.half().is_empty() {
@@ -291,7 +291,7 @@ impl JournaledDisk {
         self.settle_other(journal).map(drop)
     }
 
-    /// Settles the inactive half, or waits for the thread that is already doing so.
+    /// Checkpoints the inactive half, or waits for the thread that is already doing so.
     fn settle_other<'a>(
         &'a self,
         mut journal: MutexGuard<'a, Journal>,
@@ -335,7 +335,7 @@ impl JournaledDisk {
     }
 
     /// Drops the handles of a removed file or directory tree, so that its space is freed. The paths
-    /// stay registered until the half is settled.
+    /// stay registered until the half is checkpointed.
     fn release_handles(&self, path: &Path) {
         let Ok(gone) = path.strip_prefix(&self.root) else { return };
         let text = gone.as_os_str();
@@ -351,7 +351,7 @@ impl JournaledDisk {
         }
     }
 
-    /// Settles the journal if it refers to `path`, so that replay cannot write into a different
+    /// Checkpoints the journal if it refers to `path`, so that replay cannot write into a different
     /// file of that name.
     fn free_name(&self, path: &Path) -> io::Result<()> {
         if self.is_name_kept(path) { self.settle_all() } else { Ok(()) }

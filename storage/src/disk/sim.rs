@@ -80,7 +80,7 @@ impl SimDisk {
         self.fail_after(op, 0, kind);
     }
 
-    /// Lets `skip` operations of this kind pass and fails the one after.
+    /// Lets `skip` operations of this kind succeed, and fails the next one.
     pub fn fail_after(&self, op: SimOp, skip: u32, kind: io::ErrorKind) {
         self.state.lock().failures.push((op, skip, kind));
     }

@@ -135,7 +135,7 @@ impl Compacted {
         Ok(Self { shared: Arc::new(shared) })
     }
 
-    /// A reader of this part, which also stages replacements.
+    /// Returns a reader, which can also stage replacements.
     pub fn reader(&self) -> CompactedReader {
         CompactedReader { shared: Arc::clone(&self.shared) }
     }

@@ -84,7 +84,7 @@ pub(super) fn push_scan(
     }
 }
 
-/// Consumes what `push_scan` wrote, and returns the scan and the number of points. Returns `None`
+/// Decodes and consumes one encoded scan, and returns it with its number of points. Returns `None`
 /// if it is for another segment.
 pub(super) fn take_scan(words: &mut &[u64], header: &SegmentHeader) -> Option<(Scan, u64)> {
     let (fixed, rest) = words.split_first_chunk::<WORDS_FIXED>()?;

@@ -17,7 +17,7 @@ pub struct LogOptions {
     /// The pool for recycling the files of dropped segments, shared by all logs of a node. With
     /// `None`, the files are removed.
     pub spares: Option<RecycledFiles>,
-    /// Bounds the sealed segments that are kept open. All logs of a node share one.
+    /// The cache that limits the number of open sealed segments. All logs of a node share one.
     pub open_sealed: OpenSealed,
 }
 

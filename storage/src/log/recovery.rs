@@ -3,7 +3,7 @@
 //!
 //! Pages reach the disk in any order, so an invalid frame may be either. It is truncated as a torn
 //! tail unless there is evidence that its entry had been durable: the caller's `DurableFloor`, or
-//! the durable index (the *claim*) in a later frame or segment header. With such evidence it is
+//! the durable index recorded in a later frame or segment header. With such evidence it is
 //! corruption, and nothing is changed.
 //!
 //! One case goes undetected: a durable entry that is corrupted before its durability has been

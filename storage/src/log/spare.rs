@@ -13,8 +13,8 @@ use crate::disk::Disk;
 
 const EXTENSION: &str = "spare";
 
-/// A disk space budget for spare segment files, shared by logs. Each log keeps only what it will
-/// soon need.
+/// A disk space budget for spare segment files, shared by logs. Each log keeps only the spares that
+/// it will soon need.
 #[derive(Clone, Debug)]
 pub struct RecycledFiles {
     free_bytes: Arc<AtomicU64>,

@@ -48,7 +48,7 @@ impl SyncPoint {
     }
 }
 
-/// Proof that all directory entries below a root were synced together.
+/// A token showing that all directory entries below a root were synced together.
 ///
 /// It is valid only until the next write below that root. It does not cover file contents written
 /// by an earlier process, because a failed sync in that process may have marked unwritten pages
@@ -66,7 +66,7 @@ impl SyncedTree {
         Ok(Self { root: done.then(|| root.to_path_buf()) })
     }
 
-    /// Returns whether the proof applies to `dir`.
+    /// Returns whether `dir` is in the synced tree.
     pub fn covers(&self, dir: &Path) -> bool {
         self.root.as_ref().is_some_and(|root| dir.starts_with(root))
     }

@@ -70,7 +70,7 @@ pub struct Promised {
 pub struct DurableFloor {
     /// A committed index, which is never truncated; 0 if none is known.
     pub committed: u64,
-    /// A durable position, which a deliberate truncation may have invalidated since.
+    /// The last recorded durable position. A deliberate truncation may have invalidated it since.
     pub promised: Option<Promised>,
 }
 
@@ -81,8 +81,8 @@ impl From<u64> for DurableFloor {
 }
 
 impl DurableFloor {
-    /// Returns the last index that a log with these segments must contain. `promised` is void if a
-    /// later segment shows a reset, or a truncation at or before it.
+    /// Returns the last index that a log with these segments must contain. `promised` is ignored if
+    /// a later segment shows a reset, or a truncation at or before it.
     pub(super) fn within(
         &self,
         dir: &Path,

@@ -32,7 +32,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end }}
 
-{{/* Where the chart's pods may run, and how they pull their image. */}}
+{{/* Scheduling constraints and image pull secrets for the chart's pods. */}}
 {{- define "highwater.scheduling" -}}
 {{- with .Values.image.pullSecrets }}
 imagePullSecrets:

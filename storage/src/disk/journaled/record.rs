@@ -227,7 +227,7 @@ fn id_of(bytes: &[u8], path: &Path) -> Result<Option<HalfId>, StorageError> {
             return Err(StorageError::corrupt(path, 0, detail));
         }
         // If the copies differ, power failed between the two writes. The older generation was
-        // already settled.
+        // already checkpointed.
         if found.is_none_or(|other: HalfId| other.generation < id.generation) {
             found = Some(id);
         }

@@ -214,7 +214,7 @@ proptest! {
                 }
                 Step::FailWriteBack => {
                     world.sim.fail_write_back();
-                    // Settling must either fail or make the journaled data durable.
+                    // A checkpoint must either fail or make the journaled data durable.
                     let _ = world.disk.settle_all();
                     world.sim.crash();
                     world.reopen();

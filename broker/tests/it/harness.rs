@@ -499,6 +499,7 @@ pub(crate) fn reason(status: &Status) -> String {
     info.map_or_else(|| format!("none: {status}"), |info| info.reason)
 }
 
+/// Returns one entry of the `ErrorInfo` metadata of a failed call.
 pub(crate) fn fact(status: &Status, name: &str) -> Option<String> {
     status.get_details_error_info()?.metadata.get(name).cloned()
 }

@@ -56,7 +56,7 @@ enum Command {
     },
     /// Check a history file.
     Check {
-        /// The file.
+        /// The history file.
         history: PathBuf,
     },
 }
@@ -69,7 +69,7 @@ struct Common {
     /// The topic.
     #[arg(long, default_value = "flights")]
     topic: String,
-    /// Where the history is written.
+    /// The path of the history file.
     #[arg(long, default_value = "flights-history.jsonl")]
     history: PathBuf,
 }
@@ -78,7 +78,7 @@ struct Common {
 struct Run {
     #[command(flatten)]
     common: Common,
-    /// The flights, as CSV, compressed or not.
+    /// The flights file: CSV, optionally compressed.
     #[arg(long)]
     file: PathBuf,
     /// Partitions of the topic.

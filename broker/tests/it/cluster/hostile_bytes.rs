@@ -152,7 +152,7 @@ fn malformed_messages() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Sends `bytes` and reads until the broker closes the connection or falls silent.
+/// Sends `bytes` and reads until the broker closes the connection or stops sending.
 async fn send_raw(address: SocketAddr, bytes: Vec<u8>) {
     let Ok(mut stream) = TcpStream::connect(address).await else { return };
     let (mut reading, mut writing) = stream.split();

@@ -9,7 +9,7 @@ use super::membership::{create, publish_until};
 use super::nodes::*;
 use crate::harness::*;
 
-/// The level of a version that does not exist yet.
+/// The feature level of a future release.
 const NEXT: u32 = FEATURE_LEVEL + 1;
 
 fn levels(nodes: &Nodes, indexes: &[usize]) -> Vec<u32> {

@@ -29,7 +29,7 @@ struct Arguments {
 enum Command {
     /// Places orders, retrying each until the shop accepts it.
     Place {
-        /// Where the order service listens.
+        /// The address of the order service.
         #[arg(long, default_value = "127.0.0.1:8080")]
         shop: String,
         /// The number of orders to place.
@@ -38,7 +38,7 @@ enum Command {
     },
     /// Waits until every order is decided.
     Wait {
-        /// Where the order service listens.
+        /// The address of the order service.
         #[arg(long, default_value = "127.0.0.1:8080")]
         shop: String,
         /// The number of orders placed.

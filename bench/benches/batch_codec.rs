@@ -90,7 +90,7 @@ fn compressed(criterion: &mut Criterion) {
     let (shape, record_bytes, records) = SHAPES[0];
     let payload = half_noise(record_bytes * records);
     group.throughput(Throughput::Bytes(payload.len() as u64));
-    for compression in Compression::ALL.into_iter().filter(|&it| it != Compression::None) {
+    for compression in Compression::ALL.into_iter().filter(|&codec| codec != Compression::None) {
         let mut builder = BatchBuilder::new(compression);
         let batch = fill(&mut builder, &payload, record_bytes);
         group.bench_function(format!("build/{compression}/{shape}"), |bencher| {

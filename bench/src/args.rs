@@ -4,7 +4,7 @@ use clap::{Args, Parser, Subcommand};
 
 use crate::ask::AskArgs;
 use crate::failover::FailoverArgs;
-use crate::load::{Load, Reading};
+use crate::load::{Load, ReadOptions};
 use crate::rebalance::RebalanceArgs;
 use crate::storage::StorageArgs;
 
@@ -49,7 +49,7 @@ pub(crate) struct Consume {
     #[command(flatten)]
     pub(crate) load: Load,
     #[command(flatten)]
-    pub(crate) reading: Reading,
+    pub(crate) read_options: ReadOptions,
 }
 
 #[cfg(test)]

@@ -43,29 +43,29 @@ struct Report {
 }
 
 pub(crate) async fn run(args: &AskArgs) -> anyhow::Result<String> {
-    let (answers, asks) = (connect(args).await?, connect(args).await?);
-    let service = answers.service(&args.service).concurrency(args.askers);
-    let responder = service.answer_raw(async |question| Ok(question)).await?;
+    let (service_client, caller_client) = (connect(args).await?, connect(args).await?);
+    let service = service_client.service(&args.service).concurrency(args.askers);
+    let responder = service.answer_raw(async |request| Ok(request)).await?;
     let clock = Clock::start();
     let end_ns = Duration::from_secs(args.duration).as_nanos();
-    let askers = (0..args.askers).map(|_| {
-        let service = asks.service(&args.service);
-        let question = vec![b'x'; args.bytes as usize];
+    let callers = (0..args.askers).map(|_| {
+        let service = caller_client.service(&args.service);
+        let request = vec![b'x'; args.bytes as usize];
         spawn(async move {
             let mut latencies = Latencies::new();
             // An untimed first request sets up the connections.
-            service.ask_raw(question.clone()).await?;
+            service.ask_raw(request.clone()).await?;
             while u128::from(clock.now_ns()) < end_ns {
                 let begin_ns = clock.now_ns();
-                service.ask_raw(question.clone()).await?;
+                service.ask_raw(request.clone()).await?;
                 latencies.record(Duration::from_nanos(clock.now_ns() - begin_ns));
             }
             anyhow::Ok(latencies)
         })
     });
     let mut latencies = Latencies::new();
-    for asked in try_join_all(askers).await? {
-        latencies.add(&asked?);
+    for caller_latencies in try_join_all(callers).await? {
+        latencies.add(&caller_latencies?);
     }
     responder.close().await?;
     let mut latency_us = latencies.percentiles().context("no response was received")?;

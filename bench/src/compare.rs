@@ -25,9 +25,9 @@ use futures::future::BoxFuture;
 
 use crate::env::Clock;
 use crate::processes::Processes;
-use crate::report::Measured;
+use crate::report::RunResult;
 use table::{Measurement, Table};
-pub(crate) use tonic_limit::serve as serve_limit;
+pub(crate) use tonic_limit::serve as serve_baseline;
 
 /// The servers count as idle when together they use less than this fraction of a core.
 const IDLE_CORES: f64 = 0.3;
@@ -138,7 +138,7 @@ trait Side: Send + Sync {
         &'a self,
         workload: &'a Workload,
         time: Duration,
-    ) -> BoxFuture<'a, anyhow::Result<Option<Measured>>>;
+    ) -> BoxFuture<'a, anyhow::Result<Option<RunResult>>>;
 }
 
 /// Runs the selected workloads and writes the results.
@@ -148,31 +148,32 @@ pub(crate) async fn run(args: &CompareArgs) -> anyhow::Result<()> {
     }
     let sides = connect(args).await?;
     let workloads: Vec<&Workload> =
-        WORKLOADS.iter().filter(|workload| is_wanted(workload.name, &args.only)).collect();
+        WORKLOADS.iter().filter(|workload| is_selected(workload.name, &args.only)).collect();
     if workloads.is_empty() {
         let names: Vec<&str> = WORKLOADS.iter().map(|workload| workload.name).collect();
         bail!("--only matches no workload; choose from {}", names.join(", "));
     }
     fs::create_dir_all(&args.out)
         .with_context(|| format!("cannot create {}", args.out.display()))?;
-    let all =
-        Processes::of(&sides.iter().flat_map(|side| side.pids().to_vec()).collect::<Vec<_>>());
+    let all = Processes::from_pids(
+        &sides.iter().flat_map(|side| side.pids().to_vec()).collect::<Vec<_>>(),
+    );
     let mut table = Table::new();
     if args.keep {
-        table.keep(read(&args.out)?, &workloads);
+        table.merge_earlier(read(&args.out)?, &workloads);
     }
     let mut failed = 0;
     for round in 0..=args.rounds {
         for workload in &workloads {
-            for place in 0..sides.len() {
+            for index in 0..sides.len() {
                 // Rotate the starting side each round, to spread ordering effects.
-                let side = &sides[(place + round as usize) % sides.len()];
+                let side = &sides[(index + round as usize) % sides.len()];
                 wait_until_idle(&all).await;
                 let begin = format!("round {round} {:<16} {:<28}", workload.name, side.name());
                 match measure_once(side.as_ref(), workload, args, round).await {
-                    Ok(Some(slot)) => {
-                        eprintln!("{begin} {slot}");
-                        table.add(slot, &args.note);
+                    Ok(Some(measurement)) => {
+                        eprintln!("{begin} {measurement}");
+                        table.add(measurement, &args.note);
                     }
                     Ok(None) => {}
                     // One server's failure must not waste a run of half an hour.
@@ -194,10 +195,10 @@ pub(crate) async fn run(args: &CompareArgs) -> anyhow::Result<()> {
 }
 
 /// Applies `--only`. A full name matches exactly, so "latency-2000" excludes "latency-20000".
-fn is_wanted(name: &str, only: &[String]) -> bool {
+fn is_selected(name: &str, only: &[String]) -> bool {
     let matches = |part: &String| {
-        let is_whole = WORKLOADS.iter().any(|workload| workload.name == part);
-        if is_whole { name == part } else { name.contains(part.as_str()) }
+        let is_full_name = WORKLOADS.iter().any(|workload| workload.name == part);
+        if is_full_name { name == part } else { name.contains(part.as_str()) }
     };
     only.is_empty() || only.iter().any(matches)
 }
@@ -241,7 +242,7 @@ async fn measure_once(
     args: &CompareArgs,
     round: u32,
 ) -> anyhow::Result<Option<Measurement>> {
-    let processes = Processes::of(side.pids());
+    let processes = Processes::from_pids(side.pids());
     let before = processes.sample();
     let measured = side.run(workload, Duration::from_secs(args.seconds)).await;
     let measured = measured
@@ -295,7 +296,7 @@ mod tests {
     fn partial_name_selects_many_workloads_and_full_name_one() {
         let count = |only: &str| {
             let only = [only.to_owned()];
-            WORKLOADS.iter().filter(|workload| is_wanted(workload.name, &only)).count()
+            WORKLOADS.iter().filter(|workload| is_selected(workload.name, &only)).count()
         };
         assert_eq!((count("latency"), count("latency-2000"), count("nothing")), (2, 1, 0));
     }

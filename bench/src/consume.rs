@@ -10,8 +10,8 @@ use highwater_client::{
 };
 
 use crate::env::Clock;
-use crate::load::{Load, Reading};
-use crate::report::Measured;
+use crate::load::{Load, ReadOptions};
+use crate::report::RunResult;
 
 /// How long to wait for the next batch before giving up.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -19,8 +19,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) async fn run(
     client: &Client,
     load: &Load,
-    reading: &Reading,
-) -> anyhow::Result<Measured> {
+    read_options: &ReadOptions,
+) -> anyhow::Result<RunResult> {
     let mut ends = ends(client, &load.topic).await?;
     let readable: i64 = ends.values().map(|(start, end)| end - start).sum();
     let records_max = load.records.unwrap_or(u64::MAX);
@@ -32,9 +32,9 @@ pub(crate) async fn run(
     }
     ends.retain(|_, (start, end)| start < end);
     let duration = load.duration.map_or(Duration::MAX, Duration::from_secs);
-    let mut measured = Measured::default();
+    let mut measured = RunResult::default();
     let clock = Clock::start();
-    let mut source = Source::open(client, &load.topic, reading).await?;
+    let mut source = Source::open(client, &load.topic, read_options).await?;
     while !ends.is_empty() && measured.records < records_max && clock.now() < duration {
         let next = tokio::time::timeout(TIMEOUT, source.next()).await;
         let read = next.context("timed out waiting for records")?.context("the stream ended")??;
@@ -49,7 +49,7 @@ pub(crate) async fn run(
 }
 
 /// The result of one read from one partition.
-struct Read {
+struct ReadSummary {
     partition: u32,
     records: u64,
     bytes: u64,
@@ -57,8 +57,8 @@ struct Read {
     last: i64,
 }
 
-impl Read {
-    fn many(batch: &EventBatch) -> Self {
+impl ReadSummary {
+    fn from_batch(batch: &EventBatch) -> Self {
         Self {
             partition: batch.partition(),
             records: batch.len() as u64,
@@ -67,7 +67,7 @@ impl Read {
         }
     }
 
-    fn one(event: &Event) -> Self {
+    fn from_event(event: &Event) -> Self {
         let bytes = value_bytes(event);
         Self { partition: event.partition, records: 1, bytes, last: event.offset }
     }
@@ -86,9 +86,13 @@ enum Source {
 }
 
 impl Source {
-    async fn open(client: &Client, topic: &str, reading: &Reading) -> Result<Self, ConsumeError> {
+    async fn open(
+        client: &Client,
+        topic: &str,
+        read_options: &ReadOptions,
+    ) -> Result<Self, ConsumeError> {
         let consumer = client.consumer(topic).start(Start::Earliest);
-        Ok(match (&reading.group, reading.each) {
+        Ok(match (&read_options.group, read_options.each) {
             (Some(group), true) => Self::GroupEach(consumer.group(group).subscribe().await?),
             (Some(group), false) => Self::GroupBatches(consumer.group(group).subscribe().await?),
             (None, true) => Self::Each(consumer.subscribe().await?),
@@ -96,14 +100,18 @@ impl Source {
         })
     }
 
-    async fn next(&mut self) -> Option<Result<Read, ConsumeError>> {
+    async fn next(&mut self) -> Option<Result<ReadSummary, ConsumeError>> {
         Some(match self {
-            Self::Batches(events) => events.next_batch().await?.map(|batch| Read::many(&batch)),
-            Self::Each(events) => events.next().await?.map(|event| Read::one(&event)),
-            Self::GroupBatches(events) => {
-                events.next_batch().await?.map(|batch| Read::many(&batch))
+            Self::Batches(events) => {
+                events.next_batch().await?.map(|batch| ReadSummary::from_batch(&batch))
             }
-            Self::GroupEach(events) => events.next().await?.map(|event| Read::one(&event)),
+            Self::Each(events) => events.next().await?.map(|event| ReadSummary::from_event(&event)),
+            Self::GroupBatches(events) => {
+                events.next_batch().await?.map(|batch| ReadSummary::from_batch(&batch))
+            }
+            Self::GroupEach(events) => {
+                events.next().await?.map(|event| ReadSummary::from_event(&event))
+            }
         })
     }
 }

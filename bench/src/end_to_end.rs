@@ -15,29 +15,29 @@ use crate::env::{Clock, spawn};
 use crate::latency::Latencies;
 use crate::load::Load;
 use crate::payload::{Payloads, stamp_of};
-use crate::produce::{self, Produced};
-use crate::report::Measured;
+use crate::produce::{self, ProducerStats};
+use crate::report::RunResult;
 
 /// The rate when none is given.
 const RATE: u64 = 2_000;
 /// How long the last records may take to arrive after their acknowledgement.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(crate) async fn run(client: &Client, load: &Load) -> anyhow::Result<Measured> {
+pub(crate) async fn run(client: &Client, load: &Load) -> anyhow::Result<RunResult> {
     let payloads = Payloads::new(load.seed, load.record_bytes as usize);
     let clock = Clock::start();
     let events = client.consumer(&load.topic).start(Start::Latest).subscribe().await?;
-    let (enough, enough_rx) = tokio::sync::watch::channel(None);
+    let (expected_count, expected_count_rx) = tokio::sync::watch::channel(None);
     let values = events.map(|event| Ok(event?.value));
-    let reader = spawn(read_stamped(values, clock, enough_rx));
+    let reader = spawn(read_stamped(values, clock, expected_count_rx));
     let rate = Some(load.rate.unwrap_or(RATE));
     let tasks = produce::start(client, load, rate, &payloads, Some(clock)).await?;
-    let mut all = Produced::new();
+    let mut all = ProducerStats::new();
     for task in tasks {
         produce::merge(&mut all, task.await?);
     }
     // The reader stops once it has received as many records as were acknowledged.
-    enough.send_replace(Some(all.acknowledged));
+    expected_count.send_replace(Some(all.acknowledged));
     let read = tokio::time::timeout(TIMEOUT, reader).await;
     let read = read.context("acknowledged records did not arrive")??;
     let mut measured = produce::measured(&all, load);
@@ -45,23 +45,23 @@ pub(crate) async fn run(client: &Client, load: &Load) -> anyhow::Result<Measured
     Ok(measured)
 }
 
-/// Records latencies until the count in `enough` is set and reached. Records that arrive together
-/// share one clock reading.
+/// Records latencies until `expected_count` is set and reached. Records that arrive together share
+/// one clock reading.
 pub(crate) async fn read_stamped<T: IntoIterator<Item = Bytes>>(
     values: impl Stream<Item = anyhow::Result<T>>,
     clock: Clock,
-    mut enough: tokio::sync::watch::Receiver<Option<u64>>,
+    mut expected_count: tokio::sync::watch::Receiver<Option<u64>>,
 ) -> anyhow::Result<Latencies> {
     let mut values = std::pin::pin!(values);
     let mut latencies = Latencies::new();
     let mut seen = 0;
     loop {
-        if enough.borrow_and_update().is_some_and(|enough| seen >= enough) {
+        if expected_count.borrow_and_update().is_some_and(|expected_count| seen >= expected_count) {
             return Ok(latencies);
         }
         let arrived = tokio::select! {
             arrived = values.next() => arrived.context("the stream ended")??,
-            Ok(()) = enough.changed() => continue,
+            Ok(()) = expected_count.changed() => continue,
         };
         let now_ns = clock.now_ns();
         // A zero stamp marks each producer's untimed first record.

@@ -45,7 +45,7 @@ where
 
 /// Spawns a thread with precise sleeps. By default the kernel adds up to 50 microseconds, and the
 /// runtime's timer a millisecond.
-pub(crate) fn spawn_punctual<T: Send + 'static>(
+pub(crate) fn spawn_with_precise_timers<T: Send + 'static>(
     body: impl FnOnce() -> T + Send + 'static,
 ) -> std::thread::JoinHandle<T> {
     std::thread::spawn(move || {

@@ -13,7 +13,7 @@ use crate::env::{Clock, spawn};
 use crate::load::Output;
 
 /// Interval between records, which is the resolution of the measurement.
-const PACE: Duration = Duration::from_millis(2);
+const SEND_INTERVAL: Duration = Duration::from_millis(2);
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct FailoverArgs {
@@ -79,7 +79,7 @@ pub(crate) async fn run(args: &FailoverArgs) -> anyhow::Result<String> {
             }
             outcome
         }));
-        tokio::time::sleep(PACE).await;
+        tokio::time::sleep(SEND_INTERVAL).await;
     }
     fault.await??;
     let sent = records.len() as u64;

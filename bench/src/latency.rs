@@ -16,7 +16,7 @@ pub(crate) struct Latencies(Histogram<u64>);
 const STEPS_PER_NINE: i32 = 10;
 const NINES_MAX: i32 = 4;
 /// A percentile with fewer samples above it is noise, and is not plotted.
-const ABOVE_MIN: f64 = 5.0;
+const TAIL_SAMPLES_MIN: f64 = 5.0;
 
 /// A latency summary, in microseconds.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -65,8 +65,8 @@ impl Latencies {
     fn curve(&self) -> Vec<(f64, u64)> {
         (0..=NINES_MAX * STEPS_PER_NINE)
             .map(|step| 1.0 - 10_f64.powf(-f64::from(step) / f64::from(STEPS_PER_NINE)))
-            .filter(|part| (1.0 - part) * self.0.len() as f64 >= ABOVE_MIN)
-            .map(|part| (part, self.0.value_at_quantile(part)))
+            .filter(|quantile| (1.0 - quantile) * self.0.len() as f64 >= TAIL_SAMPLES_MIN)
+            .map(|quantile| (quantile, self.0.value_at_quantile(quantile)))
             .collect()
     }
 }
@@ -85,11 +85,11 @@ mod tests {
         let mut outlier = Latencies::new();
         outlier.record(Duration::from_secs(3600));
         latencies.add(&outlier);
-        let found = latencies.percentiles().unwrap();
-        assert_eq!((found.count, found.p50, found.p90), (1001, 501, 901));
-        assert!(found.max >= LONGEST_US);
+        let percentiles = latencies.percentiles().unwrap();
+        assert_eq!((percentiles.count, percentiles.p50, percentiles.p90), (1001, 501, 901));
+        assert!(percentiles.max >= LONGEST_US);
         // A thousand samples are too few for a meaningful 99.9th percentile.
-        let (part, us) = *found.curve.last().unwrap();
-        assert!((0.99..0.999).contains(&part) && us > 980, "{part} {us}");
+        let (quantile, us) = *percentiles.curve.last().unwrap();
+        assert!((0.99..0.999).contains(&quantile) && us > 980, "{quantile} {us}");
     }
 }

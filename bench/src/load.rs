@@ -73,7 +73,7 @@ pub(crate) struct Load {
 
 /// How a topic is read.
 #[derive(Clone, Debug, Default, Args)]
-pub(crate) struct Reading {
+pub(crate) struct ReadOptions {
     /// Read events one by one instead of in batches.
     #[arg(long)]
     pub(crate) each: bool,

@@ -28,7 +28,7 @@ use clap::Parser;
 use highwater_client::{Client, ClientBuilder, NewTopic, reason};
 
 use crate::args::{Cli, Command, Consume};
-use crate::load::{Load, Output, Reading};
+use crate::load::{Load, Output, ReadOptions};
 use crate::processes::Processes;
 use crate::report::Report;
 
@@ -54,10 +54,10 @@ fn main() -> ExitCode {
 
 fn run(command: Command) -> anyhow::Result<()> {
     let runtime = || tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let (kind, load, reading) = match command {
-        Command::Produce(load) => ("produce", load, Reading::default()),
-        Command::Consume(Consume { load, reading }) => ("consume", load, reading),
-        Command::E2e(load) => ("e2e", load, Reading::default()),
+    let (kind, load, read_options) = match command {
+        Command::Produce(load) => ("produce", load, ReadOptions::default()),
+        Command::Consume(Consume { load, read_options }) => ("consume", load, read_options),
+        Command::E2e(load) => ("e2e", load, ReadOptions::default()),
         Command::Failover(args) => {
             let text = runtime()?.block_on(failover::run(&args))?;
             return std::io::stdout().write_all(text.as_bytes()).context("cannot print the result");
@@ -74,16 +74,20 @@ fn run(command: Command) -> anyhow::Result<()> {
         #[cfg(feature = "compare")]
         Command::Compare(args) => return runtime()?.block_on(compare::run(&args)),
         #[cfg(feature = "compare")]
-        Command::TonicLimit => return runtime()?.block_on(compare::serve_limit()),
+        Command::TonicLimit => return runtime()?.block_on(compare::serve_baseline()),
         #[cfg(not(feature = "compare"))]
         Command::Compare => bail!(
             "this build has no drivers for other brokers: use scripts/compare, or build with --features compare"
         ),
     };
-    runtime()?.block_on(measure(kind, &load, &reading))
+    runtime()?.block_on(measure(kind, &load, &read_options))
 }
 
-async fn measure(kind: &'static str, load: &Load, reading: &Reading) -> anyhow::Result<()> {
+async fn measure(
+    kind: &'static str,
+    load: &Load,
+    read_options: &ReadOptions,
+) -> anyhow::Result<()> {
     let client = ClientBuilder::from_env()?
         .servers(load.servers.as_str())
         .client_id("bench")
@@ -96,7 +100,7 @@ async fn measure(kind: &'static str, load: &Load, reading: &Reading) -> anyhow::
     let own_before = processes::own_cpu_seconds();
     let mut measured = match kind {
         "produce" => produce::run(&client, load).await?,
-        "consume" => consume::run(&client, load, reading).await?,
+        "consume" => consume::run(&client, load, read_options).await?,
         _ => end_to_end::run(&client, load).await?,
     };
     measured.client_cpu_seconds = processes::own_cpu_seconds() - own_before;

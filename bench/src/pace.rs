@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-use crate::env::{Clock, spawn_punctual};
+use crate::env::{Clock, spawn_with_precise_timers};
 
 /// One producer's share of the load.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Share {
+pub(crate) struct LoadShare {
     /// This producer's index.
     pub(crate) index: u64,
     /// The number of producers.
@@ -23,14 +23,14 @@ pub(crate) struct Share {
     pub(crate) duration: Option<Duration>,
 }
 
-impl Share {
+impl LoadShare {
     /// Returns when this producer's `n`th record is due, or `None` at full speed. The producers'
     /// schedules are interleaved.
     pub(crate) fn due(&self, n: u64) -> Option<Duration> {
         let rate = self.rate?;
-        let place = n.saturating_mul(self.producers).saturating_add(self.index);
-        let seconds = place / rate;
-        let rest_ns = (place % rate).saturating_mul(1_000_000_000) / rate;
+        let sequence = n.saturating_mul(self.producers).saturating_add(self.index);
+        let seconds = sequence / rate;
+        let rest_ns = (sequence % rate).saturating_mul(1_000_000_000) / rate;
         Some(Duration::from_secs(seconds) + Duration::from_nanos(rest_ns))
     }
 
@@ -50,13 +50,13 @@ impl Share {
 
 /// Returns a channel that yields each record's due time at that time. Uses a thread, because the
 /// runtime's timers are up to a millisecond late. `begin` is the schedule's start on `clock`.
-pub(crate) fn punctual(
-    share: Share,
+pub(crate) fn start_schedule(
+    share: LoadShare,
     clock: Clock,
     begin: Duration,
 ) -> mpsc::UnboundedReceiver<Duration> {
     let (now_due, schedule) = mpsc::unbounded_channel();
-    spawn_punctual(move || {
+    spawn_with_precise_timers(move || {
         for n in 0.. {
             let due = share.due(n).unwrap_or_default();
             if !share.includes(n, due) {
@@ -75,8 +75,8 @@ pub(crate) fn punctual(
 mod tests {
     use super::*;
 
-    fn share(index: u64) -> Share {
-        Share { index, producers: 3, rate: Some(1000), records: Some(10), duration: None }
+    fn share(index: u64) -> LoadShare {
+        LoadShare { index, producers: 3, rate: Some(1000), records: Some(10), duration: None }
     }
 
     #[test]
@@ -91,7 +91,8 @@ mod tests {
 
     #[test]
     fn the_schedule_does_not_drift() {
-        let odd = Share { index: 0, producers: 1, rate: Some(7), records: None, duration: None };
+        let odd =
+            LoadShare { index: 0, producers: 1, rate: Some(7), records: None, duration: None };
         assert_eq!(odd.due(7_000_000), Some(Duration::from_secs(1_000_000)));
     }
 
@@ -103,7 +104,7 @@ mod tests {
 
     #[test]
     fn timed_run_ends_when_its_duration_elapses() {
-        let share = Share { records: None, duration: Some(Duration::from_secs(2)), ..share(0) };
+        let share = LoadShare { records: None, duration: Some(Duration::from_secs(2)), ..share(0) };
         assert!(share.includes(1 << 40, Duration::from_millis(1999)));
         assert!(!share.includes(0, Duration::from_secs(2)));
     }

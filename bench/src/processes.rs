@@ -41,7 +41,7 @@ impl Processes {
     }
 
     #[cfg(feature = "compare")]
-    pub(crate) fn of(pids: &[u32]) -> Self {
+    pub(crate) fn from_pids(pids: &[u32]) -> Self {
         Self { pids: pids.to_vec() }
     }
 
@@ -109,8 +109,8 @@ fn sample(pid: u32) -> Option<Sample> {
 
 /// Parses user plus system ticks. The process name before them may contain spaces and parentheses.
 fn cpu_ticks(stat: &str) -> Option<u64> {
-    let (_, behind_name) = stat.rsplit_once(')')?;
-    let fields: Vec<&str> = behind_name.split_whitespace().collect();
+    let (_, after_name) = stat.rsplit_once(')')?;
+    let fields: Vec<&str> = after_name.split_whitespace().collect();
     Some(fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?)
 }
 

@@ -12,16 +12,16 @@ use highwater_client::{Client, Producer, Record, SendError, Ticket};
 use crate::env::{Clock, spawn};
 use crate::latency::Latencies;
 use crate::load::Load;
-use crate::pace::{Share, punctual};
+use crate::pace::{LoadShare, start_schedule};
 use crate::payload::Payloads;
-use crate::report::Measured;
+use crate::report::RunResult;
 
 /// At full speed, poll for completed tickets after this many records.
 const POLL_EVERY: u64 = 32;
 
 /// The results of one or more producers.
 #[derive(Debug)]
-pub(crate) struct Produced {
+pub(crate) struct ProducerStats {
     pub(crate) acknowledged: u64,
     pub(crate) errors: u64,
     pub(crate) first_error: Option<SendError>,
@@ -30,7 +30,7 @@ pub(crate) struct Produced {
     pub(crate) end: Duration,
 }
 
-impl Produced {
+impl ProducerStats {
     pub(crate) fn new() -> Self {
         Self {
             acknowledged: 0,
@@ -41,7 +41,7 @@ impl Produced {
         }
     }
 
-    fn note<T>(&mut self, outcome: Result<T, SendError>, due: Duration, now: Duration) {
+    fn record_outcome<T>(&mut self, outcome: Result<T, SendError>, due: Duration, now: Duration) {
         match outcome {
             Ok(_) => {
                 self.acknowledged += 1;
@@ -57,10 +57,10 @@ impl Produced {
 }
 
 /// Runs the benchmark. Throughput counts only payload bytes.
-pub(crate) async fn run(client: &Client, load: &Load) -> anyhow::Result<Measured> {
+pub(crate) async fn run(client: &Client, load: &Load) -> anyhow::Result<RunResult> {
     let payloads = Payloads::new(load.seed, load.record_bytes as usize);
     let tasks = start(client, load, load.rate, &payloads, None).await?;
-    let mut all = Produced::new();
+    let mut all = ProducerStats::new();
     for task in tasks {
         merge(&mut all, task.await?);
     }
@@ -75,20 +75,20 @@ pub(crate) async fn run(client: &Client, load: &Load) -> anyhow::Result<Measured
 }
 
 /// Converts the merged results of all producers to a measurement.
-pub(crate) fn measured(all: &Produced, load: &Load) -> Measured {
-    Measured {
+pub(crate) fn measured(all: &ProducerStats, load: &Load) -> RunResult {
+    RunResult {
         records: all.acknowledged,
         bytes: all.acknowledged * u64::from(load.record_bytes),
         seconds: all.end.as_secs_f64(),
         errors: all.errors,
         first_error: all.first_error.as_ref().map(ToString::to_string).unwrap_or_default(),
         latency: all.latencies.percentiles(),
-        ..Measured::default()
+        ..RunResult::default()
     }
 }
 
 /// Adds one producer's results to `all`.
-pub(crate) fn merge(all: &mut Produced, one: Produced) {
+pub(crate) fn merge(all: &mut ProducerStats, one: ProducerStats) {
     all.acknowledged += one.acknowledged;
     all.errors += one.errors;
     all.latencies.add(&one.latencies);
@@ -107,7 +107,7 @@ pub(crate) async fn start(
     rate: Option<u64>,
     payloads: &Payloads,
     stamp: Option<Clock>,
-) -> anyhow::Result<Vec<tokio::task::JoinHandle<Produced>>> {
+) -> anyhow::Result<Vec<tokio::task::JoinHandle<ProducerStats>>> {
     let mut producers = Vec::new();
     for index in 0..load.producers as usize {
         let producer = client
@@ -127,7 +127,7 @@ pub(crate) async fn start(
     let begin = clock.now();
     let mut tasks = Vec::new();
     for (index, (producer, payloads)) in (0..).zip(producers) {
-        let share = Share {
+        let share = LoadShare {
             index,
             producers: u64::from(load.producers),
             rate,
@@ -148,7 +148,7 @@ pub(crate) async fn start(
 struct Sender {
     producer: Producer,
     payloads: Payloads,
-    share: Share,
+    share: LoadShare,
     clock: Clock,
     /// The start of the schedule on `clock`.
     begin: Duration,
@@ -171,8 +171,8 @@ impl Sender {
 
     /// Sends as fast as the producer accepts records. Latency includes backpressure. Tickets are
     /// awaited in send order.
-    async fn send_at_full_speed(mut self) -> Produced {
-        let mut produced = Produced::new();
+    async fn send_at_full_speed(mut self) -> ProducerStats {
+        let mut produced = ProducerStats::new();
         let mut tickets: VecDeque<(Duration, Ticket)> = VecDeque::new();
         let mut n = 0;
         loop {
@@ -183,31 +183,31 @@ impl Sender {
             let record = self.record(due);
             match self.producer.send(record).await {
                 Ok(ticket) => tickets.push_back((due, ticket)),
-                Err(error) => produced.note::<()>(Err(error), due, due),
+                Err(error) => produced.record_outcome::<()>(Err(error), due, due),
             }
             n += 1;
             if n % POLL_EVERY == 0 {
                 let now = self.elapsed();
                 while let Some((due, ticket)) = tickets.front_mut() {
                     let Some(outcome) = ticket.now_or_never() else { break };
-                    produced.note(outcome, *due, now);
+                    produced.record_outcome(outcome, *due, now);
                     tickets.pop_front();
                 }
             }
         }
         for (due, ticket) in tickets {
             let outcome = ticket.await;
-            produced.note(outcome, due, self.elapsed());
+            produced.record_outcome(outcome, due, self.elapsed());
         }
         produced
     }
 
     /// Sends each record when it is due, and awaits tickets in any order. Latency is measured from
     /// the due time, so it includes backpressure.
-    async fn send_by_schedule(mut self) -> Produced {
-        let mut schedule = punctual(self.share, self.clock, self.begin);
+    async fn send_by_schedule(mut self) -> ProducerStats {
+        let mut schedule = start_schedule(self.share, self.clock, self.begin);
         let producer = self.producer.clone();
-        let mut produced = Produced::new();
+        let mut produced = ProducerStats::new();
         let mut pending = FuturesUnordered::new();
         let mut open = true;
         while open || !pending.is_empty() {
@@ -225,7 +225,7 @@ impl Sender {
                     None => open = false,
                 },
                 Some((due, outcome)) = pending.next(), if !pending.is_empty() => {
-                    produced.note(outcome, due, self.elapsed());
+                    produced.record_outcome(outcome, due, self.elapsed());
                 }
             }
         }

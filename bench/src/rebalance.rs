@@ -17,7 +17,7 @@ use crate::env::{Clock, spawn};
 use crate::latency::Latencies;
 
 /// The interval between batches of records.
-const PACE: Duration = Duration::from_millis(2);
+const SEND_INTERVAL: Duration = Duration::from_millis(2);
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RebalanceArgs {
@@ -54,7 +54,7 @@ struct Delivery {
 /// A member that reads until `leave` fires.
 struct Member {
     leave: oneshot::Sender<()>,
-    left: tokio::task::JoinHandle<()>,
+    task: tokio::task::JoinHandle<()>,
 }
 
 struct Bench {
@@ -76,8 +76,8 @@ impl Bench {
         let builder = client.consumer(&self.args.topic).group("bench-rebalance");
         let events = builder.session_timeout(timeout).subscribe().await?;
         let (leave, leaving) = oneshot::channel();
-        let left = spawn(read(events, number, self.clock, self.delivery_tx.clone(), leaving));
-        Ok(Member { leave, left })
+        let task = spawn(read(events, number, self.clock, self.delivery_tx.clone(), leaving));
+        Ok(Member { leave, task })
     }
 }
 
@@ -123,7 +123,7 @@ async fn publish(
             drop(producer.send_to_partition(partition, value).await?);
             sent += 1;
         }
-        tokio::time::sleep(PACE).await;
+        tokio::time::sleep(SEND_INTERVAL).await;
     }
     producer.flush().await?;
     Ok(sent)
@@ -137,7 +137,7 @@ struct Phase {
 }
 
 pub(crate) async fn run(args: &RebalanceArgs) -> anyhow::Result<String> {
-    let (delivery_tx, mut taken) = mpsc::unbounded_channel();
+    let (delivery_tx, mut delivery_rx) = mpsc::unbounded_channel();
     let bench = Bench { args: args.clone(), clock: Clock::start(), delivery_tx };
     let clock = bench.clock;
     let client = bench.client().await?;
@@ -166,43 +166,47 @@ pub(crate) async fn run(args: &RebalanceArgs) -> anyhow::Result<String> {
     let from = clock.now();
     let _ = newcomer.leave.send(());
     phase("a member leaves", from, span).await;
-    newcomer.left.await?;
+    newcomer.task.await?;
     // Simulate a crash by shutting down the member's runtime, so that it never leaves the group.
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let crashing = Bench { args: args.clone(), clock, delivery_tx: bench.delivery_tx.clone() };
     let number = args.members + 1;
     let joined = runtime.spawn(async move { crashing.join(number).await });
-    let doomed = joined.await??;
+    let crashed_member = joined.await??;
     tokio::time::sleep(span).await;
     let from = clock.now();
     runtime.shutdown_background();
     phase("a member crashes", from, span + session).await;
-    drop(doomed);
+    drop(crashed_member);
     stop.store(true, Ordering::Release);
     let sent = publishing.await??;
     let mut deliveries = Vec::new();
-    let mut first = BTreeSet::new();
-    let everything = async {
-        while first.len() < usize::try_from(sent).unwrap_or(usize::MAX) {
-            let Some(it) = taken.recv().await else { break };
-            if first.insert((it.partition, it.offset)) {
-                deliveries.push(it);
+    let mut delivered = BTreeSet::new();
+    let receive_all = async {
+        while delivered.len() < usize::try_from(sent).unwrap_or(usize::MAX) {
+            let Some(delivery) = delivery_rx.recv().await else { break };
+            if delivered.insert((delivery.partition, delivery.offset)) {
+                deliveries.push(delivery);
             }
         }
     };
-    let outcome = tokio::time::timeout(Duration::from_secs(30), everything).await;
-    ensure!(outcome.is_ok(), "only {} of {sent} events were read", first.len());
+    let outcome = tokio::time::timeout(Duration::from_secs(30), receive_all).await;
+    ensure!(outcome.is_ok(), "only {} of {sent} events were read", delivered.len());
     for member in members {
         let _ = member.leave.send(());
-        member.left.await?;
+        member.task.await?;
     }
     describe(&phases, &deliveries, partitions).context("cannot format the result")
 }
 
 /// Returns the member that last received each partition's events before `until`.
 fn owners(deliveries: &[Delivery], until: Duration) -> BTreeMap<u32, u32> {
-    deliveries.iter().filter(|it| it.at < until).map(|it| (it.partition, it.member)).collect()
+    deliveries
+        .iter()
+        .filter(|delivery| delivery.at < until)
+        .map(|delivery| (delivery.partition, delivery.member))
+        .collect()
 }
 
 fn describe(phases: &[Phase], deliveries: &[Delivery], partitions: u32) -> anyhow::Result<String> {
@@ -211,20 +215,23 @@ fn describe(phases: &[Phase], deliveries: &[Delivery], partitions: u32) -> anyho
         let (before, after) = (owners(deliveries, *from), owners(deliveries, *to));
         let (mut moved, mut stayed) = (Latencies::new(), Latencies::new());
         let mut moving = BTreeSet::new();
-        for it in deliveries.iter().filter(|it| it.due >= *from && it.due < *to) {
-            let has_moved = before.get(&it.partition) != after.get(&it.partition);
+        for delivery in
+            deliveries.iter().filter(|delivery| delivery.due >= *from && delivery.due < *to)
+        {
+            let has_moved = before.get(&delivery.partition) != after.get(&delivery.partition);
             let latencies = if has_moved { &mut moved } else { &mut stayed };
-            latencies.record(it.at - it.due);
+            latencies.record(delivery.at - delivery.due);
             if has_moved {
-                moving.insert(it.partition);
+                moving.insert(delivery.partition);
             }
         }
         write!(text, "{name}: {} of {partitions} partitions moved", moving.len())?;
-        for (which, latencies) in [("stayed", stayed), ("moved", moved)] {
-            if let Some(found) = latencies.percentiles() {
+        for (label, latencies) in [("stayed", stayed), ("moved", moved)] {
+            if let Some(percentiles) = latencies.percentiles() {
                 let ms = |us: u64| us as f64 / 1e3;
-                let (p50, p99, max) = (ms(found.p50), ms(found.p99), ms(found.max));
-                write!(text, "; {which}: p50 {p50:.1} ms, p99 {p99:.1} ms, longest {max:.1} ms")?;
+                let (p50, p99, max) =
+                    (ms(percentiles.p50), ms(percentiles.p99), ms(percentiles.max));
+                write!(text, "; {label}: p50 {p50:.1} ms, p99 {p99:.1} ms, longest {max:.1} ms")?;
             }
         }
         writeln!(text)?;

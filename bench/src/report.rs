@@ -11,7 +11,7 @@ use crate::processes::Sample;
 
 /// The raw results of one measurement.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Measured {
+pub(crate) struct RunResult {
     pub(crate) records: u64,
     pub(crate) bytes: u64,
     pub(crate) seconds: f64,
@@ -93,7 +93,7 @@ impl Report {
     pub(crate) fn new(
         kind: &'static str,
         load: &Load,
-        measured: &Measured,
+        measured: &RunResult,
         before: &[Sample],
         after: &[Sample],
     ) -> Self {
@@ -171,11 +171,11 @@ impl fmt::Display for Report {
         )?;
         let latencies =
             [("ack", &self.ack_latency_us), ("end to end", &self.end_to_end_latency_us)];
-        for (what, latency) in latencies {
+        for (label, latency) in latencies {
             if let Some(Percentiles { p50, p90, p99, p99_9, max, .. }) = latency {
                 writeln!(
                     f,
-                    "{what:<12} p50 {p50}  p90 {p90}  p99 {p99}  p99.9 {p99_9}  max {max} us"
+                    "{label:<12} p50 {p50}  p90 {p90}  p99 {p99}  p99.9 {p99_9}  max {max} us"
                 )?;
             }
         }

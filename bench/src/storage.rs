@@ -3,8 +3,8 @@
 
 pub(crate) mod compare;
 mod large;
-mod many;
-mod one;
+mod many_partitions;
+mod one_partition;
 pub(crate) mod sides;
 
 use std::fs;
@@ -57,21 +57,22 @@ pub(crate) fn run(args: &StorageArgs) -> anyhow::Result<()> {
 }
 
 fn measure(args: &StorageArgs, dir: &Path) -> anyhow::Result<Report> {
-    let wanted = |group: &str| args.only.is_empty() || args.only.iter().any(|only| only == group);
+    let is_selected =
+        |group: &str| args.only.is_empty() || args.only.iter().any(|only| only == group);
     let mut report = Report::new(args.rounds);
-    if wanted("append") {
-        one::appends(&mut report, dir)?;
+    if is_selected("append") {
+        one_partition::appends(&mut report, dir)?;
     }
-    if wanted("read") {
-        one::reads(&mut report, dir)?;
+    if is_selected("read") {
+        one_partition::reads(&mut report, dir)?;
     }
-    if wanted("partitions") {
-        many::one_durable_point(&mut report, dir, args.partitions)?;
+    if is_selected("partitions") {
+        many_partitions::group_sync(&mut report, dir, args.partitions)?;
     }
-    if wanted("empty") {
-        many::empty(&mut report, dir, args.empty_partitions)?;
+    if is_selected("empty") {
+        many_partitions::empty(&mut report, dir, args.empty_partitions)?;
     }
-    if let Some(gib) = args.large_gib.filter(|_| wanted("large")) {
+    if let Some(gib) = args.large_gib.filter(|_| is_selected("large")) {
         large::open(&mut report, dir, gib)?;
     }
     Ok(report)

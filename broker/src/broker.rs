@@ -19,7 +19,7 @@ use crate::cluster::{FEATURE_LEVEL, Node, NodeDeps, NodeId, StartError};
 use crate::config::{BoundAddresses, Config, DEFAULT_LISTENER, KAFKA_PREFIX, WEB_LISTENER};
 use crate::env::{Clock, SystemClock, Tasks, random_seed};
 use crate::metrics::Metrics;
-use crate::net::{Certificates, NodeTls, turned_on};
+use crate::net::{Certificates, NodeTls, wait_until_set};
 use crate::rpc::{Dialer, GrpcPeerCalls, GrpcPeerStreams, Servers};
 use crate::service::{FaultHook, Provider, Service};
 use crate::traces::Traces;
@@ -27,11 +27,11 @@ use crate::{http, kafka, web};
 
 /// The first readiness polling interval. It backs off, because a check is costly with many
 /// partitions.
-const READY_CHECK_FIRST: Duration = Duration::from_millis(2);
-const READY_CHECK_MAX: Duration = Duration::from_millis(100);
+const READY_POLL_INTERVAL_MIN: Duration = Duration::from_millis(2);
+const READY_POLL_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
 /// How long shutdown waits for connections and tasks to finish.
-const CLOSE_MAX: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The dependencies of a broker, which tests can replace.
 #[derive(Clone)]
@@ -125,14 +125,14 @@ impl Broker {
         config: Config,
         options: BrokerOptions,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
-        Box::pin(Self::open_here(config, options))
+        Box::pin(Self::open_unboxed(config, options))
     }
 
-    async fn open_here(mut config: Config, options: BrokerOptions) -> Result<Self, StartError> {
+    async fn open_unboxed(mut config: Config, options: BrokerOptions) -> Result<Self, StartError> {
         config
             .validate()
             .map_err(|error| StartError::Config { key: "configuration", why: error.to_string() })?;
-        let tls = certificates(&mut config)?;
+        let tls = load_certificates(&mut config)?;
         let provider = Provider::open(&config)?;
         let traces = Traces::new(
             config.traces.otlp.as_deref(),
@@ -145,14 +145,14 @@ impl Broker {
         let http_address = http_socket.local_addr()?;
         let tasks = Tasks::new(tokio::runtime::Handle::current());
         let metrics = Arc::new(Metrics::with_series_max(config.metrics.series_max));
-        let (closing, closing_seen) = watch::channel(false);
-        let recovered = http::Recovered::default();
+        let (closing, closing_receiver) = watch::channel(false);
+        let service_slot = http::ServiceSlot::default();
         let http = tasks.spawn(http::serve(
             http_socket,
-            Arc::clone(&recovered),
+            Arc::clone(&service_slot),
             Arc::clone(&metrics),
             tasks.clone(),
-            closing_seen.clone(),
+            closing_receiver.clone(),
         ));
         let dialer = Dialer::new(tls.nodes.clone(), tasks.clone());
         let streams = Arc::new(GrpcPeerStreams::new(tasks.clone(), dialer.clone()));
@@ -174,7 +174,7 @@ impl Broker {
             tasks.run_blocking(move || Node::start_with(node_config, deps, confirmation)).await;
         let node = node.map_err(|error| StartError::Io(io::Error::other(error)))??;
         streams.set_events(Arc::new(node.clone()));
-        let reload_pause = Duration::from_millis(config.tls.reload_ms);
+        let reload_interval = Duration::from_millis(config.tls.reload_ms);
         let admin_socket = bind_admin_socket(&config);
         let service = Service::new(
             node.clone(),
@@ -186,8 +186,8 @@ impl Broker {
             traces,
         );
         let service = Arc::new(service.with_fault_hook(options.screen).with_provider(provider));
-        let _ = recovered.set(Arc::clone(&service));
-        let servers = Servers::new(Arc::clone(&service), tls.clone(), closing_seen.clone());
+        let _ = service_slot.set(Arc::clone(&service));
+        let servers = Servers::new(Arc::clone(&service), tls.clone(), closing_receiver.clone());
         servers.set_serving(false);
         let (ready_sender, ready) = watch::channel(false);
         let broker = Self {
@@ -202,33 +202,34 @@ impl Broker {
             streams,
             tasks,
         };
-        let renewed = tls.clone().reload_forever(reload_pause, broker.tasks.clone(), metrics);
-        broker.keep(&service, ready_sender, renewed, &closing_seen);
-        broker.serve(sockets, admin_socket, &service, &tls, closing_seen);
+        let tls_reloader =
+            tls.clone().reload_forever(reload_interval, broker.tasks.clone(), metrics);
+        broker.spawn_background_tasks(&service, ready_sender, tls_reloader, &closing_receiver);
+        broker.serve(sockets, admin_socket, &service, &tls, closing_receiver);
         Ok(broker)
     }
 
     /// Loads and validates the files that the configuration refers to, as startup would.
     pub fn check_files(config: &Config) -> Result<(), StartError> {
-        certificates(&mut config.clone())?;
+        load_certificates(&mut config.clone())?;
         Provider::open(config).map(|_| ())
     }
 
     /// Spawns the background tasks. Here and in [`Broker::serve`], tasks are not `async` blocks,
     /// because the compiler would prove `Send` for the whole broker once per block.
-    fn keep(
+    fn spawn_background_tasks(
         &self,
         service: &Arc<Service>,
         ready: watch::Sender<bool>,
-        renewed: impl Future<Output = ()> + Send + 'static,
+        tls_reloader: impl Future<Output = ()> + Send + 'static,
         closing: &watch::Receiver<bool>,
     ) {
-        self.tasks.spawn(until(closing.clone(), renewed));
+        self.tasks.spawn(run_until_closed(closing.clone(), tls_reloader));
         self.tasks.spawn(Arc::clone(service).run_audit_writer(closing.clone()));
         self.tasks.spawn(Arc::clone(service).run_key_refresher(closing.clone()));
         self.tasks.spawn(Arc::clone(service).run_trace_exporter(closing.clone()));
         let warnings = Arc::clone(service).warn_about_listeners(ready.subscribe());
-        self.tasks.spawn(until(closing.clone(), warnings));
+        self.tasks.spawn(run_until_closed(closing.clone(), warnings));
         let (node, servers) = (self.node.clone(), self.servers.clone());
         self.tasks.spawn(watch_ready(node, servers, ready, closing.clone()));
     }
@@ -236,13 +237,13 @@ impl Broker {
     fn serve(
         &self,
         sockets: Sockets,
-        administrators: io::Result<UnixListener>,
+        admin_socket: io::Result<UnixListener>,
         service: &Arc<Service>,
         tls: &Certificates,
         closing: watch::Receiver<bool>,
     ) {
         let mut serving = self.serving.lock();
-        match administrators {
+        match admin_socket {
             Ok(socket) => {
                 serving.push(self.tasks.spawn(serve_administrators(self.servers.clone(), socket)))
             }
@@ -335,23 +336,23 @@ impl Broker {
     /// Boxes the future, for the same reason as [`Broker::open`].
     #[inline(never)]
     fn close(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.close_here())
+        Box::pin(self.close_unboxed())
     }
 
-    async fn close_here(&self) {
+    async fn close_unboxed(&self) {
         self.servers.set_serving(false);
         self.service.flush_audit_before_stopping().await;
         self.node.stop().await;
         self.closing.send_replace(true);
         let serving = std::mem::take(&mut *self.serving.lock());
         for mut server in serving {
-            if tokio::time::timeout(CLOSE_MAX, &mut server).await.is_err() {
+            if tokio::time::timeout(CLOSE_TIMEOUT, &mut server).await.is_err() {
                 // A busy client must not delay shutdown.
                 server.abort();
             }
         }
         self.streams.close();
-        if tokio::time::timeout(CLOSE_MAX, self.tasks.finished()).await.is_err() {
+        if tokio::time::timeout(CLOSE_TIMEOUT, self.tasks.finished()).await.is_err() {
             tracing::warn!("some tasks did not stop in time");
         }
     }
@@ -370,24 +371,24 @@ async fn serve_administrators(servers: Servers, socket: UnixListener) {
 }
 
 /// Runs a future until the broker closes.
-async fn until(mut closing: watch::Receiver<bool>, what: impl Future<Output = ()>) {
+async fn run_until_closed(mut closing: watch::Receiver<bool>, future: impl Future<Output = ()>) {
     tokio::select! {
-        () = what => {}
-        () = turned_on(&mut closing) => {}
+        () = future => {}
+        () = wait_until_set(&mut closing) => {}
     }
 }
 
 /// Loads the configured certificates, and takes the node id from the internal one, if any.
-fn certificates(config: &mut Config) -> Result<Certificates, StartError> {
+fn load_certificates(config: &mut Config) -> Result<Certificates, StartError> {
     let tls = Certificates::load(config)?;
     if let Some(nodes) = &tls.nodes {
-        config.node.id = Some(certified_id(config, nodes)?);
+        config.node.id = Some(node_id_from_certificate(config, nodes)?);
     }
     Ok(tls)
 }
 
 /// Returns the node id in the certificate, which is the only id that peers accept.
-fn certified_id(config: &Config, tls: &NodeTls) -> Result<NodeId, StartError> {
+fn node_id_from_certificate(config: &Config, tls: &NodeTls) -> Result<NodeId, StartError> {
     match config.node.id {
         Some(id) if id != tls.node() => Err(StartError::Config {
             key: "node.id",
@@ -407,13 +408,13 @@ async fn watch_ready(
     ready: watch::Sender<bool>,
     mut closing: watch::Receiver<bool>,
 ) {
-    let mut pause = READY_CHECK_FIRST;
+    let mut interval = READY_POLL_INTERVAL_MIN;
     loop {
         tokio::select! {
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(interval) => {}
             _ = closing.wait_for(|closing| *closing) => return,
         }
-        pause = (pause + pause / 4).min(READY_CHECK_MAX);
+        interval = (interval + interval / 4).min(READY_POLL_INTERVAL_MAX);
         let is_ready = node.ready_state().ready && !node.is_stopping();
         if ready.send_if_modified(|was| std::mem::replace(was, is_ready) != is_ready) {
             servers.set_serving(is_ready);
@@ -443,14 +444,18 @@ impl Sockets {
         let internal =
             bind("listen.internal", "--internal-listen", &config.listen.internal).await?;
         let http = bind("listen.http", "--http-listen", &config.listen.http).await?;
-        let optional = config.kafka_listeners().into_iter().map(|it| (OptionalListener::Kafka, it));
-        let optional = optional.chain(config.web_listener().map(|it| (OptionalListener::Web, it)));
+        let optional = config
+            .kafka_listeners()
+            .into_iter()
+            .map(|listener| (OptionalListener::Kafka, listener));
+        let optional =
+            optional.chain(config.web_listener().map(|listener| (OptionalListener::Web, listener)));
         // Bind explicitly configured addresses first: one may be another listener's default.
         let (last, first): (Vec<_>, Vec<_>) =
             optional.partition(|(_, (.., key))| config.is_optional_listener(key));
         let (mut kafka, mut web) = (Vec::new(), None);
         for (kind, (name, address, _, key)) in first.into_iter().chain(last) {
-            let (bound_by, flag, missing) = match kind {
+            let (bind_key, flag, consequence) = match kind {
                 OptionalListener::Kafka => {
                     ("kafka.listen", "--kafka-listen", "the Kafka listener is disabled")
                 }
@@ -458,11 +463,13 @@ impl Sockets {
                     ("web.listen", "--web-listen", "the console and the HTTP API are disabled")
                 }
             };
-            match bind(bound_by, flag, &address).await {
+            match bind(bind_key, flag, &address).await {
                 Ok(socket) if kind == OptionalListener::Web => web = Some(socket),
                 Ok(socket) => kafka.push((name, socket)),
                 // A second local node, or Kafka itself, may hold the default port.
-                Err(why) if config.is_optional_listener(&key) => tracing::warn!(%why, "{missing}"),
+                Err(why) if config.is_optional_listener(&key) => {
+                    tracing::warn!(%why, "{consequence}")
+                }
                 Err(error) => return Err(error),
             }
         }

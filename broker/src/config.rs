@@ -502,7 +502,7 @@ impl Config {
             // The path may point to the wrong file, so keep its content out of the log.
             Err(_) if is_from_secret_file(&key, &origin) => {
                 let values = keys::find(&key).map_or("another value", |known| known.values);
-                let value = HELD_BY_FILE.to_owned();
+                let value = FILE_CONTENTS_PLACEHOLDER.to_owned();
                 let why = format!("the file must contain a valid value for the key: {values}");
                 Err(ConfigError::InvalidValue { key, value, place: origin, why })
             }
@@ -514,9 +514,9 @@ impl Config {
     }
 
     /// Formats a value for messages, hiding it if it came from a secret file.
-    fn shown(&self, key: &str, value: &str) -> String {
+    fn display_value(&self, key: &str, value: &str) -> String {
         match self.origins.get(key).is_some_and(|origin| is_from_secret_file(key, origin)) {
-            true => HELD_BY_FILE.to_owned(),
+            true => FILE_CONTENTS_PLACEHOLDER.to_owned(),
             false => format!("'{}'", excerpt(value)),
         }
     }
@@ -608,10 +608,10 @@ impl Config {
         let conflict =
             |key: &str, why: String| Err(ConfigError::Conflict { key: key.to_owned(), why });
         if self.raft.election_ticks <= 2 * self.raft.heartbeat_ticks {
-            let least = 2 * self.raft.heartbeat_ticks + 1;
+            let minimum = 2 * self.raft.heartbeat_ticks + 1;
             return conflict(
                 "raft.election_ticks",
-                format!("must be longer than two heartbeat intervals: set at least {least}"),
+                format!("must be longer than two heartbeat intervals: set at least {minimum}"),
             );
         }
         let batch_bytes_max = BATCH_BYTES_MAX as u64;
@@ -635,7 +635,7 @@ impl Config {
         for (bind_key, bind, advertise_key, advertise) in self.bindings() {
             let conflict = |key: &str, why| ConfigError::Conflict { key: key.to_owned(), why };
             let (host, port) = split_address(&bind).map_err(|why| {
-                conflict(&bind_key, format!("{} {why}", self.shown(&bind_key, &bind)))
+                conflict(&bind_key, format!("{} {why}", self.display_value(&bind_key, &bind)))
             })?;
             if port != 0
                 && !self.is_optional_listener(&bind_key)
@@ -646,7 +646,7 @@ impl Config {
             let Some(advertise_key) = advertise_key else { continue };
             match &advertise {
                 Some(address) => check_reachable(address).map_err(|why| {
-                    let address = self.shown(&advertise_key, address);
+                    let address = self.display_value(&advertise_key, address);
                     conflict(&advertise_key, format!("{address} {why}"))
                 })?,
                 None if is_unspecified(host) => {
@@ -663,13 +663,13 @@ impl Config {
 
     fn validate_seeds(&self) -> Result<(), ConfigError> {
         let key = "node.seeds".to_owned();
-        for (place, seed) in self.node.seeds.iter().enumerate() {
+        for (index, seed) in self.node.seeds.iter().enumerate() {
             check_reachable(seed).map_err(|why| ConfigError::Conflict {
                 key: key.clone(),
-                why: format!("{} {why}", self.shown(&key, seed)),
+                why: format!("{} {why}", self.display_value(&key, seed)),
             })?;
-            if self.node.seeds.iter().take(place).any(|earlier| earlier == seed) {
-                let why = format!("{} is listed twice", self.shown(&key, seed));
+            if self.node.seeds.iter().take(index).any(|earlier| earlier == seed) {
+                let why = format!("{} is listed twice", self.display_value(&key, seed));
                 return Err(ConfigError::Conflict { key, why });
             }
         }
@@ -777,7 +777,7 @@ impl Config {
         GroupOptions {
             offsets_partitions: groups.offsets_partitions,
             offsets_replication_factor: groups.offsets_replication_factor,
-            gather: Duration::from_millis(self.kafka.first_rebalance_ms),
+            initial_delay: Duration::from_millis(self.kafka.first_rebalance_ms),
             offsets_retention: Duration::from_millis(groups.offsets_retention_ms),
             session_timeout: Duration::from_millis(groups.session_timeout_ms.into()),
             progress_timeout: Duration::from_millis(groups.progress_timeout_ms.into()),
@@ -788,7 +788,7 @@ impl Config {
 }
 
 /// The placeholder that messages show instead of a value read from a secret file.
-const HELD_BY_FILE: &str = "<file contents>";
+const FILE_CONTENTS_PLACEHOLDER: &str = "<file contents>";
 
 /// Returns whether the value was read from a file through a `*_FILE` variable, as secrets are.
 fn is_from_secret_file(key: &str, origin: &Origin) -> bool {

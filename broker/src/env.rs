@@ -110,7 +110,7 @@ impl Tasks {
         T: Send + 'static,
     {
         let work: Box<dyn FnOnce() -> Erased + Send> = Box::new(|| Box::new(work()));
-        Box::pin(typed(self.spawn_blocking(work)))
+        Box::pin(downcast_result(self.spawn_blocking(work)))
     }
 
     /// Waits until every task started so far has finished.
@@ -123,7 +123,9 @@ impl Tasks {
 /// The type-erased result of blocking work.
 type Erased = Box<dyn Any + Send>;
 
-async fn typed<T: 'static>(task: tokio::task::JoinHandle<Erased>) -> Result<T, JoinError> {
+async fn downcast_result<T: 'static>(
+    task: tokio::task::JoinHandle<Erased>,
+) -> Result<T, JoinError> {
     Ok(*task.await?.downcast().expect("the task returns what its work does"))
 }
 
@@ -145,14 +147,15 @@ pub fn spawn_thread(
 /// Returns the smaller of the cgroup memory limit and the machine's memory, if either is known.
 pub fn memory_bytes() -> Option<u64> {
     let number = |path: &str| std::fs::read_to_string(path).ok()?.trim().parse::<u64>().ok();
-    let allowed = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
+    let cgroup_limits =
+        ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
     let machine = std::fs::read_to_string("/proc/meminfo").ok();
-    let machine = machine.as_deref().and_then(memory_of_machine);
-    allowed.iter().filter_map(|path| number(path)).chain(machine).min()
+    let machine = machine.as_deref().and_then(parse_total_memory);
+    cgroup_limits.iter().filter_map(|path| number(path)).chain(machine).min()
 }
 
 /// Parses the `MemTotal` line of `/proc/meminfo`, and returns the size in bytes.
-fn memory_of_machine(text: &str) -> Option<u64> {
+fn parse_total_memory(text: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()?.checked_mul(1024)
 }
@@ -172,8 +175,8 @@ mod tests {
     #[test]
     fn total_memory_is_parsed_from_meminfo() {
         let text = "MemTotal:       16301532 kB\nMemFree:         1024 kB\n";
-        assert_eq!(memory_of_machine(text), Some(16_301_532 << 10));
-        assert_eq!(memory_of_machine("MemFree: 7 kB\n"), None);
+        assert_eq!(parse_total_memory(text), Some(16_301_532 << 10));
+        assert_eq!(parse_total_memory("MemFree: 7 kB\n"), None);
         assert!(memory_bytes().is_none_or(|bytes| bytes > 1 << 20));
     }
 

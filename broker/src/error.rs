@@ -254,7 +254,7 @@ pub enum BrokerError {
 
 impl BrokerError {
     /// The error for a member that another process or stream has replaced.
-    pub(crate) fn replaced() -> Self {
+    pub(crate) fn member_replaced() -> Self {
         Self::MemberFenced { cause: "REPLACED", why: "another stream replaced this member" }
     }
 

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use crate::env::Tasks;
 use crate::metrics::{Metrics, PLAIN_TYPE, ScrapeFigures, plain};
-use crate::net::{Socket, from_probes, serve_each, turned_on};
+use crate::net::{Socket, accept_probes, serve_each, wait_until_set};
 use crate::rpc::{HTTP2_PREFACE, serve_http2};
 use crate::service::Service;
 use crate::web::{HEADER_TIMEOUT, get, serve_http1};
@@ -23,22 +23,22 @@ const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset
 const RECOVERING: &str = "waiting process: the data directory is being read\n";
 
 /// The `?verbose` line while the wall clock is not trusted.
-const CLOCK_DOUBTED: &str = "ok clock: more than an hour ahead of the expected time; deletion by age is paused until the other nodes' clocks agree\n";
+const CLOCK_UNTRUSTED: &str = "ok clock: more than an hour ahead of the expected time; deletion by age is paused until the other nodes' clocks agree\n";
 
 /// The service, which is set once the node has recovered. Recovery can take minutes, during which
 /// liveness probes must succeed.
-pub(crate) type Recovered = Arc<OnceLock<Arc<Service>>>;
+pub(crate) type ServiceSlot = Arc<OnceLock<Arc<Service>>>;
 
 #[derive(Clone)]
 struct ProbeState {
-    recovered: Recovered,
+    service_slot: ServiceSlot,
     metrics: Arc<Metrics>,
 }
 
 /// Serves the endpoints until `closing` is set or its sender is dropped.
 pub(crate) async fn serve(
     socket: TcpListener,
-    recovered: Recovered,
+    service_slot: ServiceSlot,
     metrics: Arc<Metrics>,
     tasks: Tasks,
     closing: watch::Receiver<bool>,
@@ -47,14 +47,15 @@ pub(crate) async fn serve(
         .route("/livez", get(|| async { "alive\n" }))
         .route("/readyz", get(readyz))
         .route("/healthz", get(readyz))
-        .route("/metrics", get(show_metrics))
-        .with_state(ProbeState { recovered, metrics });
-    let serve = |((), socket)| serve_one(socket, router.clone(), tasks.clone(), closing.clone());
-    serve_each(from_probes(socket), closing.clone(), serve).await;
+        .route("/metrics", get(serve_metrics))
+        .with_state(ProbeState { service_slot, metrics });
+    let serve =
+        |((), socket)| serve_connection(socket, router.clone(), tasks.clone(), closing.clone());
+    serve_each(accept_probes(socket), closing.clone(), serve).await;
 }
 
 /// Serves one connection, as HTTP/2 if it starts with the preface: proxies may use prior knowledge.
-async fn serve_one(
+async fn serve_connection(
     socket: Socket,
     router: Router,
     tasks: Tasks,
@@ -63,7 +64,7 @@ async fn serve_one(
     let is_http2 = tokio::select! {
         is_http2 = socket.begins_with(HTTP2_PREFACE) => is_http2,
         () = tokio::time::sleep(HEADER_TIMEOUT) => return,
-        () = turned_on(&mut closing) => return,
+        () = wait_until_set(&mut closing) => return,
     };
     match is_http2 {
         true => serve_http2(socket, router, tasks, closing).await,
@@ -73,8 +74,8 @@ async fn serve_one(
 
 /// Responds with 200 while the node is ready, and 503 otherwise. `?verbose` adds one line per
 /// check.
-async fn readyz(State(shown): State<ProbeState>, RawQuery(query): RawQuery) -> impl IntoResponse {
-    let state = shown.recovered.get().map(|service| service.ready_state());
+async fn readyz(State(probe): State<ProbeState>, RawQuery(query): RawQuery) -> impl IntoResponse {
+    let state = probe.service_slot.get().map(|service| service.ready_state());
     let (code, verdict) = match state.as_ref().is_some_and(|state| state.ready) {
         true => (StatusCode::OK, "ready"),
         false => (StatusCode::SERVICE_UNAVAILABLE, "not ready"),
@@ -86,8 +87,8 @@ async fn readyz(State(shown): State<ProbeState>, RawQuery(query): RawQuery) -> i
             Some(state) => state.checks.iter().for_each(|check| text.extend([check, "\n"])),
             None => text.push_str(RECOVERING),
         }
-        if shown.metrics.is_clock_doubted() {
-            text.push_str(CLOCK_DOUBTED);
+        if probe.metrics.is_clock_untrusted() {
+            text.push_str(CLOCK_UNTRUSTED);
         }
     }
     text.push_str(verdict);
@@ -99,12 +100,12 @@ fn is_verbose_parameter(parameter: &str) -> bool {
     parameter.split('=').next() == Some("verbose")
 }
 
-async fn show_metrics(State(shown): State<ProbeState>, headers: HeaderMap) -> impl IntoResponse {
-    let figures = match shown.recovered.get() {
-        Some(service) => service.figures().await,
+async fn serve_metrics(State(probe): State<ProbeState>, headers: HeaderMap) -> impl IntoResponse {
+    let figures = match probe.service_slot.get() {
+        Some(service) => service.scrape_metrics().await,
         None => ScrapeFigures::default(),
     };
-    let text = shown.metrics.render(&figures);
+    let text = probe.metrics.render(&figures);
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
     match accept.is_some_and(wants_plain) {
         true => ([(header::CONTENT_TYPE, PLAIN_TYPE)], plain(&text)),
@@ -114,9 +115,9 @@ async fn show_metrics(State(shown): State<ProbeState>, headers: HeaderMap) -> im
 
 /// Returns whether the scraper accepts Prometheus' text format but not OpenMetrics.
 fn wants_plain(accept: &str) -> bool {
-    let mut types = accept.split(',').map(|it| it.split(';').next().unwrap_or_default().trim());
-    types.clone().any(|it| it == "text/plain")
-        && types.all(|it| it != "application/openmetrics-text")
+    let mut types = accept.split(',').map(|item| item.split(';').next().unwrap_or_default().trim());
+    types.clone().any(|media_type| media_type == "text/plain")
+        && types.all(|media_type| media_type != "application/openmetrics-text")
 }
 
 #[cfg(test)]

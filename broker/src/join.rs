@@ -9,11 +9,11 @@ where
     F: Future<Output: Send> + Send,
 {
     let futures: Vec<F> = futures.into_iter().collect();
-    let mut ended: Vec<Option<F::Output>> = futures.iter().map(|_| None).collect();
-    let ending = ended.iter_mut().zip(futures);
-    let ending = ending.map(|(place, future)| future.map(|it| *place = Some(it)).boxed());
-    futures::future::join_all(ending.collect::<Vec<_>>()).await;
-    ended.into_iter().flatten().collect()
+    let mut outputs: Vec<Option<F::Output>> = futures.iter().map(|_| None).collect();
+    let tasks = outputs.iter_mut().zip(futures);
+    let tasks = tasks.map(|(slot, future)| future.map(|output| *slot = Some(output)).boxed());
+    futures::future::join_all(tasks.collect::<Vec<_>>()).await;
+    outputs.into_iter().flatten().collect()
 }
 
 #[cfg(test)]

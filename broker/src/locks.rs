@@ -21,9 +21,9 @@ pub(crate) enum Rank {
     /// The hard states of all replicas.
     Journal,
     /// The work queued for the next sync.
-    Gathered,
+    PendingSync,
     /// The recent sync latency.
-    Recent,
+    SyncLatency,
     /// A briefly held lock, under which no other ranked lock is acquired.
     Leaf,
 }
@@ -34,38 +34,38 @@ thread_local! {
 
 /// A lock with its rank in the lock order.
 #[derive(Debug)]
-pub(crate) struct Ordered<L> {
+pub(crate) struct RankedLock<L> {
     rank: Rank,
     lock: L,
 }
 
-impl<L> Ordered<L> {
+impl<L> RankedLock<L> {
     pub(crate) const fn new(rank: Rank, lock: L) -> Self {
         Self { rank, lock }
     }
 }
 
-impl<T> Ordered<Mutex<T>> {
-    pub(crate) fn lock(&self) -> Held<MutexGuard<'_, T>> {
+impl<T> RankedLock<Mutex<T>> {
+    pub(crate) fn lock(&self) -> RankedGuard<MutexGuard<'_, T>> {
         self.rank.check();
-        Held::new(self.rank, self.lock.lock())
+        RankedGuard::new(self.rank, self.lock.lock())
     }
 
     /// Acquires the lock if it is free. This cannot deadlock, so the order is not checked.
-    pub(crate) fn try_lock(&self) -> Option<Held<MutexGuard<'_, T>>> {
-        self.lock.try_lock().map(|guard| Held::new(self.rank, guard))
+    pub(crate) fn try_lock(&self) -> Option<RankedGuard<MutexGuard<'_, T>>> {
+        self.lock.try_lock().map(|guard| RankedGuard::new(self.rank, guard))
     }
 }
 
-impl<T> Ordered<RwLock<T>> {
-    pub(crate) fn read(&self) -> Held<RwLockReadGuard<'_, T>> {
+impl<T> RankedLock<RwLock<T>> {
+    pub(crate) fn read(&self) -> RankedGuard<RwLockReadGuard<'_, T>> {
         self.rank.check();
-        Held::new(self.rank, self.lock.read())
+        RankedGuard::new(self.rank, self.lock.read())
     }
 
-    pub(crate) fn write(&self) -> Held<RwLockWriteGuard<'_, T>> {
+    pub(crate) fn write(&self) -> RankedGuard<RwLockWriteGuard<'_, T>> {
         self.rank.check();
-        Held::new(self.rank, self.lock.write())
+        RankedGuard::new(self.rank, self.lock.write())
     }
 }
 
@@ -84,22 +84,22 @@ impl Rank {
 
 /// The guard of a ranked lock.
 #[derive(Debug)]
-pub(crate) struct Held<G> {
+pub(crate) struct RankedGuard<G> {
     // Dropped first, so the rank stays recorded for as long as the lock is held.
     guard: G,
-    _noted: Noted,
+    _rank: HeldRank,
 }
 
-impl<G> Held<G> {
+impl<G> RankedGuard<G> {
     fn new(rank: Rank, guard: G) -> Self {
         if cfg!(debug_assertions) {
             HELD.with_borrow_mut(|held| held.push(rank));
         }
-        Self { guard, _noted: Noted(rank) }
+        Self { guard, _rank: HeldRank(rank) }
     }
 }
 
-impl<T> Held<MutexGuard<'_, T>> {
+impl<T> RankedGuard<MutexGuard<'_, T>> {
     /// Releases the lock until `condition` is notified.
     pub(crate) fn wait(&mut self, condition: &Condvar) {
         condition.wait(&mut self.guard);
@@ -111,7 +111,7 @@ impl<T> Held<MutexGuard<'_, T>> {
     }
 }
 
-impl<G: Deref> Deref for Held<G> {
+impl<G: Deref> Deref for RankedGuard<G> {
     type Target = G::Target;
 
     fn deref(&self) -> &G::Target {
@@ -119,7 +119,7 @@ impl<G: Deref> Deref for Held<G> {
     }
 }
 
-impl<G: DerefMut> DerefMut for Held<G> {
+impl<G: DerefMut> DerefMut for RankedGuard<G> {
     fn deref_mut(&mut self) -> &mut G::Target {
         &mut self.guard
     }
@@ -127,16 +127,16 @@ impl<G: DerefMut> DerefMut for Held<G> {
 
 /// Removes a rank from this thread's held ranks when dropped.
 #[derive(Debug)]
-struct Noted(Rank);
+struct HeldRank(Rank);
 
-impl Drop for Noted {
+impl Drop for HeldRank {
     fn drop(&mut self) {
         if cfg!(debug_assertions) {
             // At thread exit, a guard may outlive the thread-local.
             let _ = HELD.try_with(|held| {
                 let mut held = held.borrow_mut();
-                if let Some(place) = held.iter().rposition(|rank| *rank == self.0) {
-                    held.swap_remove(place);
+                if let Some(position) = held.iter().rposition(|rank| *rank == self.0) {
+                    held.swap_remove(position);
                 }
             });
         }
@@ -149,9 +149,9 @@ mod tests {
 
     #[test]
     fn locks_acquired_in_rank_order_can_be_released_in_any_order() {
-        let replicas = Ordered::new(Rank::Replicas, RwLock::new(1));
-        let worker = Ordered::new(Rank::Worker, Mutex::new(2));
-        let leaf = Ordered::new(Rank::Leaf, Mutex::new(3));
+        let replicas = RankedLock::new(Rank::Replicas, RwLock::new(1));
+        let worker = RankedLock::new(Rank::Worker, Mutex::new(2));
+        let leaf = RankedLock::new(Rank::Leaf, Mutex::new(3));
         for _ in 0..2 {
             let outer = replicas.read();
             let inner = worker.lock();
@@ -166,8 +166,8 @@ mod tests {
     #[test]
     #[should_panic(expected = "locks out of order: Replicas requested while holding Some(Worker)")]
     fn acquiring_an_earlier_rank_panics() {
-        let replicas = Ordered::new(Rank::Replicas, RwLock::new(()));
-        let worker = Ordered::new(Rank::Worker, Mutex::new(()));
+        let replicas = RankedLock::new(Rank::Replicas, RwLock::new(()));
+        let worker = RankedLock::new(Rank::Worker, Mutex::new(()));
         let _held = worker.try_lock().expect("the lock is free");
         drop(replicas.read());
     }
@@ -175,8 +175,10 @@ mod tests {
     #[test]
     #[should_panic(expected = "locks out of order")]
     fn holding_two_leaf_locks_panics() {
-        let (one, two) =
-            (Ordered::new(Rank::Leaf, Mutex::new(())), Ordered::new(Rank::Leaf, Mutex::new(())));
+        let (one, two) = (
+            RankedLock::new(Rank::Leaf, Mutex::new(())),
+            RankedLock::new(Rank::Leaf, Mutex::new(())),
+        );
         let _held = one.lock();
         drop(two.lock());
     }

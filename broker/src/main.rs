@@ -34,7 +34,7 @@ fn main() -> ExitCode {
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let config = match Config::load(&invocation.flags, environment) {
         Ok(config) => config,
-        Err(error) => return failed(EXIT_CONFIG, &error.to_string()),
+        Err(error) => return exit_with_error(EXIT_CONFIG, &error.to_string()),
     };
     match invocation.command {
         Some(Command::Config { command: ConfigCommand::Check }) => check(&config),
@@ -43,7 +43,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn failed(code: u8, why: &str) -> ExitCode {
+fn exit_with_error(code: u8, why: &str) -> ExitCode {
     // Not `eprintln!`, which panics if the log is on a full disk.
     let _ = writeln!(std::io::stderr(), "broker: {why}");
     ExitCode::from(code)
@@ -54,7 +54,7 @@ fn check(config: &Config) -> ExitCode {
         eprintln!("warning: {warning}");
     }
     if let Err(error) = Broker::check_files(config) {
-        return failed(EXIT_CONFIG, &error.to_string());
+        return exit_with_error(EXIT_CONFIG, &error.to_string());
     }
     println!("the configuration is valid");
     ExitCode::SUCCESS
@@ -76,7 +76,7 @@ fn print(config: &Config) -> ExitCode {
     match std::io::stdout().write_all(text.as_bytes()) {
         // A reader such as `head` may close the pipe early.
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
-            failed(EXIT_FAULT, &format!("cannot print: {error}"))
+            exit_with_error(EXIT_FAULT, &format!("cannot print: {error}"))
         }
         _ => ExitCode::SUCCESS,
     }
@@ -93,7 +93,9 @@ fn run(config: Config) -> ExitCode {
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = match runtime.worker_threads(cores.max(2) + 1).enable_all().build() {
         Ok(runtime) => runtime,
-        Err(error) => return failed(EXIT_FAULT, &format!("cannot start the runtime: {error}")),
+        Err(error) => {
+            return exit_with_error(EXIT_FAULT, &format!("cannot start the runtime: {error}"));
+        }
     };
     let code = runtime.block_on(serve(config));
     // A blocked task, such as an fsync on a dead disk, must not prevent the exit.
@@ -104,7 +106,9 @@ fn run(config: Config) -> ExitCode {
 async fn serve(config: Config) -> ExitCode {
     let mut signals = match Signals::new() {
         Ok(signals) => signals,
-        Err(error) => return failed(EXIT_FAULT, &format!("cannot wait for signals: {error}")),
+        Err(error) => {
+            return exit_with_error(EXIT_FAULT, &format!("cannot wait for signals: {error}"));
+        }
     };
     let scheme = if config.tls.cert_file.is_some() { "https" } else { "http" };
     // Nothing is acknowledged during startup, so it can be interrupted at any point.
@@ -117,8 +121,10 @@ async fn serve(config: Config) -> ExitCode {
     };
     let broker = match started {
         Ok(broker) => broker,
-        Err(error @ StartError::Config { .. }) => return failed(EXIT_CONFIG, &error.to_string()),
-        Err(error) => return failed(EXIT_FAULT, &error.to_string()),
+        Err(error @ StartError::Config { .. }) => {
+            return exit_with_error(EXIT_CONFIG, &error.to_string());
+        }
+        Err(error) => return exit_with_error(EXIT_FAULT, &error.to_string()),
     };
     // Startup allocations are small and dense, but later ones are mostly batches. With huge pages,
     // the kernel would zero 2 MiB, mostly unused, on the first touch of each
@@ -126,7 +132,7 @@ async fn serve(config: Config) -> ExitCode {
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     service_manager::started();
-    let announced = async {
+    let announce_ready = async {
         tokio::select! {
             () = broker.wait_ready() => {}
             () = report_startup_status(&broker) => {}
@@ -146,11 +152,11 @@ async fn serve(config: Config) -> ExitCode {
         std::future::pending::<()>().await;
     };
     tokio::select! {
-        () = announced => {}
+        () = announce_ready => {}
         why = broker.wait_fatal() => {
             tracing::error!("stopping immediately: {why}");
             let code = if broker.node().is_misconfigured() { EXIT_CONFIG } else { EXIT_FAULT };
-            return failed(code, &why);
+            return exit_with_error(code, &why);
         }
         name = signals.next() => tracing::info!("{name}: stopping"),
     }
@@ -160,8 +166,8 @@ async fn serve(config: Config) -> ExitCode {
             tracing::info!("stopped");
             ExitCode::SUCCESS
         }
-        why = broker.wait_fatal() => failed(EXIT_FAULT, &why),
-        name = signals.next() => failed(EXIT_FAULT, &format!("second signal ({name}): exiting without finishing the graceful shutdown")),
+        why = broker.wait_fatal() => exit_with_error(EXIT_FAULT, &why),
+        name = signals.next() => exit_with_error(EXIT_FAULT, &format!("second signal ({name}): exiting without finishing the graceful shutdown")),
     }
 }
 

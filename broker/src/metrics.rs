@@ -153,7 +153,7 @@ pub struct Metrics {
     repairs: Family<OutcomeLabels, Counter>,
     repair_entries: Counter,
     replicas_asleep: Gauge,
-    clock_doubted: Gauge,
+    clock_untrusted: Gauge,
     elections_started: Counter,
     leader_changes: Counter,
     raft_messages_sent: Counter,
@@ -217,7 +217,7 @@ impl Metrics {
             repair_entries: Counter::default(),
             append_entries: Counter::default(),
             replicas_asleep: Gauge::default(),
-            clock_doubted: Gauge::default(),
+            clock_untrusted: Gauge::default(),
             elections_started: Counter::default(),
             leader_changes: Counter::default(),
             raft_messages_sent: Counter::default(),
@@ -318,7 +318,7 @@ impl Metrics {
         registry.register(
             "clock_doubted",
             "1 while this machine's clock is ahead of the expected time, which pauses deletion by age",
-            self.clock_doubted.clone(),
+            self.clock_untrusted.clone(),
         );
         registry.register(
             "elections_started",
@@ -455,8 +455,8 @@ impl Metrics {
     }
 
     /// Records the outcome of repairing a damaged replica, and the entries fetched for it.
-    pub fn repaired(&self, is_whole: bool, entries: u64) {
-        let outcome = if is_whole { "repaired" } else { "failed" };
+    pub fn repaired(&self, is_repaired: bool, entries: u64) {
+        let outcome = if is_repaired { "repaired" } else { "failed" };
         self.repairs.get_or_create(&OutcomeLabels { outcome }).inc();
         self.repair_entries.inc_by(entries);
     }
@@ -467,13 +467,25 @@ impl Metrics {
     }
 
     /// Sets whether the wall clock is distrusted.
+    pub fn set_clock_untrusted(&self, is_untrusted: bool) {
+        self.clock_untrusted.set(is_untrusted.into());
+    }
+
+    /// The former name of [`Metrics::set_clock_untrusted`].
+    #[deprecated(note = "renamed to `set_clock_untrusted`")]
     pub fn clock_doubted(&self, is_doubted: bool) {
-        self.clock_doubted.set(is_doubted.into());
+        self.set_clock_untrusted(is_doubted);
     }
 
     /// Returns whether the wall clock is distrusted.
+    pub fn is_clock_untrusted(&self) -> bool {
+        self.clock_untrusted.get() != 0
+    }
+
+    /// The former name of [`Metrics::is_clock_untrusted`].
+    #[deprecated(note = "renamed to `is_clock_untrusted`")]
     pub fn is_clock_doubted(&self) -> bool {
-        self.clock_doubted.get() != 0
+        self.is_clock_untrusted()
     }
 
     /// Counts elections started by local replicas.
@@ -768,7 +780,7 @@ mod tests {
 
     use super::*;
 
-    fn touched() -> (Metrics, ScrapeFigures) {
+    fn populated() -> (Metrics, ScrapeFigures) {
         let metrics = Metrics::new();
         metrics.request_done("Produce", "OK", Some(0.001));
         metrics.repaired(true, 1);
@@ -798,7 +810,7 @@ mod tests {
 
     #[test]
     fn docs_and_registry_name_the_same_series() {
-        let (metrics, figures) = touched();
+        let (metrics, figures) = populated();
         let rendered = metrics.render(&figures);
         let in_registry: BTreeSet<&str> = rendered
             .lines()
@@ -815,12 +827,14 @@ mod tests {
             .collect();
         assert_eq!(in_registry, in_docs);
         let prefixes = ["highwater_", "process_"];
-        assert!(in_registry.iter().all(|name| prefixes.iter().any(|it| name.starts_with(it))));
+        assert!(
+            in_registry.iter().all(|name| prefixes.iter().any(|prefix| name.starts_with(prefix)))
+        );
     }
 
     #[test]
     fn scrape_includes_counters_and_scrape_time_gauges_and_ends_with_eof() {
-        let (metrics, figures) = touched();
+        let (metrics, figures) = populated();
         metrics.append_done(100, 2);
         let text = metrics.render(&figures);
         for line in [

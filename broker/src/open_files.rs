@@ -6,7 +6,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The descriptors that a broker needs in addition to one per partition: for connections, sealed
 /// segments that are being read, and so on.
-const BESIDE_PARTITIONS: u64 = 3_000;
+const EXTRA_DESCRIPTORS: u64 = 3_000;
 
 /// Raises this process's soft limit on open files to the hard limit. Every partition needs a
 /// descriptor, and the default of a shell or service manager is often 1,024. The binary calls this;
@@ -25,7 +25,7 @@ pub fn raise_limit() {
 
 /// Logs a warning for each limit that is too low for this many partitions.
 pub(crate) fn check(partitions: usize) {
-    let needed = partitions as u64 + BESIDE_PARTITIONS;
+    let needed = partitions as u64 + EXTRA_DESCRIPTORS;
     let files_max = getrlimit(Resource::Nofile).current;
     if let Some(files_max) = files_max.filter(|max| *max < needed) {
         tracing::warn!(

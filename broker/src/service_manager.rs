@@ -9,7 +9,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 /// The variable that holds systemd's socket address.
-const VARIABLE: &str = "NOTIFY_SOCKET";
+const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
 
 /// Reports that startup is complete. This does not wait for the cluster, which could block the
 /// start of other nodes.
@@ -29,7 +29,7 @@ pub fn status(text: &str) {
 }
 
 fn notify(message: &str) {
-    if let Some(socket) = std::env::var_os(VARIABLE)
+    if let Some(socket) = std::env::var_os(SOCKET_VARIABLE)
         && let Err(error) = send(&socket, message)
     {
         tracing::debug!(%error, "cannot notify the service manager");
@@ -42,9 +42,9 @@ fn send(socket: &OsStr, message: &str) -> io::Result<()> {
         [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
         _ => SocketAddr::from_pathname(socket)?,
     };
-    let own = UnixDatagram::unbound()?;
-    own.set_nonblocking(true)?;
-    own.send_to_addr(message.as_bytes(), &address).map(drop)
+    let sender = UnixDatagram::unbound()?;
+    sender.set_nonblocking(true)?;
+    sender.send_to_addr(message.as_bytes(), &address).map(drop)
 }
 
 #[cfg(test)]

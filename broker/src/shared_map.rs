@@ -92,9 +92,9 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         if self.chunks[chunk].is_empty() {
             Arc::make_mut(&mut self.chunks).remove(chunk);
         } else {
-            self.join_if_small(chunk + 1);
+            self.merge_if_small(chunk + 1);
         }
-        self.join_if_small(chunk);
+        self.merge_if_small(chunk);
         Some(value)
     }
 
@@ -135,7 +135,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         K: Borrow<Q>,
     {
         let chunk = self.chunk_of(key)?;
-        Some((chunk, self.chunks[chunk].binary_search_by(|(it, _)| it.borrow().cmp(key))))
+        Some((chunk, self.chunks[chunk].binary_search_by(|(other, _)| other.borrow().cmp(key))))
     }
 
     fn entries_mut(&mut self, chunk: usize) -> &mut Vec<(K, V)> {
@@ -144,7 +144,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
 
     /// Merges a chunk into its predecessor if both are small. Otherwise removals could leave many
     /// nearly empty chunks.
-    fn join_if_small(&mut self, chunk: usize) {
+    fn merge_if_small(&mut self, chunk: usize) {
         let Some([lower, upper]) = self.chunks.get(chunk.wrapping_sub(1)..=chunk) else { return };
         if lower.len() + upper.len() <= CHUNK_MAX / 2 {
             let upper = Arc::make_mut(&mut self.chunks).remove(chunk);
@@ -173,7 +173,7 @@ mod tests {
 
     type Model = BTreeMap<u8, u8>;
 
-    fn assert_is(map: &SharedMap<u8, u8>, model: &Model) {
+    fn assert_matches_model(map: &SharedMap<u8, u8>, model: &Model) {
         assert!(map.iter().map(|(key, value)| (key, value)).eq(model), "{map:?} is not {model:?}");
         assert_eq!(map.len(), model.len());
         assert!((0..=u8::MAX).all(|key| map.get(&key) == model.get(&key)));
@@ -197,7 +197,7 @@ mod tests {
                     }
                     1 => prop_assert_eq!(map.remove(&key), model.remove(&key)),
                     _ => {
-                        let replace = |it: &mut u8| std::mem::replace(it, value);
+                        let replace = |slot: &mut u8| std::mem::replace(slot, value);
                         let before = model.get_mut(&key).map(replace);
                         prop_assert_eq!(map.get_mut(&key).map(replace), before);
                     }
@@ -207,10 +207,10 @@ mod tests {
             let differs = |a: &Model, b: &Model| -> Vec<(u8, u8)> {
                 a.clone().into_iter().filter(|(key, value)| b.get(key) != Some(value)).collect()
             };
-            for (copy, then) in &copies {
-                assert_is(copy, then);
-                prop_assert!(map.difference(copy, u8::eq).into_iter().eq(&differs(&model, then)));
-                prop_assert!(copy.difference(&map, u8::eq).into_iter().eq(&differs(then, &model)));
+            for (copy, model_copy) in &copies {
+                assert_matches_model(copy, model_copy);
+                prop_assert!(map.difference(copy, u8::eq).into_iter().eq(&differs(&model, model_copy)));
+                prop_assert!(copy.difference(&map, u8::eq).into_iter().eq(&differs(model_copy, &model)));
             }
         }
     }
@@ -224,7 +224,7 @@ mod tests {
         let copied = Arc::strong_count(&value) - 1 - after.len();
         assert!(copied <= CHUNK_MAX, "{copied} entries were copied");
         // With a predicate that is always false, the result is every entry that was compared.
-        let looked_at = after.difference(&before, |_, _| false).len();
-        assert!((1..=CHUNK_MAX + 1).contains(&looked_at), "{looked_at} entries were compared");
+        let compared = after.difference(&before, |_, _| false).len();
+        assert!((1..=CHUNK_MAX + 1).contains(&compared), "{compared} entries were compared");
     }
 }

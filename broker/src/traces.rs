@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use crate::env::{Clock, random_seed};
-use crate::net::{Fetcher, LogThrottle, TlsFileError, turned_on};
+use crate::net::{Fetcher, LogThrottle, TlsFileError, wait_until_set};
 use export::Exporter;
 
 /// The W3C Trace Context header, which identifies the trace that a call belongs to.
@@ -20,17 +20,17 @@ const TRACESTATE: &str = "tracestate";
 /// The length of `tracestate` that the W3C asks to propagate. A longer one is dropped.
 const TRACESTATE_BYTES_MAX: usize = 512;
 /// The capacity of the span queue; further spans are dropped.
-const WAITING_MAX: usize = 4_096;
+const QUEUED_SPANS_MAX: usize = 4_096;
 /// The most spans per export request.
-const SENT_MAX: usize = 512;
+const SPANS_PER_EXPORT_MAX: usize = 512;
 /// The pause between exports, which lets spans accumulate.
-const PAUSE: Duration = Duration::from_secs(1);
+const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout of the final export at shutdown.
-const LAST_MAX: Duration = Duration::from_secs(1);
+const FINAL_EXPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 tokio::task_local! {
     /// The span events of the call that this task is handling.
-    static CURRENT: Arc<Mutex<Vec<SpanEvent>>>;
+    static CURRENT_SPAN_EVENTS: Arc<Mutex<Vec<SpanEvent>>>;
 }
 
 /// An event within a call, with its wall-clock time in nanoseconds.
@@ -43,24 +43,24 @@ struct SpanEvent {
 /// The span queue and exporter. Disabled unless `traces.otlp` is set.
 pub(crate) struct Traces {
     clock: Arc<dyn Clock>,
-    out: Option<(Exporter, mpsc::Sender<Span>)>,
+    output: Option<(Exporter, mpsc::Sender<Span>)>,
     /// The queue's receiver, until the export task takes it.
-    waiting: Mutex<Option<mpsc::Receiver<Span>>>,
-    lost: LogThrottle,
+    receiver: Mutex<Option<mpsc::Receiver<Span>>>,
+    drop_warnings: LogThrottle,
 }
 
 /// A traced call in progress.
-pub(crate) struct Call {
-    trace: Trace,
+pub(crate) struct ActiveSpan {
+    trace: TraceContext,
     trace_state: String,
-    began_ns: i64,
-    moments: Arc<Mutex<Vec<SpanEvent>>>,
+    start_ns: i64,
+    events: Arc<Mutex<Vec<SpanEvent>>>,
 }
 
 /// A completed call, ready for export.
 struct Span {
-    call: Call,
-    ended_ns: i64,
+    call: ActiveSpan,
+    end_ns: i64,
     id: u64,
     name: &'static str,
     /// The gRPC code name, or `None` on success.
@@ -69,30 +69,30 @@ struct Span {
 
 /// The trace id and parent span id, in hexadecimal.
 #[derive(Debug, PartialEq, Eq)]
-struct Trace {
+struct TraceContext {
     id: String,
     parent: String,
 }
 
-impl Trace {
+impl TraceContext {
     /// Parses a `traceparent` header. Returns `None` unless it is valid and sampled.
-    fn sampled(header: &str) -> Option<Self> {
+    fn parse_sampled(header: &str) -> Option<Self> {
         let parts: Vec<&str> = header.split('-').collect();
         let [version, id, parent, flags, ..] = parts[..] else { return None };
         let is_hex = |part: &str, digits| {
             let digit = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
             part.len() == digits && part.bytes().all(digit)
         };
-        let is_named =
-            |part: &str, digits| is_hex(part, digits) && part.bytes().any(|it| it != b'0');
+        let is_nonzero_id =
+            |part: &str, digits| is_hex(part, digits) && part.bytes().any(|byte| byte != b'0');
         let is_sampled = u8::from_str_radix(flags, 16).is_ok_and(|flags| flags & 1 == 1);
-        let is_one = is_hex(version, 2)
+        let is_valid = is_hex(version, 2)
             && version != "ff"
             && (version != "00" || parts.len() == 4)
-            && is_named(id, 32)
-            && is_named(parent, 16)
+            && is_nonzero_id(id, 32)
+            && is_nonzero_id(parent, 16)
             && is_hex(flags, 2);
-        (is_one && is_sampled).then(|| Self { id: id.to_owned(), parent: parent.to_owned() })
+        (is_valid && is_sampled).then(|| Self { id: id.to_owned(), parent: parent.to_owned() })
     }
 }
 
@@ -104,45 +104,51 @@ impl Traces {
         headers: HeaderMap,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, TlsFileError> {
-        let lost = LogThrottle::new(Arc::clone(&clock));
+        let drop_warnings = LogThrottle::new(Arc::clone(&clock));
         let Some(address) = address else {
-            return Ok(Self { clock, out: None, waiting: Mutex::default(), lost });
+            return Ok(Self { clock, output: None, receiver: Mutex::default(), drop_warnings });
         };
         let fetcher = match address.starts_with("https://") {
             true => Fetcher::new("traces.otlp", None)?,
             false => Fetcher::plain(),
         };
-        let (out, waiting) = mpsc::channel(WAITING_MAX);
-        let out = Some((Exporter::new(fetcher, address, headers), out));
-        Ok(Self { clock, out, waiting: Mutex::new(Some(waiting)), lost })
+        let (output, receiver) = mpsc::channel(QUEUED_SPANS_MAX);
+        let output = Some((Exporter::new(fetcher, address, headers), output));
+        Ok(Self { clock, output, receiver: Mutex::new(Some(receiver)), drop_warnings })
     }
 
     /// Starts a span if tracing is enabled and the headers carry a sampled trace.
-    pub(crate) fn begin(&self, headers: &HeaderMap) -> Option<Call> {
-        self.out.as_ref()?;
-        let trace = Trace::sampled(headers.get(TRACEPARENT)?.to_str().ok()?)?;
-        let trace_state = headers.get(TRACESTATE).filter(|it| it.len() <= TRACESTATE_BYTES_MAX);
+    pub(crate) fn start_span(&self, headers: &HeaderMap) -> Option<ActiveSpan> {
+        self.output.as_ref()?;
+        let trace = TraceContext::parse_sampled(headers.get(TRACEPARENT)?.to_str().ok()?)?;
         let trace_state =
-            trace_state.and_then(|it| it.to_str().ok()).unwrap_or_default().to_owned();
-        Some(Call { trace, trace_state, began_ns: self.clock.wall_ns(), moments: Arc::default() })
+            headers.get(TRACESTATE).filter(|value| value.len() <= TRACESTATE_BYTES_MAX);
+        let trace_state =
+            trace_state.and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned();
+        Some(ActiveSpan {
+            trace,
+            trace_state,
+            start_ns: self.clock.wall_ns(),
+            events: Arc::default(),
+        })
     }
 
     /// Finishes a span with a gRPC code name, and queues it.
-    pub(crate) fn end(&self, call: Call, name: &'static str, code: &'static str) {
-        let Some((_, out)) = &self.out else { return };
+    pub(crate) fn end_span(&self, call: ActiveSpan, name: &'static str, code: &'static str) {
+        let Some((_, output)) = &self.output else { return };
         let error = (code != "OK").then_some(code);
         let span =
-            Span { call, ended_ns: self.clock.wall_ns(), id: random_seed().max(1), name, error };
-        if let Err(mpsc::error::TrySendError::Full(_)) = out.try_send(span) {
-            self.lost.log(|times| {
+            Span { call, end_ns: self.clock.wall_ns(), id: random_seed().max(1), name, error };
+        if let Err(mpsc::error::TrySendError::Full(_)) = output.try_send(span) {
+            self.drop_warnings.log(|times| {
                 tracing::warn!(times, "dropping spans: the collector in traces.otlp is too slow");
             });
         }
     }
 
     /// Exports spans until `closing` is set.
-    pub(crate) async fn keep(&self, node: u64, mut closing: watch::Receiver<bool>) {
-        let (Some((exporter, _)), Some(mut waiting)) = (&self.out, self.waiting.lock().take())
+    pub(crate) async fn run_exporter(&self, node: u64, mut closing: watch::Receiver<bool>) {
+        let (Some((exporter, _)), Some(mut receiver)) = (&self.output, self.receiver.lock().take())
         else {
             return;
         };
@@ -150,25 +156,25 @@ impl Traces {
         loop {
             tokio::select! {
                 biased;
-                () = turned_on(&mut closing) => {
-                    while let Ok(span) = waiting.try_recv() {
+                () = wait_until_set(&mut closing) => {
+                    while let Ok(span) = receiver.try_recv() {
                         spans.push(span);
                     }
                     if !spans.is_empty() {
                         // An unreachable collector must not delay shutdown.
-                        _ = tokio::time::timeout(LAST_MAX, exporter.send(node, &spans)).await;
+                        _ = tokio::time::timeout(FINAL_EXPORT_TIMEOUT, exporter.send(node, &spans)).await;
                     }
                     return;
                 }
-                _ = waiting.recv_many(&mut spans, SENT_MAX) => {}
+                _ = receiver.recv_many(&mut spans, SPANS_PER_EXPORT_MAX) => {}
             }
             let sent = tokio::select! {
                 sent = exporter.send(node, &spans) => sent,
                 // The final export retries these spans.
-                () = turned_on(&mut closing) => continue,
+                () = wait_until_set(&mut closing) => continue,
             };
             if let Err(why) = sent {
-                self.lost.log(|times| {
+                self.drop_warnings.log(|times| {
                     tracing::warn!(
                         times,
                         %why,
@@ -176,33 +182,33 @@ impl Traces {
                     );
                 });
             }
-            let is_all = spans.len() < SENT_MAX;
+            let is_drained = spans.len() < SPANS_PER_EXPORT_MAX;
             spans.clear();
-            if is_all {
+            if is_drained {
                 tokio::select! {
-                    () = tokio::time::sleep(PAUSE) => {}
-                    () = turned_on(&mut closing) => {}
+                    () = tokio::time::sleep(EXPORT_INTERVAL) => {}
+                    () = wait_until_set(&mut closing) => {}
                 }
             }
         }
     }
 }
 
-impl Call {
+impl ActiveSpan {
     /// Runs a future so that its span events are recorded for this call.
-    pub(crate) async fn around<F: Future>(&self, future: F) -> F::Output {
-        CURRENT.scope(Arc::clone(&self.moments), future).await
+    pub(crate) async fn instrument<F: Future>(&self, future: F) -> F::Output {
+        CURRENT_SPAN_EVENTS.scope(Arc::clone(&self.events), future).await
     }
 }
 
 /// Adds the append and acknowledgement times of a batch to the current span, if any.
-pub(crate) fn published(appended_at_ms: i64, clock: &dyn Clock) {
+pub(crate) fn record_publish_events(appended_at_ms: i64, clock: &dyn Clock) {
     // Most calls have no span.
-    _ = CURRENT.try_with(|moments| {
+    _ = CURRENT_SPAN_EVENTS.try_with(|events| {
         let appended =
             SpanEvent { name: "appended", at_ns: appended_at_ms.saturating_mul(1_000_000) };
         let acknowledged = SpanEvent { name: "acknowledged", at_ns: clock.wall_ns() };
-        moments.lock().extend([appended, acknowledged]);
+        events.lock().extend([appended, acknowledged]);
     });
 }
 
@@ -213,13 +219,13 @@ mod tests {
     #[test]
     fn only_valid_sampled_traceparent_headers_are_accepted() {
         let (trace, parent) = ("0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331");
-        let found = Trace::sampled(&format!("00-{trace}-{parent}-01"));
-        assert_eq!(found, Some(Trace { id: trace.to_owned(), parent: parent.to_owned() }));
+        let found = TraceContext::parse_sampled(&format!("00-{trace}-{parent}-01"));
+        assert_eq!(found, Some(TraceContext { id: trace.to_owned(), parent: parent.to_owned() }));
         assert!(
-            Trace::sampled(&format!("cc-{trace}-{parent}-03-more")).is_some(),
+            TraceContext::parse_sampled(&format!("cc-{trace}-{parent}-03-more")).is_some(),
             "a later version"
         );
-        for not in [
+        for invalid in [
             String::new(),
             format!("00-{trace}-{parent}-00"),
             format!("00-{trace}-{parent}-01-more"),
@@ -229,7 +235,7 @@ mod tests {
             format!("00-{}-{parent}-01", trace.to_uppercase()),
             format!("00-{trace}-{parent}-+1"),
         ] {
-            assert_eq!(Trace::sampled(&not), None, "{not}");
+            assert_eq!(TraceContext::parse_sampled(&invalid), None, "{invalid}");
         }
     }
 }

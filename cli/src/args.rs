@@ -54,7 +54,7 @@ pub(crate) struct Global {
     #[command(flatten)]
     pub(crate) tls: Tls,
     #[command(flatten)]
-    pub(crate) proof: Credentials,
+    pub(crate) credentials: Credentials,
     /// How long to wait for the cluster, for example 500ms, 5s, 2m.
     #[arg(long, global = true, value_name = "TIME", default_value = "5s", value_parser = parse_duration)]
     pub(crate) timeout: Duration,
@@ -68,13 +68,13 @@ pub(crate) struct Global {
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Tls {
     /// CA certificates to trust instead of the system's (PEM).
-    #[arg(long, global = true, value_name = "FILE", env = "HIGHWATER_CA_FILE", value_parser = file())]
+    #[arg(long, global = true, value_name = "FILE", env = "HIGHWATER_CA_FILE", value_parser = path_parser())]
     pub(crate) ca_file: Option<PathBuf>,
     /// Client certificate (PEM); requires --key-file.
-    #[arg(long, global = true, value_name = "FILE", env = "HIGHWATER_CERT_FILE", value_parser = file())]
+    #[arg(long, global = true, value_name = "FILE", env = "HIGHWATER_CERT_FILE", value_parser = path_parser())]
     pub(crate) cert_file: Option<PathBuf>,
     /// Private key of the client certificate (PEM).
-    #[arg(long, global = true, value_name = "FILE", env = "HIGHWATER_KEY_FILE", value_parser = file())]
+    #[arg(long, global = true, value_name = "FILE", env = "HIGHWATER_KEY_FILE", value_parser = path_parser())]
     pub(crate) key_file: Option<PathBuf>,
 }
 
@@ -83,20 +83,20 @@ pub(crate) struct Tls {
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Credentials {
     /// File containing an API key. Defaults to the key in HIGHWATER_API_KEY.
-    #[arg(long, global = true, value_name = "FILE", value_parser = file())]
+    #[arg(long, global = true, value_name = "FILE", value_parser = path_parser())]
     pub(crate) api_key_file: Option<PathBuf>,
     /// User to authenticate as; requires --password-file.
     #[arg(long = "user", global = true, value_name = "NAME", conflicts_with = "api_key_file")]
     pub(crate) as_user: Option<String>,
     /// File containing your password. For 'user add' and 'user password' without --user, the
     /// password to set.
-    #[arg(long, global = true, value_name = "FILE", value_parser = file())]
+    #[arg(long, global = true, value_name = "FILE", value_parser = path_parser())]
     pub(crate) password_file: Option<PathBuf>,
 }
 
 /// Parses a path that may be empty. Docker Compose passes unset variables as empty strings, and an
 /// empty TLS path is treated as absent.
-fn file() -> impl TypedValueParser<Value = PathBuf> {
+fn path_parser() -> impl TypedValueParser<Value = PathBuf> {
     OsStringValueParser::new().map(PathBuf::from)
 }
 
@@ -211,7 +211,7 @@ pub(crate) struct Ask {
     pub(crate) name: String,
     /// Request body. Default: standard input.
     #[arg(value_name = "REQUEST")]
-    pub(crate) question: Option<String>,
+    pub(crate) request: Option<String>,
     /// Send the request to every instance, and print each response.
     #[arg(long)]
     pub(crate) all: bool,
@@ -415,7 +415,9 @@ impl std::str::FromStr for PositionOrFormat {
         if let Ok(format) = text.parse() {
             return Ok(Self::Format(format));
         }
-        text.parse().map(Self::Position).map_err(|why: String| format!("{why}, table, json, yaml"))
+        text.parse()
+            .map(Self::Position)
+            .map_err(|cause: String| format!("{cause}, table, json, yaml"))
     }
 }
 
@@ -491,20 +493,20 @@ pub(crate) enum Profile {
 /// Returns the path of the profile file: `HIGHWATER_CLI_CONFIG`, or else `highwater/cli.toml` in
 /// the user's configuration directory.
 pub(crate) fn config_file() -> Option<PathBuf> {
-    if let Some(file) = variable("HIGHWATER_CLI_CONFIG") {
-        return Some(match (file.strip_prefix("~/"), variable("HOME")) {
+    if let Some(file) = env_var("HIGHWATER_CLI_CONFIG") {
+        return Some(match (file.strip_prefix("~/"), env_var("HOME")) {
             (Some(inside), Some(home)) => PathBuf::from(home).join(inside),
             _ => file.into(),
         });
     }
-    let folder = variable("XDG_CONFIG_HOME")
+    let dir = env_var("XDG_CONFIG_HOME")
         .map(PathBuf::from)
-        .or_else(|| Some(PathBuf::from(variable("HOME")?).join(".config")))?;
-    Some(folder.join("highwater").join("cli.toml"))
+        .or_else(|| Some(PathBuf::from(env_var("HOME")?).join(".config")))?;
+    Some(dir.join("highwater").join("cli.toml"))
 }
 
 /// Returns the value of an environment variable, or `None` if it is unset or empty.
-pub(crate) fn variable(name: &str) -> Option<String> {
+pub(crate) fn env_var(name: &str) -> Option<String> {
     std::env::var(name).ok().and_then(clean_value)
 }
 

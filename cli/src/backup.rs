@@ -11,7 +11,7 @@
 //! cluster.
 
 pub(crate) mod data;
-pub(crate) mod folder;
+pub(crate) mod directory;
 pub(crate) mod manifest;
 pub(crate) mod staging;
 
@@ -57,12 +57,12 @@ impl From<Damage> for Failure {
 }
 
 /// Adds the path to an I/O error.
-fn at(path: &Path) -> impl Fn(io::Error) -> Failure + '_ {
+fn with_path(path: &Path) -> impl Fn(io::Error) -> Failure + '_ {
     move |error| Failure::error(format!("{}: {error}", path.display()))
 }
 
 fn sync_directory(path: &Path) -> Result<(), Failure> {
-    File::open(path).and_then(|directory| directory.sync_all()).map_err(at(path))
+    File::open(path).and_then(|directory| directory.sync_all()).map_err(with_path(path))
 }
 
 /// Lists a directory. A missing directory is treated as empty.
@@ -70,8 +70,9 @@ fn entries(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
     match directory.read_dir() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         entries => {
-            let paths = entries.and_then(|entries| entries.map(|it| Ok(it?.path())).collect());
-            paths.map_err(at(directory))
+            let paths =
+                entries.and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
+            paths.map_err(with_path(directory))
         }
     }
 }

@@ -25,11 +25,11 @@ use highwater_client::{
     Admin, AdminError, Client, ClientBuilder, ConnectError, RetryPolicy, SERVERS_VARIABLE, reason,
 };
 
-use crate::args::{Cluster, Command, Global, OutputArgs, clean_value, variable};
+use crate::args::{Cluster, Command, Global, OutputArgs, clean_value, env_var};
 use crate::env;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Format};
-use crate::profile::{self as profiles, Profile, Profiles, secret};
+use crate::profile::{self as profiles, Profile, Profiles, read_secret};
 use crate::views::VersionView;
 
 /// The backoff between attempts in [`Session::change_with_retry`].
@@ -57,34 +57,41 @@ pub(crate) struct Session {
 impl Session {
     /// Resolves the connection settings without connecting.
     pub(crate) fn new(global: Global, output: Option<Format>) -> Result<Self, Failure> {
-        if variable(MISSPELLED_VARIABLE).is_some() && variable(SERVERS_VARIABLE).is_none() {
+        if env_var(MISSPELLED_VARIABLE).is_some() && env_var(SERVERS_VARIABLE).is_none() {
             output::notice(&format!(
                 "the variable {MISSPELLED_VARIABLE} is ignored; did you mean {SERVERS_VARIABLE}?"
             ));
         }
-        let profile = profiles::servers(
+        let profile = profiles::resolve(
             global.server.and_then(clean_value),
             global.profile.and_then(clean_value).as_deref(),
-            variable(SERVERS_VARIABLE),
+            env_var(SERVERS_VARIABLE),
             || match crate::args::config_file() {
                 Some(path) => Profiles::load(&path),
                 None => Ok(Profiles::default()),
             },
         )?;
         let profile = profile.with_tls(global.tls);
-        let mut proof = global.proof;
+        let mut credentials = global.credentials;
         // Without a user to log in as, `--password-file` holds the password to set.
-        let new_password_file = match (&proof.as_user, &profile.user) {
-            (None, None) => proof.password_file.take(),
+        let new_password_file = match (&credentials.as_user, &profile.user) {
+            (None, None) => credentials.password_file.take(),
             _ => None,
         };
-        let profile = profile.with_credentials(proof);
+        let profile = profile.with_credentials(credentials);
         Ok(Self { profile, new_password_file, timeout: global.timeout, yes: global.yes, output })
     }
 
-    /// Reads the password to set for a user, from `named` or else from `--password-file`.
-    pub(crate) fn new_password(&self, named: Option<PathBuf>) -> Result<Option<String>, Failure> {
-        named.as_ref().or(self.new_password_file.as_ref()).map(|it| secret(it)).transpose()
+    /// Reads the password to set for a user, from `explicit_file` or else from `--password-file`.
+    pub(crate) fn new_password(
+        &self,
+        explicit_file: Option<PathBuf>,
+    ) -> Result<Option<String>, Failure> {
+        explicit_file
+            .as_ref()
+            .or(self.new_password_file.as_ref())
+            .map(|path| read_secret(path))
+            .transpose()
     }
 
     /// Connects to the cluster within the timeout.
@@ -101,7 +108,7 @@ impl Session {
         let failure = Failure::from(error);
         // A broker that requires a client certificate closes the connection without giving a
         // reason.
-        match self.profile.lacks_client_certificate() && failure.is(reason::CONNECTION) {
+        match self.profile.lacks_client_certificate() && failure.has_reason(reason::CONNECTION) {
             true => failure.and_hint(
                 "if the brokers require a client certificate (tls.client_ca_file), pass it with --cert-file and --key-file",
             ),
@@ -120,8 +127,9 @@ impl Session {
         self.connect().await?;
         // The client would retry every retriable error. A backoff longer than the timeout limits it
         // to one attempt.
-        let once = RetryPolicy { backoff_first: self.timeout * 2, backoff_max: self.timeout * 2 };
-        let client = self.builder()?.retry_policy(once).connect().await;
+        let single_attempt =
+            RetryPolicy { backoff_first: self.timeout * 2, backoff_max: self.timeout * 2 };
+        let client = self.builder()?.retry_policy(single_attempt).connect().await;
         let client = client.map_err(|error| self.connect_failure(error))?;
         loop {
             let error = match self
@@ -199,7 +207,7 @@ async fn run_cluster(session: &Session, subcommand: Cluster) -> Result<(), Failu
         Cluster::Info { out } => cluster::info(session, out).await,
         Cluster::Health { readyz: Some(address), .. } => cluster::ready(session, &address).await,
         Cluster::Health { wait, without: Some(node), out, .. } => {
-            health::without(session, node, wait, out).await
+            health::check_safe_to_stop(session, node, wait, out).await
         }
         Cluster::Health { wait, out, .. } => health::health(session, wait, out).await,
         Cluster::Recover { topic, partition, from, out, .. } => {

@@ -33,7 +33,7 @@ pub(crate) struct Loss {
 impl Loss {
     /// Returns the effect of changing these keys, or `None` if that cannot delete anything.
     /// `deletion` is the broker's count, if it sent one.
-    pub(crate) fn of<'a>(
+    pub(crate) fn for_change<'a>(
         deletion: Option<&Deletion>,
         keys: impl Iterator<Item = &'a String>,
     ) -> Option<Self> {

@@ -59,13 +59,13 @@ impl Failure {
     }
 
     /// Whether the failure has this reason code.
-    pub(crate) fn is(&self, reason: &str) -> bool {
+    pub(crate) fn has_reason(&self, reason: &str) -> bool {
         self.reason == reason
     }
 
     /// Sets the hint if the failure has this reason code.
     pub(crate) fn hint_if(self, reason: &str, hint: &str) -> Self {
-        if self.is(reason) { self.hint(hint) } else { self }
+        if self.has_reason(reason) { self.hint(hint) } else { self }
     }
 
     /// Appends to the hint.
@@ -76,8 +76,8 @@ impl Failure {
     }
 
     /// Appends a cause to the message.
-    pub(crate) fn because(mut self, why: &str) -> Self {
-        self.message = format!("{}: {why}", self.message);
+    pub(crate) fn with_cause(mut self, cause: &str) -> Self {
+        self.message = format!("{}: {cause}", self.message);
         self
     }
 
@@ -104,25 +104,25 @@ impl Failure {
         }
     }
 
-    fn by_reason(reason: &str, message: String) -> Self {
+    fn from_reason(reason: &str, message: String) -> Self {
         let (exit, hint) = exit_and_hint(reason);
         Self { exit, message, reason: reason.to_owned(), hint: hint.map(str::to_owned) }
     }
 
     /// Creates a failure from a broker error. For an unknown topic it omits the broker's advice to
     /// create the topic, which does not suit a command such as `topic delete`.
-    fn by_refusal(reason: &str, message: String, refusal: Option<&Refusal>) -> Self {
+    fn from_broker_error(reason: &str, message: String, refusal: Option<&Refusal>) -> Self {
         let topic = refusal.and_then(|refusal| refusal.metadata.get("topic"));
         match topic.filter(|_| reason == reason::UNKNOWN_TOPIC) {
-            Some(topic) => Self::by_reason(reason, format!("topic '{topic}' does not exist")),
-            None => Self::by_reason(reason, message),
+            Some(topic) => Self::from_reason(reason, format!("topic '{topic}' does not exist")),
+            None => Self::from_reason(reason, message),
         }
     }
 }
 
 /// Returns the exit code and default hint for a reason code.
-fn exit_and_hint(word: &str) -> (Exit, Option<&'static str>) {
-    match word {
+fn exit_and_hint(reason_code: &str) -> (Exit, Option<&'static str>) {
+    match reason_code {
         reason::UNKNOWN_TOPIC => (Exit::NotFound, Some("'broker-cli topic list' shows the topics")),
         reason::UNKNOWN_PARTITION => {
             (Exit::NotFound, Some("'broker-cli topic describe TOPIC' shows the partitions"))
@@ -185,7 +185,7 @@ fn exit_and_hint(word: &str) -> (Exit, Option<&'static str>) {
 
 impl From<AdminError> for Failure {
     fn from(error: AdminError) -> Self {
-        Self::by_refusal(error.reason(), error.to_string(), error.refusal())
+        Self::from_broker_error(error.reason(), error.to_string(), error.refusal())
     }
 }
 
@@ -195,7 +195,7 @@ impl From<AskError> for Failure {
             // A service defines its own reason codes, so they must not be interpreted as the
             // broker's.
             AskError::Service(_) => Self::error(error.to_string()),
-            _ => Self::by_reason(error.reason(), error.to_string()),
+            _ => Self::from_reason(error.reason(), error.to_string()),
         }
     }
 }
@@ -207,19 +207,19 @@ impl From<ConsumeError> for Failure {
             | ConsumeError::CannotSubscribe { refusal, .. } => Some(refusal),
             _ => None,
         };
-        Self::by_refusal(error.reason(), error.to_string(), refusal)
+        Self::from_broker_error(error.reason(), error.to_string(), refusal)
     }
 }
 
 impl From<SendError> for Failure {
     fn from(error: SendError) -> Self {
-        Self::by_refusal(error.reason(), error.to_string(), error.refusal())
+        Self::from_broker_error(error.reason(), error.to_string(), error.refusal())
     }
 }
 
 impl From<ConnectError> for Failure {
     fn from(error: ConnectError) -> Self {
-        Self::by_reason(error.reason(), error.to_string())
+        Self::from_reason(error.reason(), error.to_string())
     }
 }
 
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn reasons_become_the_documented_exit_codes() {
-        for (word, code) in [
+        for (reason_code, code) in [
             (reason::UNKNOWN_TOPIC, 3),
             (reason::UNKNOWN_PARTITION, 3),
             ("PERMISSION_DENIED", 4),
@@ -251,7 +251,11 @@ mod tests {
             (reason::TOPIC_EXISTS, 1),
             ("SOMETHING_NEW", 1),
         ] {
-            assert_eq!(Failure::by_reason(word, String::new()).exit_code(), code, "{word}");
+            assert_eq!(
+                Failure::from_reason(reason_code, String::new()).exit_code(),
+                code,
+                "{reason_code}"
+            );
         }
         assert_eq!(Failure::new(Exit::Unhealthy, "").exit_code(), 10);
     }
@@ -268,9 +272,9 @@ mod tests {
 
     #[test]
     fn hint_if_applies_only_to_the_given_reason() {
-        let failure = || Failure::by_reason(reason::OFFSET_OUT_OF_RANGE, String::new());
-        let fitting = failure().hint_if(reason::OFFSET_OUT_OF_RANGE, "this one");
-        assert_eq!(fitting.hint.as_deref(), Some("this one"));
+        let failure = || Failure::from_reason(reason::OFFSET_OUT_OF_RANGE, String::new());
+        let matching = failure().hint_if(reason::OFFSET_OUT_OF_RANGE, "this one");
+        assert_eq!(matching.hint.as_deref(), Some("this one"));
         assert_eq!(failure().hint_if(reason::TIMEOUT, "another one").hint, None);
     }
 }

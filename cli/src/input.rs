@@ -91,8 +91,8 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
             self.text.clear();
             self.at = 0;
             if !self.read_more().await? {
-                let is_over = self.line.is_empty() && self.text.is_empty();
-                if is_over {
+                let is_done = self.line.is_empty() && self.text.is_empty();
+                if is_done {
                     return Ok(None);
                 }
                 if self.text.is_empty() {
@@ -166,18 +166,18 @@ fn decode(
 ) -> io::Result<()> {
     let (pairs, odd) = raw.as_chunks::<2>();
     let mut units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
-    let is_half = units.last().is_some_and(|last| (0xd800..0xdc00).contains(last));
-    if is_half && !is_end {
+    let ends_in_high_surrogate = units.last().is_some_and(|last| (0xd800..0xdc00).contains(last));
+    if ends_in_high_surrogate && !is_end {
         units.pop();
     }
-    let broken = || {
+    let invalid_utf16 = || {
         io::Error::other("has a UTF-16 byte order mark but is not valid UTF-16: save it as UTF-8")
     };
     if is_end && !odd.is_empty() {
-        return Err(broken());
+        return Err(invalid_utf16());
     }
     for character in char::decode_utf16(units.iter().copied()) {
-        let character = character.map_err(|_| broken())?;
+        let character = character.map_err(|_| invalid_utf16())?;
         text.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
     }
     raw.drain(..units.len() * 2);
@@ -190,9 +190,9 @@ mod tests {
 
     use super::*;
 
-    /// Returns the lines of `input`, read in chunks of `piece` bytes.
-    async fn lines(input: &[u8], piece: usize) -> io::Result<Vec<String>> {
-        let mut lines = Lines::new(BufReader::with_capacity(piece, input));
+    /// Returns the lines of `input`, read in chunks of `chunk_bytes` bytes.
+    async fn lines(input: &[u8], chunk_bytes: usize) -> io::Result<Vec<String>> {
+        let mut lines = Lines::new(BufReader::with_capacity(chunk_bytes, input));
         let mut all = Vec::new();
         while let Some(line) = lines.next().await? {
             all.push(String::from_utf8(line).unwrap());
@@ -204,19 +204,23 @@ mod tests {
     #[tokio::test]
     async fn encodings_and_line_endings_yield_the_same_lines() {
         let text = "k\u{fc}:one\r\n\r\n\u{1f30a}:three";
-        let marked = format!("\u{feff}{text}");
-        let utf16 = |order: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(order).collect();
+        let with_bom = format!("\u{feff}{text}");
+        let utf16 = |order: fn(u16) -> [u8; 2]| with_bom.encode_utf16().flat_map(order).collect();
         let files: [Vec<u8>; 5] = [
             text.into(),
-            marked.clone().into(),
+            with_bom.clone().into(),
             utf16(u16::to_le_bytes),
             utf16(u16::to_be_bytes),
             text.replace('\r', "").into(),
         ];
         for file in files {
-            for piece in [1, 3, 4, 1_000] {
-                let read = lines(&file, piece).await.unwrap();
-                assert_eq!(read, ["k\u{fc}:one", "", "\u{1f30a}:three"], "{file:?} by {piece}");
+            for chunk_bytes in [1, 3, 4, 1_000] {
+                let read = lines(&file, chunk_bytes).await.unwrap();
+                assert_eq!(
+                    read,
+                    ["k\u{fc}:one", "", "\u{1f30a}:three"],
+                    "{file:?} by {chunk_bytes}"
+                );
             }
         }
         assert_eq!(lines(b"", 8).await.unwrap(), [""; 0]);

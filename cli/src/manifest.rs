@@ -192,7 +192,7 @@ impl Serialize for RightText {
 }
 
 /// Whether any pattern matches `name`. A pattern is a literal name, or a prefix followed by `*`.
-pub(crate) fn covers(patterns: &[String], name: &str) -> bool {
+pub(crate) fn matches_any(patterns: &[String], name: &str) -> bool {
     patterns.iter().any(|pattern| match pattern.strip_suffix('*') {
         Some(prefix) => name.starts_with(prefix),
         None => pattern == name,
@@ -206,7 +206,7 @@ impl Manifest {
         // The file that first declared each resource.
         let mut declared_in = BTreeMap::new();
         for path in files(paths)? {
-            let invalid = |why: String| Failure::usage(format!("{}: {why}", path.display()));
+            let invalid = |cause: String| Failure::usage(format!("{}: {cause}", path.display()));
             let raw = match path.as_os_str() == STANDARD_INPUT {
                 true => bounded::read(io::stdin(), FILE_MIB_MAX),
                 false => File::open(&path).and_then(|file| bounded::read(file, FILE_MIB_MAX)),
@@ -227,8 +227,8 @@ impl Manifest {
             merged.topics.extend(read.topics);
             for (name, mut user) in read.users {
                 // Resolve the password file relative to the manifest.
-                let folder = path.parent().unwrap_or(Path::new(""));
-                user.password_file = user.password_file.map(|file| folder.join(file));
+                let dir = path.parent().unwrap_or(Path::new(""));
+                user.password_file = user.password_file.map(|file| dir.join(file));
                 merged.users.insert(name, user);
             }
             merged.acls.extend(read.acls);
@@ -266,7 +266,7 @@ fn files(paths: &[PathBuf]) -> Result<Vec<PathBuf>, Failure> {
             continue;
         }
         let invalid =
-            |why: &dyn std::fmt::Display| Failure::usage(format!("{}: {why}", path.display()));
+            |cause: &dyn std::fmt::Display| Failure::usage(format!("{}: {cause}", path.display()));
         let entries = fs::read_dir(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
         let entries = entries.map_err(|error| invalid(&error))?;
         let is_manifest = |path: &PathBuf| {
@@ -325,20 +325,20 @@ mod tests {
 
     #[test]
     fn files_are_merged_and_duplicate_names_are_rejected() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| {
-            fs::write(folder.path().join(name), text).unwrap();
-            folder.path().join(name)
+            fs::write(dir.path().join(name), text).unwrap();
+            dir.path().join(name)
         };
         write("a.yaml", "\u{feff}topics: {a: {}}\r\nprune: {topics: ['a*']}\r\n");
         write("b.json", r#"{"users": {"b": {"password-file": "b.txt"}}}"#);
         write("notes.txt", "no manifest");
-        let merged = Manifest::read(&[folder.path().to_owned()]).unwrap();
-        assert!(merged.topics.contains_key("a") && covers(&merged.prune.topics, "all"));
-        assert!(!covers(&merged.prune.topics, "b"));
-        assert_eq!(merged.users["b"].password_file, Some(folder.path().join("b.txt")));
+        let merged = Manifest::read(&[dir.path().to_owned()]).unwrap();
+        assert!(merged.topics.contains_key("a") && matches_any(&merged.prune.topics, "all"));
+        assert!(!matches_any(&merged.prune.topics, "b"));
+        assert_eq!(merged.users["b"].password_file, Some(dir.path().join("b.txt")));
         let again = write("c.yml", "topics: {a: {}}");
-        let failure = Manifest::read(&[folder.path().to_owned()]).unwrap_err();
+        let failure = Manifest::read(&[dir.path().to_owned()]).unwrap_err();
         let message = format!("{failure:?}");
         assert!(
             message.contains("topic 'a' is already declared in") && message.contains("c.yml"),

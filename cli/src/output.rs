@@ -99,9 +99,9 @@ where
         cells.chain(headings.get(at).map(|heading| heading.len())).max().unwrap_or(0)
     };
     let before: usize = (0..headings.len().saturating_sub(1)).map(|at| width(at) + 2).sum();
-    let left = columns.saturating_sub(before).max(LAST_COLUMN_MIN);
+    let last_column_width = columns.saturating_sub(before).max(LAST_COLUMN_MIN);
     for last in rows.iter_mut().filter_map(|row| row.last_mut()) {
-        *last = wrap_words(last, left).join("\n");
+        *last = wrap_words(last, last_column_width).join("\n");
     }
     let mut table = Table::new();
     table.load_preset(presets::NOTHING).set_header(headings.iter().map(|text| text.to_uppercase()));

@@ -37,7 +37,7 @@ pub(crate) struct Step {
     #[serde(flatten)]
     pub(crate) loss: Option<Loss>,
     #[serde(skip)]
-    pub(crate) act: Action,
+    pub(crate) action: Action,
 }
 
 /// The request that executes a step.
@@ -67,7 +67,7 @@ pub(crate) enum Action {
         drops_denials: bool,
     },
     Grant(String, Right),
-    Withdraw(String, Right),
+    Revoke(String, Right),
     CreateAcls(Vec<Acl>),
     DeleteAcls(Vec<Acl>),
     SetQuota(Quota),
@@ -92,15 +92,15 @@ pub(crate) enum Phase {
 }
 
 impl Step {
-    fn new(change: Change, what: String, how: String, act: Action) -> Self {
-        Self { change, what, how, loss: None, act }
+    fn new(change: Change, what: String, how: String, action: Action) -> Self {
+        Self { change, what, how, loss: None, action }
     }
 
     /// Returns the step that creates the planned topic.
     pub(crate) fn create_topic(planned: TopicListing) -> Self {
         let mut how = vec![
-            counted(planned.partitions, "partition"),
-            counted(planned.replication_factor, "replica"),
+            pluralize(planned.partitions, "partition"),
+            pluralize(planned.replication_factor, "replica"),
         ];
         how.extend(
             planned
@@ -122,9 +122,10 @@ impl Step {
         )
     }
 
-    /// Returns the step that changes a topic from `now` to `planned`, or `None` if they are equal.
+    /// Returns the step that changes a topic from `current` to `planned`, or `None` if they are
+    /// equal.
     pub(crate) fn alter_topic(
-        now: &TopicListing,
+        current: &TopicListing,
         planned: &TopicListing,
         deletion: Option<&Deletion>,
     ) -> Option<Self> {
@@ -134,35 +135,35 @@ impl Step {
         };
         let (mut set, mut unset, mut how) = (BTreeMap::new(), Vec::new(), Vec::new());
         let mut partitions = 0;
-        if now.partitions != planned.partitions {
+        if current.partitions != planned.partitions {
             partitions = planned.partitions;
-            how.push(format!("partitions: {} -> {partitions}", now.partitions));
+            how.push(format!("partitions: {} -> {partitions}", current.partitions));
         }
-        let keys = now.config.keys().chain(planned.config.keys());
+        let keys = current.config.keys().chain(planned.config.keys());
         for key in keys.collect::<std::collections::BTreeSet<_>>() {
             match planned.config.get(key) {
-                value if value == now.config.get(key) => continue,
+                value if value == current.config.get(key) => continue,
                 Some(value) => _ = set.insert(key.clone(), value.clone()),
                 None => unset.push(key.clone()),
             }
             how.push(format!(
                 "{key}: {} -> {}",
-                format_value(key, now),
+                format_value(key, current),
                 format_value(key, planned)
             ));
         }
-        let name = now.name.clone();
+        let name = current.name.clone();
         let what = format!("topic {name}");
         if how.is_empty() {
             return None;
         }
         let mut how = how.join(", ");
-        let loss = Loss::of(deletion, set.keys().chain(&unset));
+        let loss = Loss::for_change(deletion, set.keys().chain(&unset));
         if let Some(loss) = &loss {
             how += &format!("; {}", loss.summary);
         }
-        let act = Action::AlterTopic { name, set, unset, partitions };
-        Some(Self { loss, ..Self::new(Change::Alter, what, how, act) })
+        let action = Action::AlterTopic { name, set, unset, partitions };
+        Some(Self { loss, ..Self::new(Change::Alter, what, how, action) })
     }
 
     /// Returns the step that deletes a topic, noting its record count and the groups that read it.
@@ -184,14 +185,14 @@ impl Step {
 
     /// Returns the rules that the step adds or removes through the ACL service.
     pub(crate) fn acls(&self) -> &[Acl] {
-        match &self.act {
+        match &self.action {
             Action::CreateAcls(acls) | Action::DeleteAcls(acls) => acls,
             _ => &[],
         }
     }
 
     pub(crate) fn phase(&self) -> Phase {
-        match &self.act {
+        match &self.action {
             Action::CreateAcls(acls) if acls.iter().any(|acl| acl.is_deny) => Phase::AddDenials,
             Action::DeleteAcls(acls) if acls.iter().any(|acl| acl.is_deny) => Phase::RemoveDenials,
             Action::RemoveUser { drops_denials: true, .. } => Phase::RemoveDenials,
@@ -201,23 +202,29 @@ impl Step {
         }
     }
 
-    /// Returns the step that sets a user's quota to `wanted`, or `None` if it is unchanged.
-    pub(crate) fn quota(now: Option<&Quota>, wanted: Quota) -> Option<Self> {
-        let limits = |it: &Quota| {
-            let bytes = |it: Option<u64>| or_dash(it.map(human_bytes));
-            let (publish, consume) = (it.publish_bytes_per_s, it.consume_bytes_per_s);
-            [bytes(publish), bytes(consume), or_dash(it.requests_per_s), or_dash(it.connections)]
+    /// Returns the step that sets a user's quota to `desired`, or `None` if it is unchanged.
+    pub(crate) fn quota(current: Option<&Quota>, desired: Quota) -> Option<Self> {
+        let limits = |quota: &Quota| {
+            let bytes = |limit: Option<u64>| or_dash(limit.map(human_bytes));
+            let (publish, consume) = (quota.publish_bytes_per_s, quota.consume_bytes_per_s);
+            [
+                bytes(publish),
+                bytes(consume),
+                or_dash(quota.requests_per_s),
+                or_dash(quota.connections),
+            ]
         };
-        let none = Quota::new(wanted.user.clone());
-        let (before, after) = (limits(now.unwrap_or(&none)), limits(&wanted));
+        let none = Quota::new(desired.user.clone());
+        let (before, after) = (limits(current.unwrap_or(&none)), limits(&desired));
         let names = ["publish rate", "consume rate", "request rate", "connections"];
         let changes =
             names.iter().zip(before.iter().zip(&after)).filter(|(_, (old, new))| old != new);
         let how: Vec<String> =
             changes.map(|(name, (old, new))| format!("{name}: {old} -> {new}")).collect();
-        let what = format!("user {}", printable(&wanted.user));
-        let is_same = now.unwrap_or(&none) == &wanted;
-        (!is_same).then(|| Self::new(Change::Alter, what, how.join(", "), Action::SetQuota(wanted)))
+        let what = format!("user {}", printable(&desired.user));
+        let is_same = current.unwrap_or(&none) == &desired;
+        (!is_same)
+            .then(|| Self::new(Change::Alter, what, how.join(", "), Action::SetQuota(desired)))
     }
 
     /// Formats the step as one line, padding the resource name to `width` characters.
@@ -231,8 +238,8 @@ impl Step {
     }
 }
 
-fn counted(count: u32, what: &str) -> String {
-    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
+fn pluralize(count: u32, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]
@@ -252,12 +259,12 @@ mod tests {
                 config: new.config,
             }
         };
-        let now = listing(3, &[("retention.ms", "604800000"), ("segment.ms", "1000")]);
+        let current = listing(3, &[("retention.ms", "604800000"), ("segment.ms", "1000")]);
         let planned = listing(6, &[("retention.ms", "2592000000"), ("max.message.bytes", "9")]);
-        assert!(Step::alter_topic(&now, &now, None).is_none());
-        let step = Step::alter_topic(&now, &planned, Some(&Deletion::default())).unwrap();
+        assert!(Step::alter_topic(&current, &current, None).is_none());
+        let step = Step::alter_topic(&current, &planned, Some(&Deletion::default())).unwrap();
         insta::assert_snapshot!(step.line(15), @"~ topic orders     partitions: 3 -> 6, max.message.bytes: the default -> 9 (9 B), retention.ms: 604800000 (7d) -> 2592000000 (30d), segment.ms: 1000 (1s) -> the default");
-        let Action::AlterTopic { set, unset, partitions, .. } = step.act else { panic!() };
+        let Action::AlterTopic { set, unset, partitions, .. } = step.action else { panic!() };
         assert_eq!((set.len(), unset, partitions), (2, vec!["segment.ms".to_owned()], 6));
     }
 }

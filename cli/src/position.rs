@@ -265,8 +265,8 @@ mod tests {
             assert_eq!(parse_time(text, 0), Ok(expected), "{text}");
         }
         for wrong in ["1", "86400000", "20261331", "99999999999999999", "99999999999999999999"] {
-            let why = parse_time(wrong, 0).unwrap_err();
-            assert!(why.contains(wrong) && why.contains("write @2026-01-31"), "{why}");
+            let cause = parse_time(wrong, 0).unwrap_err();
+            assert!(cause.contains(wrong) && cause.contains("write @2026-01-31"), "{cause}");
         }
     }
 
@@ -315,7 +315,7 @@ mod tests {
         assert!("begin".parse::<Position>().is_err());
         // Treating this as the end would make `topic trim` delete everything.
         assert_eq!(Position::BeforeEnd(5).start().unwrap_err().exit_code(), 2);
-        let why = "2026-01-31".parse::<Position>().unwrap_err();
-        assert!(why.contains("write @2026-01-31"), "{why}");
+        let cause = "2026-01-31".parse::<Position>().unwrap_err();
+        assert!(cause.contains("write @2026-01-31"), "{cause}");
     }
 }

@@ -52,11 +52,11 @@ pub(crate) struct Profile {
 impl Profile {
     /// Overrides the TLS files with those given on the command line.
     pub(crate) fn with_tls(self, tls: args::Tls) -> Self {
-        let named = |path: Option<PathBuf>| path.filter(|path| !path.as_os_str().is_empty());
+        let non_empty = |path: Option<PathBuf>| path.filter(|path| !path.as_os_str().is_empty());
         Self {
-            ca_file: named(tls.ca_file).or(self.ca_file),
-            cert_file: named(tls.cert_file).or(self.cert_file),
-            key_file: named(tls.key_file).or(self.key_file),
+            ca_file: non_empty(tls.ca_file).or(self.ca_file),
+            cert_file: non_empty(tls.cert_file).or(self.cert_file),
+            key_file: non_empty(tls.key_file).or(self.key_file),
             ..self
         }
     }
@@ -83,17 +83,17 @@ impl Profile {
         if let Some(path) = &self.ca_file {
             builder = builder.tls_ca_file(path);
         }
-        let variable = args::variable("HIGHWATER_API_KEY");
+        let env_var = args::env_var("HIGHWATER_API_KEY");
         builder = match (&self.api_key_file, &self.user, &self.password_file) {
-            (Some(path), ..) => builder.api_key(secret(path)?),
-            (None, Some(user), Some(path)) => builder.user(user, secret(path)?),
+            (Some(path), ..) => builder.api_key(read_secret(path)?),
+            (None, Some(user), Some(path)) => builder.user(user, read_secret(path)?),
             (None, Some(_), None) => {
                 return Err(Failure::usage("--user requires a password")
                     .hint("pass it with --password-file FILE"));
             }
-            (None, None, _) => match variable {
+            (None, None, _) => match env_var {
                 Some(key) => builder.api_key(key),
-                None => match args::variable("HIGHWATER_API_KEY_FILE") {
+                None => match args::env_var("HIGHWATER_API_KEY_FILE") {
                     Some(path) => builder.api_key_file(path),
                     None => builder,
                 },
@@ -143,8 +143,8 @@ impl Profiles {
     pub(crate) fn save(&self, path: &Path) -> Result<(), Failure> {
         let failed = |error: std::io::Error| Failure::error(format!("{}: {error}", path.display()));
         let text = toml::to_string(self).map_err(|error| Failure::error(error.to_string()))?;
-        if let Some(folder) = path.parent() {
-            fs::create_dir_all(folder).map_err(failed)?;
+        if let Some(dir) = path.parent() {
+            fs::create_dir_all(dir).map_err(failed)?;
         }
         let new = path.with_extension("toml.new");
         fs::write(&new, text).map_err(failed)?;
@@ -161,7 +161,7 @@ impl Profiles {
 }
 
 /// Reads a secret from a file, stripping any byte order mark and trailing newlines.
-pub(crate) fn secret(path: &Path) -> Result<String, Failure> {
+pub(crate) fn read_secret(path: &Path) -> Result<String, Failure> {
     let text = fs::File::open(path)
         .and_then(bounded::read_config_text)
         .map_err(|error| Failure::error(format!("{}: {error}", path.display())))?;
@@ -173,7 +173,7 @@ pub(crate) fn secret(path: &Path) -> Result<String, Failure> {
 }
 
 /// Returns the path of the profile file.
-pub(crate) fn file() -> Result<PathBuf, Failure> {
+pub(crate) fn file_path() -> Result<PathBuf, Failure> {
     args::config_file().ok_or_else(|| {
         Failure::error("cannot locate the profile file: HOME is not set")
             .hint("set HIGHWATER_CLI_CONFIG to its path")
@@ -182,10 +182,10 @@ pub(crate) fn file() -> Result<PathBuf, Failure> {
 
 /// Resolves the connection settings: `--server`, then `--profile`, then `HIGHWATER_SERVERS`, then
 /// the default profile, then loopback.
-pub(crate) fn servers(
+pub(crate) fn resolve(
     server: Option<String>,
     profile: Option<&str>,
-    variable: Option<String>,
+    env_var: Option<String>,
     load: impl Fn() -> Result<Profiles, Failure>,
 ) -> Result<Profile, Failure> {
     if let Some(server) = server {
@@ -194,8 +194,8 @@ pub(crate) fn servers(
     if let Some(name) = profile {
         return Ok(load()?.get(name)?.clone());
     }
-    if let Some(variable) = variable.filter(|value| !value.is_empty()) {
-        return Ok(variable.into());
+    if let Some(env_var) = env_var.filter(|value| !value.is_empty()) {
+        return Ok(env_var.into());
     }
     let profiles = load()?;
     match &profiles.current {
@@ -208,7 +208,7 @@ pub(crate) fn servers(
 mod tests {
     use super::*;
 
-    fn two() -> Profiles {
+    fn two_profiles() -> Profiles {
         let profile = |servers: &str| Profile::from(servers.to_owned());
         Profiles {
             current: Some("a".to_owned()),
@@ -218,16 +218,18 @@ mod tests {
 
     #[test]
     fn servers_are_resolved_in_order_of_precedence() {
-        let chosen = |server: Option<&str>, profile, variable: Option<&str>| {
-            servers(server.map(str::to_owned), profile, variable.map(str::to_owned), || Ok(two()))
-                .unwrap()
-                .servers
+        let chosen = |server: Option<&str>, profile, env_var: Option<&str>| {
+            resolve(server.map(str::to_owned), profile, env_var.map(str::to_owned), || {
+                Ok(two_profiles())
+            })
+            .unwrap()
+            .servers
         };
         assert_eq!(chosen(Some("s:1"), Some("b"), Some("v:1")), "s:1");
         assert_eq!(chosen(None, Some("b"), Some("v:1")), "b:1");
         assert_eq!(chosen(None, None, Some("v:1")), "v:1");
         assert_eq!(chosen(None, None, None), "a:1");
-        let default = servers(None, None, None, || Ok(Profiles::default())).unwrap();
+        let default = resolve(None, None, None, || Ok(Profiles::default())).unwrap();
         assert_eq!(default.servers, "127.0.0.1:7420");
     }
 
@@ -244,18 +246,18 @@ mod tests {
 
     #[test]
     fn profile_file_round_trips() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("deep").join("cli.toml");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("deep").join("cli.toml");
         assert_eq!(Profiles::load(&path).unwrap(), Profiles::default());
-        two().save(&path).unwrap();
-        assert_eq!(Profiles::load(&path).unwrap(), two());
+        two_profiles().save(&path).unwrap();
+        assert_eq!(Profiles::load(&path).unwrap(), two_profiles());
         fs::write(&path, "current = 3").unwrap();
         assert_eq!(Profiles::load(&path).unwrap_err().exit_code(), 1);
     }
 
     #[test]
     fn an_unknown_profile_is_not_found() {
-        let failure = servers(None, Some("c"), None, || Ok(two())).unwrap_err();
+        let failure = resolve(None, Some("c"), None, || Ok(two_profiles())).unwrap_err();
         assert_eq!(failure.exit_code(), 3);
     }
 }

@@ -39,7 +39,7 @@ impl Template {
                         Some('r') => '\r',
                         Some('0') => '\0',
                         Some('\\') => '\\',
-                        other => return Err(unknown('\\', other)),
+                        other => return Err(invalid_sequence_error('\\', other)),
                     });
                     continue;
                 }
@@ -55,7 +55,7 @@ impl Template {
                     Some('v') => Part::Value,
                     Some('h') => Part::Headers,
                     Some('T') => Part::TimestampMs,
-                    other => return Err(unknown('%', other)),
+                    other => return Err(invalid_sequence_error('%', other)),
                 },
                 character => {
                     plain.push(character);
@@ -96,11 +96,11 @@ impl Template {
     }
 }
 
-fn unknown(sign: char, character: Option<char>) -> String {
-    let found =
+fn invalid_sequence_error(sign: char, character: Option<char>) -> String {
+    let sequence =
         character.map_or_else(|| sign.to_string(), |character| format!("{sign}{character}"));
     format!(
-        "'{found}' is not valid in a template; use %t %p %o %k %v %h %T %% \\n \\t \\r \\0 \\\\"
+        "'{sequence}' is not valid in a template; use %t %p %o %k %v %h %T %% \\n \\t \\r \\0 \\\\"
     )
 }
 
@@ -122,7 +122,7 @@ mod tests {
         }
     }
 
-    fn filled(template: &str) -> String {
+    fn render(template: &str) -> String {
         let mut out = Vec::new();
         Template::parse(template).unwrap().write(&event(), &mut out).unwrap();
         String::from_utf8(out).unwrap()
@@ -130,8 +130,8 @@ mod tests {
 
     #[test]
     fn placeholders_and_escapes_are_expanded() {
-        assert_eq!(filled(r"%t %p %o %k %v\n"), "orders 2 7 k v\u{e9}\n");
-        assert_eq!(filled(r"%h\t%T %%"), "a=1,b=\t1700000000000 %");
+        assert_eq!(render(r"%t %p %o %k %v\n"), "orders 2 7 k v\u{e9}\n");
+        assert_eq!(render(r"%h\t%T %%"), "a=1,b=\t1700000000000 %");
     }
 
     #[test]

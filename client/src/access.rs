@@ -114,7 +114,7 @@ pub struct Explanation {
     pub why: String,
 }
 
-const WORDS: [(&str, v1::RightWord); 4] = [
+const ACTIONS: [(&str, v1::RightWord); 4] = [
     ("see", v1::RightWord::See),
     ("publish", v1::RightWord::Publish),
     ("consume", v1::RightWord::Consume),
@@ -131,7 +131,7 @@ impl FromStr for Right {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let parts: Vec<&str> = text.split_whitespace().collect();
-        let form = || {
+        let invalid = || {
             format!(
                 "'{text}' is not a valid permission: use see|publish|consume|admin, followed by topic NAME, group NAME or cluster"
             )
@@ -139,12 +139,12 @@ impl FromStr for Right {
         let (word, kind, name) = match parts[..] {
             [word, kind, name] => (word, kind, name),
             [word, kind] => (word, kind, ""),
-            _ => return Err(form()),
+            _ => return Err(invalid()),
         };
-        let word = WORDS.iter().find(|(it, _)| *it == word).ok_or_else(form)?.1;
-        let kind = KINDS.iter().find(|(it, _)| *it == kind).ok_or_else(form)?.1;
+        let word = ACTIONS.iter().find(|(label, _)| *label == word).ok_or_else(invalid)?.1;
+        let kind = KINDS.iter().find(|(label, _)| *label == kind).ok_or_else(invalid)?.1;
         if (kind == v1::ResourceKind::Cluster) != name.is_empty() {
-            return Err(form());
+            return Err(invalid());
         }
         Ok(Self(v1::Right { word: word.into(), kind: kind.into(), name: name.to_owned() }))
     }
@@ -152,8 +152,10 @@ impl FromStr for Right {
 
 impl fmt::Display for Right {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let word = WORDS.iter().find(|(_, it)| *it == self.0.word()).map_or("?", |(word, _)| word);
-        let kind = KINDS.iter().find(|(_, it)| *it == self.0.kind()).map_or("?", |(kind, _)| kind);
+        let word =
+            ACTIONS.iter().find(|(_, value)| *value == self.0.word()).map_or("?", |(word, _)| word);
+        let kind =
+            KINDS.iter().find(|(_, value)| *value == self.0.kind()).map_or("?", |(kind, _)| kind);
         write!(formatter, "{word} {kind}")?;
         match self.0.name.as_str() {
             "" => Ok(()),
@@ -238,7 +240,7 @@ impl Admin {
         let key = |key: v1::ApiKey| ApiKey {
             id: key.id,
             created_at_ms: key.created_at_ms,
-            expires_at_ms: Some(key.expires_at_ms).filter(|it| *it != 0),
+            expires_at_ms: Some(key.expires_at_ms).filter(|expiry| *expiry != 0),
         };
         let user = |user: v1::User| User {
             name: user.name,
@@ -337,13 +339,13 @@ impl Admin {
         let request = v1::ListQuotasRequest {};
         let call = async |channel, request| access_service(channel).list_quotas(request).await;
         let response = self.call(RetryMode::Always, request, call).await?;
-        let limit = |it: u64| Some(it).filter(|it| *it > 0);
-        let quota = |it: v1::Quota| Quota {
-            user: it.user,
-            publish_bytes_per_s: limit(it.publish_bytes_per_s),
-            consume_bytes_per_s: limit(it.consume_bytes_per_s),
-            requests_per_s: limit(it.requests_per_s),
-            connections: limit(it.connections),
+        let limit = |value: u64| Some(value).filter(|value| *value > 0);
+        let quota = |wire: v1::Quota| Quota {
+            user: wire.user,
+            publish_bytes_per_s: limit(wire.publish_bytes_per_s),
+            consume_bytes_per_s: limit(wire.consume_bytes_per_s),
+            requests_per_s: limit(wire.requests_per_s),
+            connections: limit(wire.connections),
         };
         Ok(response.quotas.into_iter().map(quota).collect())
     }

@@ -66,9 +66,9 @@ macro_rules! named_enum {
             type Err = String;
 
             fn from_str(text: &str) -> Result<Self, String> {
-                let letters = |text: &str| text.replace(['-', '_'], "").to_ascii_lowercase();
-                let wanted = letters(text);
-                let found = Self::VALUES.iter().find(|value| letters(value.as_str()) == wanted);
+                let normalize = |text: &str| text.replace(['-', '_'], "").to_ascii_lowercase();
+                let wanted = normalize(text);
+                let found = Self::VALUES.iter().find(|value| normalize(value.as_str()) == wanted);
                 found.copied().ok_or_else(|| {
                     let names = [$($text),*].join(", ");
                     format!("{text:?} is not a valid {}: use one of {names}", $noun)
@@ -323,7 +323,8 @@ impl Right {
             (Admin, Topic) => &[Op::Create, Op::Delete, Op::Alter, Op::AlterConfigs],
             (Admin, Group) => &[Op::Delete, Op::Alter],
             (Admin, _) => {
-                let others = [Topic, Group, TransactionalId].map(|it| allow(Op::All, it, WILDCARD));
+                let others =
+                    [Topic, Group, TransactionalId].map(|other| allow(Op::All, other, WILDCARD));
                 return [allow(Op::All, Cluster, name)].into_iter().chain(others).collect();
             }
             _ => &[],

@@ -22,7 +22,7 @@ use crate::metadata::{NodeOrder, with_timeout};
 use crate::record::Event;
 use crate::types::{
     ClusterHealth, ClusterInfo, ClusterMetadata, FetchOptions, Fetched, NewTopic, RebalancePlan,
-    Start, TopicDescription, TopicListing, TopicOption, TopicPlan, numbered, required,
+    Start, TopicDescription, TopicListing, TopicOption, TopicPlan, format_numbers, required,
 };
 
 /// The longest that one fetch waits for records.
@@ -155,11 +155,11 @@ impl Admin {
     /// `NOT_LEADER` and names the partitions that are unavailable.
     pub async fn get_complete_topic(&self, name: &str) -> Result<TopicDescription, AdminError> {
         let is_complete = |topic: &TopicDescription| topic.records().is_some();
-        let topic = self.until_complete(|| self.get_topic(name), is_complete).await?;
+        let topic = self.retry_until_complete(|| self.get_topic(name), is_complete).await?;
         if is_complete(&topic) {
             return Ok(topic);
         }
-        let partitions = numbered("partition", &topic.unavailable_partitions());
+        let partitions = format_numbers("partition", &topic.unavailable_partitions());
         let message = format!("no leader responded for {partitions} of topic '{name}'");
         Err(AdminError::Refused(Refusal::local(reason::NOT_LEADER, Code::Unavailable, message)))
     }
@@ -403,10 +403,15 @@ impl Admin {
         let timeout = self.client.shared.config.request_timeout;
         let timeout = timeout.max(wait_max + FETCH_GRACE);
         let response = self
-            .call_within(timeout, RetryMode::Always, request, async move |channel, mut request| {
-                request.extensions_mut().insert(BrokerWait(wait_max));
-                consumer_service(channel).fetch(request).await
-            })
+            .call_with_timeout(
+                timeout,
+                RetryMode::Always,
+                request,
+                async move |channel, mut request| {
+                    request.extensions_mut().insert(BrokerWait(wait_max));
+                    consumer_service(channel).fetch(request).await
+                },
+            )
             .await?;
         let topic: Arc<str> = Arc::from(topic);
         let event = |record: v1::FetchedRecord| Event {
@@ -429,7 +434,7 @@ impl Admin {
 
     /// Repeats a read until its result is complete. After the request timeout, returns the last
     /// incomplete result.
-    pub(crate) async fn until_complete<T, F>(
+    pub(crate) async fn retry_until_complete<T, F>(
         &self,
         read: impl Fn() -> F,
         is_complete: impl Fn(&T) -> bool,
@@ -442,7 +447,7 @@ impl Admin {
         let mut backoff = Backoff::default();
         let mut last = read().await?;
         while !is_complete(&last) {
-            let next = backoff.failed(&shared.config.retry, &shared.env);
+            let next = backoff.record_failure(&shared.config.retry, &shared.env);
             if next >= deadline {
                 break;
             }
@@ -457,49 +462,50 @@ impl Admin {
     }
 
     /// Makes a call within the client's request timeout.
-    pub(crate) async fn call<Q, A>(
+    pub(crate) async fn call<Req, Resp>(
         &self,
         retry_mode: RetryMode,
-        request: Q,
-        call: impl AsyncFn(GuardedChannel, Request<Q>) -> Result<tonic::Response<A>, tonic::Status>,
-    ) -> Result<A, AdminError>
+        request: Req,
+        call: impl AsyncFn(GuardedChannel, Request<Req>) -> Result<tonic::Response<Resp>, tonic::Status>,
+    ) -> Result<Resp, AdminError>
     where
-        Q: Clone,
+        Req: Clone,
     {
-        self.call_within(self.client.shared.config.request_timeout, retry_mode, request, call).await
+        self.call_with_timeout(self.client.shared.config.request_timeout, retry_mode, request, call)
+            .await
     }
 
     /// Tries a call on each node in turn, with backoff between rounds, until it succeeds, cannot be
     /// retried or exceeds `timeout`.
-    pub(crate) async fn call_within<Q, A>(
+    pub(crate) async fn call_with_timeout<Req, Resp>(
         &self,
         timeout: Duration,
         retry_mode: RetryMode,
-        request: Q,
-        call: impl AsyncFn(GuardedChannel, Request<Q>) -> Result<tonic::Response<A>, tonic::Status>,
-    ) -> Result<A, AdminError>
+        request: Req,
+        call: impl AsyncFn(GuardedChannel, Request<Req>) -> Result<tonic::Response<Resp>, tonic::Status>,
+    ) -> Result<Resp, AdminError>
     where
-        Q: Clone,
+        Req: Clone,
     {
         let shared = &self.client.shared;
         let deadline = shared.env.now() + timeout;
         let mut backoff = Backoff::default();
         loop {
-            let mut last = None;
+            let mut last_error = None;
             let candidates = shared.metadata.candidates(NodeOrder::Sticky);
-            let others = u32::try_from(candidates.len()).unwrap_or(u32::MAX).max(1);
+            let node_count = u32::try_from(candidates.len()).unwrap_or(u32::MAX).max(1);
             for address in candidates {
-                let left = deadline.saturating_duration_since(shared.env.now());
+                let remaining = deadline.saturating_duration_since(shared.env.now());
                 // If the call can be retried, limit this attempt so that an unresponsive node
                 // leaves time to try the others.
-                let share = match retry_mode {
-                    RetryMode::Always => left / others.min(2),
-                    RetryMode::IfNotApplied => left,
+                let attempt_timeout = match retry_mode {
+                    RetryMode::Always => remaining / node_count.min(2),
+                    RetryMode::IfNotApplied => remaining,
                 };
                 let mut request = Request::new(request.clone());
-                request.set_timeout(share);
+                request.set_timeout(attempt_timeout);
                 let channel = shared.connections.channel(&address).map_err(AdminError::Refused)?;
-                let refusal = match with_timeout(share, call(channel, request)).await {
+                let refusal = match with_timeout(attempt_timeout, call(channel, request)).await {
                     Ok(response) => {
                         shared.metadata.record_reachability(&address, true);
                         return Ok(response);
@@ -510,12 +516,12 @@ impl Admin {
                 if !should_retry(&refusal, retry_mode) || shared.env.now() >= deadline {
                     return Err(AdminError::Refused(refusal));
                 }
-                last = Some(refusal);
+                last_error = Some(refusal);
             }
-            let next = backoff.failed(&shared.config.retry, &shared.env);
+            let next = backoff.record_failure(&shared.config.retry, &shared.env);
             if next >= deadline {
                 let refusal =
-                    last.unwrap_or_else(|| Refusal::connection("no broker address is known"));
+                    last_error.unwrap_or_else(|| Refusal::connection("no broker address is known"));
                 return Err(AdminError::Refused(refusal));
             }
             tokio::time::sleep_until(next).await;

@@ -17,11 +17,11 @@ impl Alarm {
     pub(crate) async fn until(&mut self, at: Option<Instant>) {
         match (&mut self.0, at) {
             (None, Some(at)) => self.0 = Some(Box::pin(sleep_until(at))),
-            (Some(set), Some(at)) if at < set.deadline() => set.as_mut().reset(at),
+            (Some(timer), Some(at)) if at < timer.deadline() => timer.as_mut().reset(at),
             _ => {}
         }
         match &mut self.0 {
-            Some(set) => set.await,
+            Some(timer) => timer.await,
             None => std::future::pending().await,
         }
         self.0 = None;
@@ -55,9 +55,9 @@ mod tests {
         let start = Env::new(tokio::runtime::Handle::current(), Some(1)).now();
         let hours = |count: u64| start + Duration::from_secs(3_600 * count);
         let mut alarm = Alarm::default();
-        for (requested, set) in [(2, 2), (3, 2), (1, 1), (2, 1)] {
+        for (requested, expected) in [(2, 2), (3, 2), (1, 1), (2, 1)] {
             assert!(alarm.until(Some(hours(requested))).now_or_never().is_none());
-            assert_eq!(alarm.0.as_ref().map(|timer| timer.deadline()), Some(hours(set)));
+            assert_eq!(alarm.0.as_ref().map(|timer| timer.deadline()), Some(hours(expected)));
         }
     }
 }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use crate::env::bounded;
+use crate::env::clamp_duration;
 
 /// The number of buckets in the sliding window. Calls expire one bucket at a time.
 const BUCKETS: u32 = 10;
@@ -129,9 +129,9 @@ pub(crate) struct Permit {
 impl CircuitBreaker {
     pub(crate) fn new(policy: BreakerPolicy, now: Instant) -> Self {
         let policy = BreakerPolicy {
-            window: bounded(policy.window),
-            slow_call: bounded(policy.slow_call),
-            open_for: bounded(policy.open_for),
+            window: clamp_duration(policy.window),
+            slow_call: clamp_duration(policy.slow_call),
+            open_for: clamp_duration(policy.open_for),
             ..policy
         };
         let core = Core { phase: Phase::Closed, generation: 0, buckets: Default::default() };
@@ -148,7 +148,7 @@ impl CircuitBreaker {
         self.states.subscribe()
     }
 
-    fn enter(&self, core: &mut Core, phase: Phase) {
+    fn transition_to(&self, core: &mut Core, phase: Phase) {
         let state = match phase {
             Phase::Closed => BreakerState::Closed,
             Phase::Open { .. } => BreakerState::Open,
@@ -169,7 +169,7 @@ impl CircuitBreaker {
             if now < until {
                 return Err(Some(until));
             }
-            self.enter(&mut core, Phase::HalfOpen { in_flight: 0, succeeded: 0 });
+            self.transition_to(&mut core, Phase::HalfOpen { in_flight: 0, succeeded: 0 });
         }
         if let Phase::HalfOpen { in_flight, succeeded } = &mut core.phase {
             if *in_flight + *succeeded >= self.policy.probes.max(1) {
@@ -222,7 +222,10 @@ impl CircuitBreaker {
             Phase::Closed => {
                 self.count(&mut core.buckets, failed, slow, now);
                 if self.has_tripped(&core.buckets, now) {
-                    self.enter(&mut core, Phase::Open { until: now + self.policy.open_for });
+                    self.transition_to(
+                        &mut core,
+                        Phase::Open { until: now + self.policy.open_for },
+                    );
                     return false;
                 }
                 true
@@ -237,12 +240,15 @@ impl CircuitBreaker {
             Phase::HalfOpen { in_flight, succeeded } => {
                 *in_flight = in_flight.saturating_sub(1);
                 if failed || slow {
-                    self.enter(&mut core, Phase::Open { until: now + self.policy.open_for });
+                    self.transition_to(
+                        &mut core,
+                        Phase::Open { until: now + self.policy.open_for },
+                    );
                     return false;
                 }
                 *succeeded += 1;
                 if *succeeded >= self.policy.probes.max(1) {
-                    self.enter(&mut core, Phase::Closed);
+                    self.transition_to(&mut core, Phase::Closed);
                 }
                 false
             }
@@ -334,12 +340,12 @@ mod tests {
     const QUICK: Duration = Duration::from_millis(1);
 
     /// A breaker with a clock that the test advances.
-    struct Case {
+    struct Fixture {
         breaker: Arc<CircuitBreaker>,
         now: Instant,
     }
 
-    impl Case {
+    impl Fixture {
         fn new() -> Self {
             let policy = BreakerPolicy {
                 window: Duration::from_secs(10),
@@ -368,7 +374,7 @@ mod tests {
             self.breaker.state()
         }
 
-        fn later(&mut self, seconds: u64) {
+        fn advance(&mut self, seconds: u64) {
             self.now += Duration::from_secs(seconds);
         }
 
@@ -381,40 +387,40 @@ mod tests {
 
     #[test]
     fn breaker_opens_only_after_enough_failures() {
-        let case = Case::new();
-        assert!(case.call(true), "three failures could be three bad events");
-        assert!(case.call(true));
-        assert!(case.call(true));
-        assert!(!case.call(true), "the fourth is not the event's fault");
-        assert_eq!(case.state(), BreakerState::Open);
+        let fixture = Fixture::new();
+        assert!(fixture.call(true), "three failures could be three bad events");
+        assert!(fixture.call(true));
+        assert!(fixture.call(true));
+        assert!(!fixture.call(true), "the fourth is not the event's fault");
+        assert_eq!(fixture.state(), BreakerState::Open);
         assert_eq!(
-            case.breaker.try_permit(case.now).err(),
-            Some(Some(case.now + Duration::from_secs(5)))
+            fixture.breaker.try_permit(fixture.now).err(),
+            Some(Some(fixture.now + Duration::from_secs(5)))
         );
     }
 
     #[test]
     fn repeated_failures_of_one_item_do_not_open_the_breaker_or_keep_it_open() {
-        let mut case = Case::new();
-        assert!(case.call(true));
+        let mut fixture = Fixture::new();
+        assert!(fixture.call(true));
         for _ in 0..50 {
             assert!(
-                case.permit().finish(CallOutcome::RepeatedFailure, QUICK, case.now),
+                fixture.permit().finish(CallOutcome::RepeatedFailure, QUICK, fixture.now),
                 "the item is at fault"
             );
         }
-        assert_eq!(case.state(), BreakerState::Closed);
-        case.open();
-        case.later(5);
+        assert_eq!(fixture.state(), BreakerState::Closed);
+        fixture.open();
+        fixture.advance(5);
         for _ in 0..5 {
             assert!(
-                case.permit().finish(CallOutcome::RepeatedFailure, QUICK, case.now),
+                fixture.permit().finish(CallOutcome::RepeatedFailure, QUICK, fixture.now),
                 "the item is at fault"
             );
         }
-        case.call(false);
-        case.call(false);
-        assert_eq!(case.state(), BreakerState::Closed);
+        fixture.call(false);
+        fixture.call(false);
+        assert_eq!(fixture.state(), BreakerState::Closed);
     }
 
     #[test]
@@ -425,96 +431,96 @@ mod tests {
             open_for: Duration::MAX,
             ..BreakerPolicy::default()
         };
-        let mut case = Case::new();
-        case.breaker = Arc::new(CircuitBreaker::new(policy, case.now));
-        case.open();
-        case.later(1 << 29);
-        assert!(case.breaker.try_permit(case.now).is_err());
+        let mut fixture = Fixture::new();
+        fixture.breaker = Arc::new(CircuitBreaker::new(policy, fixture.now));
+        fixture.open();
+        fixture.advance(1 << 29);
+        assert!(fixture.breaker.try_permit(fixture.now).is_err());
     }
 
     #[test]
     fn failure_rate_below_the_threshold_keeps_the_breaker_closed() {
-        let case = Case::new();
+        let fixture = Fixture::new();
         for _ in 0..50 {
-            assert!(case.call(false) && case.call(false) && case.call(true));
+            assert!(fixture.call(false) && fixture.call(false) && fixture.call(true));
         }
-        assert_eq!(case.state(), BreakerState::Closed);
+        assert_eq!(fixture.state(), BreakerState::Closed);
     }
 
     #[test]
     fn failures_outside_the_window_expire() {
-        let mut case = Case::new();
+        let mut fixture = Fixture::new();
         for _ in 0..20 {
-            case.call(true);
-            case.later(4);
+            fixture.call(true);
+            fixture.advance(4);
         }
-        assert_eq!(case.state(), BreakerState::Closed, "never four within ten seconds");
+        assert_eq!(fixture.state(), BreakerState::Closed, "never four within ten seconds");
     }
 
     #[test]
     fn slow_calls_open_the_breaker() {
-        let case = Case::new();
+        let fixture = Fixture::new();
         for _ in 0..4 {
-            case.permit().finish(CallOutcome::Success, Duration::from_secs(2), case.now);
+            fixture.permit().finish(CallOutcome::Success, Duration::from_secs(2), fixture.now);
         }
-        assert_eq!(case.state(), BreakerState::Open);
+        assert_eq!(fixture.state(), BreakerState::Open);
     }
 
     #[test]
     fn half_open_admits_probes_and_closes_when_all_succeed() {
-        let mut case = Case::new();
-        case.open();
-        case.later(5);
-        let (one, two) = (case.permit(), case.permit());
-        assert_eq!(case.state(), BreakerState::HalfOpen);
-        assert_eq!(case.breaker.try_permit(case.now).err(), Some(None));
-        one.finish(CallOutcome::Success, QUICK, case.now);
+        let mut fixture = Fixture::new();
+        fixture.open();
+        fixture.advance(5);
+        let (one, two) = (fixture.permit(), fixture.permit());
+        assert_eq!(fixture.state(), BreakerState::HalfOpen);
+        assert_eq!(fixture.breaker.try_permit(fixture.now).err(), Some(None));
+        one.finish(CallOutcome::Success, QUICK, fixture.now);
         assert_eq!(
-            case.breaker.try_permit(case.now).err(),
+            fixture.breaker.try_permit(fixture.now).err(),
             Some(None),
             "one probe is still in flight"
         );
-        two.finish(CallOutcome::Success, QUICK, case.now);
-        assert_eq!(case.state(), BreakerState::Closed);
-        assert!(case.call(true), "the window was reset");
+        two.finish(CallOutcome::Success, QUICK, fixture.now);
+        assert_eq!(fixture.state(), BreakerState::Closed);
+        assert!(fixture.call(true), "the window was reset");
     }
 
     #[test]
     fn failed_probe_reopens_the_breaker() {
-        let mut case = Case::new();
-        case.open();
-        case.later(5);
-        assert!(!case.call(true), "a probe's failure is attributed to the outage");
-        assert_eq!(case.state(), BreakerState::Open);
-        case.later(4);
-        assert!(case.breaker.try_permit(case.now).is_err());
-        case.later(1);
-        assert!(case.breaker.try_permit(case.now).is_ok());
+        let mut fixture = Fixture::new();
+        fixture.open();
+        fixture.advance(5);
+        assert!(!fixture.call(true), "a probe's failure is attributed to the outage");
+        assert_eq!(fixture.state(), BreakerState::Open);
+        fixture.advance(4);
+        assert!(fixture.breaker.try_permit(fixture.now).is_err());
+        fixture.advance(1);
+        assert!(fixture.breaker.try_permit(fixture.now).is_ok());
     }
 
     #[test]
     fn dropped_probe_frees_its_permit() {
-        let mut case = Case::new();
-        case.open();
-        case.later(5);
-        let (one, two) = (case.permit(), case.permit());
+        let mut fixture = Fixture::new();
+        fixture.open();
+        fixture.advance(5);
+        let (one, two) = (fixture.permit(), fixture.permit());
         drop(one);
-        let three = case.permit();
-        two.finish(CallOutcome::Success, QUICK, case.now);
-        three.finish(CallOutcome::Success, QUICK, case.now);
-        assert_eq!(case.state(), BreakerState::Closed);
+        let three = fixture.permit();
+        two.finish(CallOutcome::Success, QUICK, fixture.now);
+        three.finish(CallOutcome::Success, QUICK, fixture.now);
+        assert_eq!(fixture.state(), BreakerState::Closed);
     }
 
     #[test]
     fn call_started_before_opening_is_ignored() {
-        let mut case = Case::new();
-        let early = case.permit();
-        case.open();
-        case.later(5);
-        let (one, two) = (case.permit(), case.permit());
-        assert!(!early.finish(CallOutcome::Failure, QUICK, case.now));
-        one.finish(CallOutcome::Success, QUICK, case.now);
-        two.finish(CallOutcome::Success, QUICK, case.now);
-        assert_eq!(case.state(), BreakerState::Closed);
+        let mut fixture = Fixture::new();
+        let early = fixture.permit();
+        fixture.open();
+        fixture.advance(5);
+        let (one, two) = (fixture.permit(), fixture.permit());
+        assert!(!early.finish(CallOutcome::Failure, QUICK, fixture.now));
+        one.finish(CallOutcome::Success, QUICK, fixture.now);
+        two.finish(CallOutcome::Success, QUICK, fixture.now);
+        assert_eq!(fixture.state(), BreakerState::Closed);
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::config::{Backoff, ClientBuilder, ClientConfig};
 use crate::connections::{ConnectionState, Connections};
-use crate::env::{Env, bounded};
+use crate::env::{Env, clamp_duration};
 use crate::error::{ConnectError, Refusal, reason};
 use crate::metadata::{Metadata, NodeOrder};
 
@@ -69,7 +69,7 @@ impl Client {
             &mut config.retry.backoff_first,
             &mut config.retry.backoff_max,
         ] {
-            *time = bounded(*time);
+            *time = clamp_duration(*time);
         }
         let after = config.connect_timeout;
         let deadline = env.now() + after;
@@ -78,11 +78,12 @@ impl Client {
         let shared = Shared { config, env, connections, metadata };
         let client = Self { shared: Arc::new(shared) };
         let mut attempts = BTreeMap::new();
-        let reached = tokio::time::timeout_at(deadline, client.reach_any(&mut attempts)).await;
+        let reached =
+            tokio::time::timeout_at(deadline, client.probe_until_connected(&mut attempts)).await;
         match reached {
             Ok(Ok(())) => Ok(client),
             Ok(Err(error)) => Err(error),
-            Err(_late) => {
+            Err(_elapsed) => {
                 let attempts = attempts.into_iter().collect();
                 Err(ConnectError::Unreachable { after, attempts })
             }
@@ -90,7 +91,7 @@ impl Client {
     }
 
     /// Tries each address in turn, with backoff between rounds, until one responds.
-    async fn reach_any(
+    async fn probe_until_connected(
         &self,
         attempts: &mut BTreeMap<String, Refusal>,
     ) -> Result<(), ConnectError> {
@@ -117,7 +118,7 @@ impl Client {
                     Err(refusal) => _ = attempts.insert(address.to_string(), refusal),
                 }
             }
-            tokio::time::sleep_until(backoff.failed(&config.retry, env)).await;
+            tokio::time::sleep_until(backoff.record_failure(&config.retry, env)).await;
         }
     }
 
@@ -130,7 +131,7 @@ impl Client {
 impl ClientBuilder {
     /// Connects to the cluster. Succeeds as soon as one bootstrap address responds.
     pub async fn connect(self) -> Result<Client, ConnectError> {
-        let config = self.read()?;
+        let config = self.into_config()?;
         let runtime =
             tokio::runtime::Handle::try_current().map_err(|_none| ConnectError::NoRuntime)?;
         let env = Env::new(runtime, config.seed);

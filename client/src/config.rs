@@ -234,11 +234,11 @@ impl ClientBuilder {
     }
 
     /// Validates the settings and loads the files that they refer to.
-    pub(crate) fn read(self) -> Result<ClientConfig, ConnectError> {
+    pub(crate) fn into_config(self) -> Result<ClientConfig, ConnectError> {
         let Self { servers, tls, credentials, mut config } = self;
         let (scheme, bootstrap) = parse_servers(&servers)?;
         config.bootstrap = bootstrap;
-        config.tls = tls.read(scheme, &servers)?;
+        config.tls = tls.load(scheme, &servers)?;
         config.authorization = credentials.map(AuthHeader::new).transpose()?;
         Ok(config)
     }
@@ -254,7 +254,7 @@ struct TlsFiles {
 
 impl TlsFiles {
     /// Loads the TLS configuration, or returns `None` if neither the scheme nor a file enables TLS.
-    fn read(self, scheme: Scheme, servers: &str) -> Result<Option<ClientTlsConfig>, ConnectError> {
+    fn load(self, scheme: Scheme, servers: &str) -> Result<Option<ClientTlsConfig>, ConnectError> {
         let has_files = self.ca.is_some() || self.identity.is_some();
         match scheme {
             Scheme::Plain if has_files => {
@@ -274,23 +274,23 @@ impl TlsFiles {
             None => system_roots()?,
         };
         if let Some((certificate, key)) = &self.identity {
-            tls = tls.identity(identity(certificate, key)?);
+            tls = tls.identity(load_identity(certificate, key)?);
         }
         // This only validates the configuration; it does not connect.
         match Endpoint::from_static("https://localhost").tls_config(tls.clone()) {
             Ok(_) => Ok(Some(tls)),
-            Err(error) => Err(self.unusable(&error)),
+            Err(error) => Err(self.mismatch_error(&error)),
         }
     }
 
     /// Builds the error for files that are valid individually but do not match each other.
-    fn unusable(&self, error: &dyn std::error::Error) -> ConnectError {
+    fn mismatch_error(&self, error: &dyn std::error::Error) -> ConnectError {
         let identity = self.identity.iter().flat_map(|(certificate, key)| [certificate, key]);
-        let named: Vec<String> =
+        let paths: Vec<String> =
             self.ca.iter().chain(identity).map(|path| path.display().to_string()).collect();
         ConnectError::InvalidOption {
             what: "tls files",
-            value: named.join(", "),
+            value: paths.join(", "),
             why: format!("cannot be used: {}", with_causes(error)),
         }
     }
@@ -314,15 +314,15 @@ fn system_roots() -> Result<ClientTlsConfig, ConnectError> {
 
 /// Loads every certificate in a file as a trusted CA.
 fn load_ca_certificates(path: &Path) -> Result<Certificate, ConnectError> {
-    let blocks = pem::certificates(&read_file(path)?).map_err(|why| unusable_file(path, why))?;
+    let blocks = pem::certificates(&read_file(path)?).map_err(|why| file_error(path, why))?;
     Ok(Certificate::from_pem(concatenate(&blocks)))
 }
 
 /// Loads a certificate chain and its key.
-fn identity(certificate: &Path, key: &Path) -> Result<Identity, ConnectError> {
+fn load_identity(certificate: &Path, key: &Path) -> Result<Identity, ConnectError> {
     let chain = pem::certificates(&read_file(certificate)?);
-    let chain = chain.map_err(|why| unusable_file(certificate, why))?;
-    let key_block = pem::private_key(&read_file(key)?).map_err(|why| unusable_file(key, why))?;
+    let chain = chain.map_err(|why| file_error(certificate, why))?;
+    let key_block = pem::private_key(&read_file(key)?).map_err(|why| file_error(key, why))?;
     Ok(Identity::from_pem(concatenate(&chain), key_block.to_pem()))
 }
 
@@ -339,12 +339,12 @@ fn read_file(path: &Path) -> Result<Vec<u8>, ConnectError> {
         let expanded = path.to_str().and_then(|text| typed::path(text, home.as_deref()).ok());
         let expanded =
             expanded.filter(|expanded| expanded != path).and_then(|expanded| read(&expanded).ok());
-        expanded.ok_or_else(|| unusable_file(path, format!("{error}; specify a readable PEM file")))
+        expanded.ok_or_else(|| file_error(path, format!("{error}; specify a readable PEM file")))
     })
 }
 
 /// Builds the error for an unusable file. `why` must not quote the file's contents.
-fn unusable_file(path: &Path, why: String) -> ConnectError {
+fn file_error(path: &Path, why: String) -> ConnectError {
     ConnectError::InvalidOption { what: "tls file", value: path.display().to_string(), why }
 }
 
@@ -355,7 +355,7 @@ fn with_causes(error: &dyn std::error::Error) -> String {
 }
 
 /// The address prefix of a broker's admin socket.
-pub(crate) const SOCKET: &str = "unix:";
+pub(crate) const SOCKET_PREFIX: &str = "unix:";
 
 /// The scheme of an address list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -377,19 +377,19 @@ fn parse_servers(servers: &str) -> Result<(Scheme, Vec<String>), ConnectError> {
         why: why.to_owned(),
     };
     let list = typed::value(servers).trim_end_matches(|c: char| c == ',' || c.is_whitespace());
-    if let Some(path) = list.strip_prefix(SOCKET) {
+    if let Some(path) = list.strip_prefix(SOCKET_PREFIX) {
         let path = path.strip_prefix("//").unwrap_or(path);
         return match path.is_empty() {
             true => Err(invalid("specify the socket's path, for example unix:DIR/admin.sock")),
-            false => Ok((Scheme::None, vec![format!("{SOCKET}{path}")])),
+            false => Ok((Scheme::None, vec![format!("{SOCKET_PREFIX}{path}")])),
         };
     }
     let mut scheme = None;
     let mut addresses = Vec::new();
     for part in list.split(',').map(str::trim) {
-        let (own, part) = split_scheme(part).map_err(|why| invalid(&why))?;
-        let first = *scheme.get_or_insert(own.unwrap_or(Scheme::None));
-        if own.is_some_and(|own| own != first) {
+        let (explicit, part) = split_scheme(part).map_err(|why| invalid(&why))?;
+        let first = *scheme.get_or_insert(explicit.unwrap_or(Scheme::None));
+        if explicit.is_some_and(|explicit| explicit != first) {
             return Err(invalid("all addresses must use the same scheme"));
         }
         let part = part.trim_end_matches('/');
@@ -448,10 +448,10 @@ fn with_port(part: &str) -> Option<String> {
         Some(port) => port.parse::<u16>().ok().filter(|port| *port != 0)?,
         None => DEFAULT_PORT,
     };
-    let plausible = !host.is_empty()
+    let is_valid_host = !host.is_empty()
         && (host.starts_with('[')
             || host.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_')));
-    plausible.then(|| format!("{host}:{port}"))
+    is_valid_host.then(|| format!("{host}:{port}"))
 }
 
 /// Counts consecutive failures to schedule retries.
@@ -462,7 +462,7 @@ pub(crate) struct Backoff {
 
 impl Backoff {
     /// Records a failure and returns when to retry.
-    pub(crate) fn failed(&mut self, policy: &RetryPolicy, env: &Env) -> Instant {
+    pub(crate) fn record_failure(&mut self, policy: &RetryPolicy, env: &Env) -> Instant {
         self.failures = self.failures.saturating_add(1);
         env.now() + policy.backoff(self.failures, env)
     }
@@ -473,7 +473,7 @@ impl Backoff {
     }
 
     /// Resets the backoff.
-    pub(crate) fn succeeded(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.failures = 0;
     }
 }
@@ -523,7 +523,7 @@ mod tests {
 
     #[test]
     fn missing_invalid_or_unused_tls_files_are_reported() {
-        let read = |tls: TlsFiles, scheme| tls.read(scheme, "h:1").map(|tls| tls.is_some());
+        let read = |tls: TlsFiles, scheme| tls.load(scheme, "h:1").map(|tls| tls.is_some());
         let with_ca = |path: &std::path::Path| TlsFiles { ca: Some(path.into()), identity: None };
         assert!(!read(TlsFiles::default(), Scheme::None).unwrap());
         assert!(!read(TlsFiles::default(), Scheme::Plain).unwrap());

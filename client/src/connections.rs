@@ -34,7 +34,7 @@ use tonic::transport::{ClientTlsConfig, Endpoint};
 use tonic::{Code, Streaming};
 
 use crate::breaker::{BreakerPolicy, BreakerState, CircuitBreaker};
-use crate::config::{ClientConfig, SOCKET};
+use crate::config::{ClientConfig, SOCKET_PREFIX};
 use crate::credentials::AuthHeader;
 use crate::env::Env;
 use crate::error::{Refusal, reason};
@@ -104,7 +104,7 @@ impl Connection {
 #[derive(Debug)]
 pub(crate) struct StreamSlot {
     pub(crate) channel: GuardedChannel,
-    _taken: Arc<()>,
+    _slot_ref: Arc<()>,
 }
 
 /// The connections to one address.
@@ -145,7 +145,7 @@ impl Connections {
             connect_timeout,
             tls: config.tls.clone(),
             authorization: config.authorization.clone(),
-            socket: AdminSocket::of(config),
+            socket: AdminSocket::from_config(config),
             env,
             policy: config.breaker,
             table: Mutex::default(),
@@ -179,7 +179,7 @@ impl Connections {
     /// Returns the channel for short calls to an address. It connects on first use.
     pub(crate) fn channel(&self, address: &Arc<str>) -> Result<GuardedChannel, Refusal> {
         self.with_pool(address, |pool| {
-            pool.other.retain(|connection| !connection.channel.has_ended());
+            pool.other.retain(|connection| !connection.channel.is_closed());
             if pool.other.is_empty() {
                 pool.other.push(self.connect(address, &pool.breaker)?);
             }
@@ -191,29 +191,29 @@ impl Connections {
     pub(crate) fn slot(&self, address: &Arc<str>, traffic: Traffic) -> Result<StreamSlot, Refusal> {
         self.with_pool(address, |pool| {
             let breaker = Arc::clone(&pool.breaker);
-            let all = match traffic {
+            let connections = match traffic {
                 Traffic::Publishing => &mut pool.publishing,
                 Traffic::Other => &mut pool.other,
             };
-            all.retain(|connection| !connection.channel.has_ended());
+            connections.retain(|connection| !connection.channel.is_closed());
             // Keep the first connection, and drop the others once they have no streams.
             let mut index = 0;
-            all.retain(|connection| {
+            connections.retain(|connection| {
                 index += 1;
                 index == 1 || connection.streams() > 0
             });
-            let free = all.iter().position(|connection| connection.streams() < STREAMS_MAX);
+            let free = connections.iter().position(|connection| connection.streams() < STREAMS_MAX);
             let free = match free {
                 Some(free) => free,
                 None => {
-                    all.push(self.connect(address, &breaker)?);
-                    all.len() - 1
+                    connections.push(self.connect(address, &breaker)?);
+                    connections.len() - 1
                 }
             };
-            let connection = &all[free];
+            let connection = &connections[free];
             Ok(StreamSlot {
                 channel: connection.channel.clone(),
-                _taken: Arc::clone(&connection.slots),
+                _slot_ref: Arc::clone(&connection.slots),
             })
         })
     }
@@ -221,20 +221,20 @@ impl Connections {
     fn with_pool<T>(
         &self,
         address: &Arc<str>,
-        act: impl FnOnce(&mut Pool) -> Result<T, Refusal>,
+        action: impl FnOnce(&mut Pool) -> Result<T, Refusal>,
     ) -> Result<T, Refusal> {
-        let (_, home) = self.env.home();
+        let (_, generation) = self.env.runtime();
         let mut table = self.table.lock();
-        if table.runtime_generation != home {
+        if table.runtime_generation != generation {
             // The connections' tasks ended with the previous runtime.
-            *table = Table { runtime_generation: home, ..Table::default() };
+            *table = Table { runtime_generation: generation, ..Table::default() };
         }
         let pool = table.pools.entry(address.clone()).or_insert_with(|| Pool {
             breaker: Arc::new(CircuitBreaker::new(self.policy, self.env.now())),
             publishing: Vec::new(),
             other: Vec::new(),
         });
-        let outcome = act(pool);
+        let outcome = action(pool);
         if pool.other.is_empty() && pool.publishing.is_empty() {
             // The address is invalid.
             table.pools.remove(address);
@@ -253,8 +253,8 @@ impl Connections {
             Refusal::local(reason::INVALID_ARGUMENT, Code::InvalidArgument, text)
         })?;
         // Enter the client's runtime, because creating the channel spawns a task.
-        let (runtime, _) = self.env.home();
-        let _here = runtime.enter();
+        let (runtime, _) = self.env.runtime();
+        let _runtime_guard = runtime.enter();
         let channel = endpoint.connect_lazy();
         let channel = GuardedChannel::new(address, channel, Arc::clone(breaker), self.env.clone());
         let target = socket.map(|_| parse_node_address(address).unwrap_or_default());
@@ -264,15 +264,15 @@ impl Connections {
     }
 
     /// Opens a zero-copy stream of batches at `path`. The slot must outlive the stream.
-    pub(crate) async fn open<Q, A>(
+    pub(crate) async fn open<Req, Resp>(
         &self,
         slot: &StreamSlot,
         path: &'static str,
-        requests: mpsc::UnboundedReceiver<Q>,
-    ) -> Result<Streaming<A>, Refusal>
+        requests: mpsc::UnboundedReceiver<Req>,
+    ) -> Result<Streaming<Resp>, Refusal>
     where
-        Q: Message + 'static,
-        A: Message + Default + 'static,
+        Req: Message + 'static,
+        Resp: Message + Default + 'static,
     {
         let requests = UnboundedReceiverStream::new(requests);
         let responses = grpc::open(slot.channel.clone(), path, requests, MESSAGE_BYTES_MAX).await;
@@ -281,7 +281,7 @@ impl Connections {
 
     fn endpoint(&self, address: &str) -> Result<Endpoint, tonic::transport::Error> {
         let endpoint = match &self.tls {
-            _ if address.starts_with(SOCKET) => Endpoint::from_shared(address.to_owned())?,
+            _ if address.starts_with(SOCKET_PREFIX) => Endpoint::from_shared(address.to_owned())?,
             None => Endpoint::from_shared(format!("http://{address}"))?,
             Some(tls) => {
                 // Without its own timeout, the handshake would wait forever for an unresponsive

@@ -61,12 +61,12 @@ impl Credentials {
                 ("password", format!("Basic {pair}"))
             }
         };
-        let unusable = |_| ConnectError::InvalidOption {
+        let invalid = |_| ConnectError::InvalidOption {
             what,
             value: "(hidden)".to_owned(),
             why: "contains invalid characters".to_owned(),
         };
-        let mut header = HeaderValue::try_from(text).map_err(unusable)?;
+        let mut header = HeaderValue::try_from(text).map_err(invalid)?;
         header.set_sensitive(true);
         Ok(header)
     }
@@ -90,8 +90,8 @@ impl AuthHeader {
     /// the previous value stays, and the brokers report when it is no longer valid.
     pub(crate) fn header(&self, now: Instant) -> HeaderValue {
         let mut header = self.header.lock();
-        let is_old = header.1.is_none_or(|read_at| now >= read_at + FILE_AGE_MAX);
-        if is_old && matches!(self.credentials, Credentials::KeyFile(_)) {
+        let is_stale = header.1.is_none_or(|read_at| now >= read_at + FILE_AGE_MAX);
+        if is_stale && matches!(self.credentials, Credentials::KeyFile(_)) {
             header.1 = Some(now);
             if let Ok(fresh) = self.credentials.header() {
                 header.0 = fresh;

@@ -21,14 +21,14 @@ use crate::tasks::Task;
 pub(crate) const NEVER: Duration = Duration::from_secs(30 * 365 * 86_400);
 
 /// Clamps a configured duration to [`NEVER`], so that `Duration::MAX` cannot overflow a deadline.
-pub(crate) fn bounded(time: Duration) -> Duration {
+pub(crate) fn clamp_duration(time: Duration) -> Duration {
     time.min(NEVER)
 }
 
 /// The clock, random number generator and runtime of a client. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Env {
-    home: Arc<RwLock<RuntimeSlot>>,
+    slot: Arc<RwLock<RuntimeSlot>>,
     random: Arc<Mutex<SmallRng>>,
     /// The running tasks, so that tests can abort them.
     #[cfg(test)]
@@ -57,11 +57,11 @@ impl RuntimeSlot {
         }
         let has_ended = Arc::new(AtomicBool::new(false));
         let flag = SetOnDrop(Arc::clone(&has_ended));
-        let (watch, over) = oneshot::channel::<()>();
+        let (watch, dropped) = oneshot::channel::<()>();
         // The only sign of a runtime's shutdown is that it drops its tasks.
         runtime.spawn(async move {
             let _flag = flag;
-            _ = over.await;
+            _ = dropped.await;
         });
         Self { runtime, generation, has_ended, _watch: watch }
     }
@@ -76,7 +76,7 @@ impl Env {
     pub(crate) fn new(runtime: Handle, seed: Option<u64>) -> Self {
         let random = seed.map_or_else(SmallRng::from_os_rng, SmallRng::seed_from_u64);
         Self {
-            home: Arc::new(RwLock::new(RuntimeSlot::new(runtime, 0))),
+            slot: Arc::new(RwLock::new(RuntimeSlot::new(runtime, 0))),
             random: Arc::new(Mutex::new(random)),
             #[cfg(test)]
             running: Arc::default(),
@@ -102,7 +102,7 @@ impl Env {
     {
         // A runtime that has shut down drops the future immediately, and its drop guards notify any
         // waiters.
-        let (runtime, _) = self.home();
+        let (runtime, _) = self.runtime();
         let handle = runtime.spawn(future);
         self.register_task(task, &handle);
         handle
@@ -110,19 +110,19 @@ impl Env {
 
     /// Returns the client's runtime and its generation, first moving to the current runtime if the
     /// previous one has shut down.
-    pub(crate) fn home(&self) -> (Handle, u64) {
-        let home = self.home.read();
-        if !home.has_ended() {
-            return (home.runtime.clone(), home.generation);
+    pub(crate) fn runtime(&self) -> (Handle, u64) {
+        let slot = self.slot.read();
+        if !slot.has_ended() {
+            return (slot.runtime.clone(), slot.generation);
         }
-        drop(home);
-        let here = Handle::try_current();
-        let mut home = self.home.write();
-        if let (true, Ok(here)) = (home.has_ended(), here) {
+        drop(slot);
+        let current = Handle::try_current();
+        let mut slot = self.slot.write();
+        if let (true, Ok(current)) = (slot.has_ended(), current) {
             tracing::info!("the client's runtime has shut down; continuing on the current runtime");
-            *home = RuntimeSlot::new(here, home.generation + 1);
+            *slot = RuntimeSlot::new(current, slot.generation + 1);
         }
-        (home.runtime.clone(), home.generation)
+        (slot.runtime.clone(), slot.generation)
     }
 
     #[cfg(not(test))]
@@ -139,7 +139,7 @@ impl Env {
     #[cfg(test)]
     pub(crate) fn kill(&self, task: Task) -> usize {
         let running = self.running.lock();
-        let found = running.iter().filter(|(it, handle)| *it == task && !handle.is_finished());
+        let found = running.iter().filter(|(kind, handle)| *kind == task && !handle.is_finished());
         found.map(|(_, handle)| handle.abort()).count()
     }
 
@@ -183,20 +183,20 @@ mod tests {
             let task = env.spawn(Task::MetadataRefresh, async { 7 });
             two.block_on(task).ok()
         };
-        assert_eq!((run(&env), env.home().1), (Some(7), 0));
+        assert_eq!((run(&env), env.runtime().1), (Some(7), 0));
         drop(one);
         assert_eq!(run(&env), None, "there is no current runtime");
         let _used_in = two.enter();
         let task = env.spawn(Task::MetadataRefresh, async { 8 });
         assert_eq!(two.block_on(task).ok(), Some(8));
-        assert_eq!(env.home().1, 1);
+        assert_eq!(env.runtime().1, 1);
     }
 
     #[test]
     fn bounded_duration_can_be_added_to_an_instant() {
         let (one, _) = (runtime(), ());
         let now = Env::new(one.handle().clone(), Some(1)).now();
-        assert!(now.checked_add(bounded(Duration::MAX) * 3).is_some());
-        assert_eq!(bounded(Duration::from_secs(5)), Duration::from_secs(5));
+        assert!(now.checked_add(clamp_duration(Duration::MAX) * 3).is_some());
+        assert_eq!(clamp_duration(Duration::from_secs(5)), Duration::from_secs(5));
     }
 }

@@ -118,6 +118,9 @@ pub struct Refusal {
     may_have_been_written: bool,
 }
 
+/// A descriptive name for [`Refusal`].
+pub type RequestError = Refusal;
+
 impl Refusal {
     /// Converts the status of a failed call.
     pub fn from_status(status: &tonic::Status) -> Self {
@@ -144,17 +147,17 @@ impl Refusal {
     /// broker.
     fn from_transport(status: &tonic::Status) -> Self {
         let code = status.code();
-        let (fault, may_have_been_written) = match was_not_accepted(status) {
-            true => (Fault::Connection, false),
+        let (scope, may_have_been_written) = match was_not_accepted(status) {
+            true => (FailureScope::Connection, false),
             false => classify_code(code),
         };
-        let is_connection = fault == Fault::Connection;
+        let is_connection = scope == FailureScope::Connection;
         Self {
             code,
             reason: if is_connection { reason::CONNECTION.to_owned() } else { code_name(code) },
             message: with_sources(status),
             metadata: BTreeMap::new(),
-            retriable: fault != Fault::Call,
+            retriable: scope != FailureScope::Call,
             may_have_been_written,
         }
     }
@@ -222,7 +225,7 @@ impl Refusal {
     }
 
     /// Marks the request as certainly not written.
-    pub(crate) fn nothing_sent(mut self) -> Self {
+    pub(crate) fn into_not_written(mut self) -> Self {
         self.may_have_been_written = false;
         self
     }
@@ -262,8 +265,8 @@ impl Refusal {
 
 /// Returns `(retriable, may_have_been_written)` for a reason, since a call's status does not carry
 /// these flags.
-fn classify_reason(word: &str) -> (bool, bool) {
-    match word {
+fn classify_reason(name: &str) -> (bool, bool) {
+    match name {
         reason::NOT_LEADER
         | reason::NOT_COORDINATOR
         | reason::NO_RESPONDERS
@@ -286,7 +289,7 @@ fn classify_reason(word: &str) -> (bool, bool) {
 
 /// The scope of a failure that did not come from a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fault {
+enum FailureScope {
     /// The connection or an intermediary failed. A retry may succeed, also on another broker.
     Connection,
     /// A temporary condition.
@@ -301,20 +304,20 @@ enum Fault {
 /// The call may have taken effect whenever the code could refer to the *response* rather than the
 /// request. For example, gRPC libraries report an oversized response as RESOURCE_EXHAUSTED or
 /// OUT_OF_RANGE.
-fn classify_code(code: Code) -> (Fault, bool) {
+fn classify_code(code: Code) -> (FailureScope, bool) {
     match code {
-        Code::Unavailable | Code::Unknown | Code::Cancelled => (Fault::Connection, true),
+        Code::Unavailable | Code::Unknown | Code::Cancelled => (FailureScope::Connection, true),
         Code::DeadlineExceeded | Code::ResourceExhausted | Code::Aborted => {
-            (Fault::Transient, true)
+            (FailureScope::Transient, true)
         }
-        Code::Internal | Code::OutOfRange | Code::DataLoss | Code::Ok => (Fault::Call, true),
+        Code::Internal | Code::OutOfRange | Code::DataLoss | Code::Ok => (FailureScope::Call, true),
         Code::InvalidArgument
         | Code::NotFound
         | Code::AlreadyExists
         | Code::PermissionDenied
         | Code::Unauthenticated
         | Code::FailedPrecondition
-        | Code::Unimplemented => (Fault::Call, false),
+        | Code::Unimplemented => (FailureScope::Call, false),
     }
 }
 
@@ -327,9 +330,10 @@ fn is_graceful_go_away(error: &h2::Error) -> bool {
 /// Returns whether the call certainly had no effect: connecting failed, or the peer did not accept
 /// it.
 fn was_not_accepted(status: &tonic::Status) -> bool {
-    let mut sources = std::iter::successors(std::error::Error::source(status), |it| it.source());
-    sources.any(|it| {
-        it.is::<tonic::ConnectError>() || it.downcast_ref().is_some_and(is_graceful_go_away)
+    let mut sources =
+        std::iter::successors(std::error::Error::source(status), |error| error.source());
+    sources.any(|error| {
+        error.is::<tonic::ConnectError>() || error.downcast_ref().is_some_and(is_graceful_go_away)
     })
 }
 
@@ -378,10 +382,11 @@ pub enum ConnectError {
         why: String,
     },
     /// Authentication failed: the credentials are missing, wrong or no longer valid.
-    #[error("authentication failed: {0}")]
+    #[error("{0}")]
+    #[doc(alias = "AuthenticationFailed")]
     NotLetIn(Refusal),
     /// No address responded in time.
-    #[error("no broker responded within {after:?}: {}", list(.attempts))]
+    #[error("no broker responded within {after:?}: {}", format_attempts(.attempts))]
     Unreachable {
         /// The connect timeout.
         after: Duration,
@@ -393,7 +398,7 @@ pub enum ConnectError {
     NoRuntime,
 }
 
-fn list(attempts: &[(String, Refusal)]) -> String {
+fn format_attempts(attempts: &[(String, Refusal)]) -> String {
     let texts: Vec<_> =
         attempts.iter().map(|(address, why)| format!("{address}: {}", why.message)).collect();
     texts.join("; ")
@@ -435,7 +440,7 @@ pub enum SendError {
         may_have_been_written: bool,
     },
     /// The delivery timeout expired before an acknowledgement arrived.
-    #[error("not acknowledged within {after:?}{}{}", outcome(*.may_have_been_written), last_text(.last))]
+    #[error("not acknowledged within {after:?}{}{}", outcome_text(*.may_have_been_written), last_error_text(.last))]
     TimedOut {
         /// The delivery timeout.
         after: Duration,
@@ -483,11 +488,11 @@ pub enum SendError {
     Closed,
 }
 
-fn outcome(may_have_been_written: bool) -> &'static str {
+fn outcome_text(may_have_been_written: bool) -> &'static str {
     if may_have_been_written { "; it may have been written" } else { "; it was not written" }
 }
 
-fn last_text(last: &Option<Refusal>) -> String {
+fn last_error_text(last: &Option<Refusal>) -> String {
     last.as_ref().map_or_else(String::new, |last| format!("; last error: {last}"))
 }
 
@@ -743,78 +748,4 @@ impl AdminError {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use tonic_types::ErrorDetails;
-
-    #[test]
-    fn reason_and_leader_hint_are_decoded_from_error_info() {
-        let facts = [("leader_node_id", "3"), ("leader_address", "h3:7420")];
-        let facts = facts.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let mut details = ErrorDetails::new();
-        details.set_error_info("NOT_LEADER", "highwater", std::collections::HashMap::from(facts));
-        let status = tonic::Status::with_error_details(Code::Unavailable, "not here", details);
-        let refusal = Refusal::from_status(&status);
-        assert_eq!(refusal.reason(), reason::NOT_LEADER);
-        assert!(refusal.is_retriable() && !refusal.may_have_been_written());
-        let hint = LeaderHint { node_id: 3, address: "h3:7420".to_owned() };
-        assert_eq!(refusal.leader_hint(), Some(hint));
-    }
-
-    #[test]
-    fn every_status_code_without_a_reason_is_classified() {
-        // Code, retriable, may have been written, reason.
-        let table = [
-            (Code::Cancelled, true, true, "CONNECTION"),
-            (Code::Unknown, true, true, "CONNECTION"),
-            (Code::Unavailable, true, true, "CONNECTION"),
-            (Code::DeadlineExceeded, true, true, "DEADLINE_EXCEEDED"),
-            (Code::ResourceExhausted, true, true, "RESOURCE_EXHAUSTED"),
-            (Code::Aborted, true, true, "ABORTED"),
-            (Code::Internal, false, true, "INTERNAL"),
-            (Code::OutOfRange, false, true, "OUT_OF_RANGE"),
-            (Code::DataLoss, false, true, "DATA_LOSS"),
-            (Code::InvalidArgument, false, false, "INVALID_ARGUMENT"),
-            (Code::NotFound, false, false, "NOT_FOUND"),
-            (Code::AlreadyExists, false, false, "ALREADY_EXISTS"),
-            (Code::PermissionDenied, false, false, "PERMISSION_DENIED"),
-            (Code::Unauthenticated, false, false, "UNAUTHENTICATED"),
-            (Code::FailedPrecondition, false, false, "FAILED_PRECONDITION"),
-            (Code::Unimplemented, false, false, "UNIMPLEMENTED"),
-        ];
-        for (code, retriable, may_have_been_written, reason) in table {
-            let refusal = Refusal::from_status(&tonic::Status::new(code, "no reason"));
-            let read = (refusal.is_retriable(), refusal.may_have_been_written(), refusal.reason());
-            assert_eq!(read, (retriable, may_have_been_written, reason));
-        }
-    }
-
-    #[test]
-    fn leader_hint_requires_a_valid_node_id() {
-        let mut detail = v1::ErrorDetail { reason: "NOT_LEADER".into(), ..Default::default() };
-        assert_eq!(Refusal::from_detail(&detail).leader_hint(), None);
-        detail.metadata.insert("leader_node_id".into(), "0".into());
-        assert_eq!(Refusal::from_detail(&detail).leader_hint(), None);
-        detail.metadata.insert("leader_node_id".into(), "x".into());
-        assert_eq!(Refusal::from_detail(&detail).leader_hint(), None);
-    }
-
-    #[test]
-    fn timeout_reason_depends_on_whether_the_event_may_have_been_written() {
-        let certain = SendError::TimedOut {
-            after: Duration::from_secs(1),
-            may_have_been_written: false,
-            last: None,
-        };
-        assert_eq!((certain.reason(), certain.is_retriable()), (reason::TIMEOUT, true));
-        assert!(certain.to_string().contains("was not written"));
-        let unknown = SendError::TimedOut {
-            after: Duration::from_secs(1),
-            may_have_been_written: true,
-            last: Some(Refusal::connection("broken")),
-        };
-        assert_eq!(unknown.reason(), reason::OUTCOME_UNKNOWN);
-        assert!(unknown.may_have_been_written());
-        assert!(unknown.to_string().contains("broken"));
-    }
-}
+mod tests;

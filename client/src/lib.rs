@@ -120,7 +120,9 @@ pub use config::{ClientBuilder, DEFAULT_PORT, RetryPolicy, SERVERS_VARIABLE};
 pub use connections::ConnectionState;
 pub use consumer::{ConsumerBuilder, EventBatch, Events};
 pub use epochs::EpochEnd;
-pub use error::{AdminError, ConnectError, ConsumeError, LeaderHint, Refusal, SendError, reason};
+pub use error::{
+    AdminError, ConnectError, ConsumeError, LeaderHint, Refusal, RequestError, SendError, reason,
+};
 pub use group::{
     Delivery, GroupConsumerBuilder, GroupDescription, GroupEvents, GroupList, GroupListing,
     GroupMember, GroupOffset, GroupPartition, GroupState, PartitionFlow,
@@ -132,7 +134,7 @@ pub use highwater_proto::deletion::Deletion;
 /// Shared with `broker-cli`, which depends only on this crate.
 #[doc(hidden)]
 pub use highwater_proto::quantity;
-pub use operate::{Copies, HealthCheck, HealthProblem, Lost, ReplicaCopy};
+pub use operate::{Copies, HealthCheck, HealthProblem, Lost, RecoveryTarget, ReplicaCopy};
 pub use producer::{Producer, ProducerBuilder, Ticket};
 pub use record::{Ack, Acks, Compression, Event, Header, Record};
 pub use registry::{Instance, Instances, NewInstance, Registration, Registry};

@@ -14,13 +14,13 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::Code;
 
-use crate::config::{ClientConfig, SOCKET};
+use crate::config::{ClientConfig, SOCKET_PREFIX};
 use crate::connections::{Connections, cluster_service};
 use crate::env::Env;
 use crate::error::{Refusal, reason};
 
 /// The timeout of one request to one node.
-pub(crate) const ATTEMPT_MAX: Duration = Duration::from_secs(2);
+pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay after which the request is also sent to the next node, so that a dead leader does not
 /// delay the discovery of its successor.
 const HEDGE_DELAY: Duration = Duration::from_millis(200);
@@ -31,9 +31,9 @@ const NEW_TOPIC_ID_GRACE: Duration = Duration::from_secs(2);
 /// The age up to which a cached topic is used without a refresh.
 const FRESH_AGE_MAX: Duration = Duration::from_secs(1);
 /// How long a new producer or consumer waits for the refresh of a cached topic.
-const RENEWAL_MAX: Duration = Duration::from_millis(500);
+const CACHED_REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long an unresponsive node stays at the end of the list of candidates.
-const PENALTY: Duration = Duration::from_secs(5);
+const FAILED_NODE_PENALTY: Duration = Duration::from_secs(5);
 
 /// A partition's leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,7 +97,7 @@ struct CachedTopic {
     view: Arc<TopicView>,
     updated_at: Instant,
     /// The ids of deleted topics that had this name. Ids are never reused.
-    former: HashSet<String>,
+    deleted_ids: HashSet<String>,
     /// A different topic id that a node reported, and the time since which no node has contradicted
     /// it.
     unconfirmed_id: Option<(String, Instant)>,
@@ -122,7 +122,7 @@ impl Metadata {
 
     /// Returns a topic's cached metadata.
     pub(crate) fn cached(&self, topic: &str) -> Option<Arc<TopicView>> {
-        self.state.lock().topics.get(topic).map(|known| known.view.clone())
+        self.state.lock().topics.get(topic).map(|entry| entry.view.clone())
     }
 
     /// Returns a node's cached address.
@@ -152,14 +152,16 @@ impl Metadata {
                 state.rotation
             }
         };
-        let known = state.nodes.len().max(1).min(addresses.len());
-        addresses[..known].rotate_left(rotation % known.max(1));
+        let node_count = state.nodes.len().max(1).min(addresses.len());
+        addresses[..node_count].rotate_left(rotation % node_count.max(1));
         // Try the node that owns the admin socket first: the operator chose it, and calls to it
         // need no forwarding.
-        if order == NodeOrder::Sticky && state.bootstrap.iter().any(|it| it.starts_with(SOCKET)) {
+        if order == NodeOrder::Sticky
+            && state.bootstrap.iter().any(|address| address.starts_with(SOCKET_PREFIX))
+        {
             addresses.sort_by_key(|address| !state.bootstrap.contains(address));
         }
-        state.failed.retain(|_, at| now.duration_since(*at) < PENALTY);
+        state.failed.retain(|_, at| now.duration_since(*at) < FAILED_NODE_PENALTY);
         addresses.sort_by_key(|address| state.failed.contains_key(address));
         addresses
     }
@@ -184,7 +186,7 @@ impl Metadata {
         deadline: Instant,
     ) -> Result<Arc<TopicView>, Refusal> {
         if let Some(view) = self.cached(topic) {
-            return Ok(self.renewed(connections, topic, view).await);
+            return Ok(self.refresh_if_stale(connections, topic, view).await);
         }
         let started = self.env.now();
         let mut failures = 0;
@@ -196,8 +198,8 @@ impl Metadata {
             failures += 1;
             let now = self.env.now();
             let unknown = refusal.reason() == reason::UNKNOWN_TOPIC;
-            let over = if unknown { started + UNKNOWN_TOPIC_GRACE } else { deadline };
-            if now >= over.min(deadline) || !(unknown || refusal.is_retriable()) {
+            let give_up_at = if unknown { started + UNKNOWN_TOPIC_GRACE } else { deadline };
+            if now >= give_up_at.min(deadline) || !(unknown || refusal.is_retriable()) {
                 return Err(refusal);
             }
             let next = now + config.retry.backoff(failures, &self.env);
@@ -207,18 +209,18 @@ impl Metadata {
 
     /// Refreshes a cached topic unless it is fresh, since it may have been re-created. Falls back
     /// to the cached view if the refresh fails or is slow.
-    async fn renewed(
+    async fn refresh_if_stale(
         &self,
         connections: &Connections,
         topic: &str,
         view: Arc<TopicView>,
     ) -> Arc<TopicView> {
-        let updated_at = self.state.lock().topics.get(topic).map(|known| known.updated_at);
+        let updated_at = self.state.lock().topics.get(topic).map(|entry| entry.updated_at);
         if updated_at.is_some_and(|at| self.env.now().duration_since(at) < FRESH_AGE_MAX) {
             return view;
         }
         let query = self.refresh(connections, topic, view.generation);
-        match tokio::time::timeout(RENEWAL_MAX, query).await {
+        match tokio::time::timeout(CACHED_REFRESH_TIMEOUT, query).await {
             Ok(Ok(view)) => view,
             Ok(Err(_)) | Err(_) => view,
         }
@@ -241,14 +243,14 @@ impl Metadata {
         let mut tally = Tally::default();
         let candidates = self.candidates(NodeOrder::RoundRobin);
         let mut next = candidates.iter();
-        let mut query = FuturesUnordered::new();
+        let mut requests = FuturesUnordered::new();
         loop {
             let address = next.next();
-            query.extend(address.map(|address| self.fetch_topic(connections, address, topic)));
-            let response = match tokio::time::timeout(HEDGE_DELAY, query.next()).await {
+            requests.extend(address.map(|address| self.fetch_topic(connections, address, topic)));
+            let response = match tokio::time::timeout(HEDGE_DELAY, requests.next()).await {
                 Ok(Some((address, response))) => (address, response),
                 Ok(None) => break,
-                Err(_late) => {
+                Err(_elapsed) => {
                     if let Some(address) = address {
                         self.record_reachability(address, false);
                     }
@@ -270,7 +272,7 @@ impl Metadata {
                 (_, Err(refusal)) => tally.last_error = Some(refusal),
             }
         }
-        self.state.lock().conclude(tally, topic, self.env.now())
+        self.state.lock().finish_refresh(tally, topic, self.env.now())
     }
 
     /// Fetches the list of nodes from one address.
@@ -283,8 +285,8 @@ impl Metadata {
             let mut service = cluster_service(connections.channel(address)?);
             let client = Some(connections.client_info());
             let mut request = tonic::Request::new(v1::GetClusterRequest { client });
-            request.set_timeout(ATTEMPT_MAX);
-            with_timeout(ATTEMPT_MAX, service.get_cluster(request)).await
+            request.set_timeout(ATTEMPT_TIMEOUT);
+            with_timeout(ATTEMPT_TIMEOUT, service.get_cluster(request)).await
         };
         let response = response.await;
         self.record_reachability(address, response.is_ok());
@@ -304,8 +306,8 @@ impl Metadata {
             let client = Some(connections.client_info());
             let topics = vec![topic.to_owned()];
             let mut request = tonic::Request::new(v1::GetMetadataRequest { client, topics });
-            request.set_timeout(ATTEMPT_MAX);
-            with_timeout(ATTEMPT_MAX, service.get_metadata(request)).await
+            request.set_timeout(ATTEMPT_TIMEOUT);
+            with_timeout(ATTEMPT_TIMEOUT, service.get_metadata(request)).await
         };
         let response = response.await;
         self.record_reachability(address, response.is_ok());
@@ -329,9 +331,9 @@ struct Tally {
     /// The number of nodes that do not know the topic.
     unknown: usize,
     /// For each id that differs from the cached one, the number of nodes that report it.
-    others: HashMap<String, usize>,
+    votes_by_id: HashMap<String, usize>,
     /// The last response whose topic id differs from the cached one.
-    another: Option<v1::TopicMetadata>,
+    conflicting: Option<v1::TopicMetadata>,
     last_error: Option<Refusal>,
 }
 
@@ -360,17 +362,17 @@ impl State {
             return None;
         };
         match self.topics.get(topic) {
-            Some(known) if known.former.contains(&reported.id) => {
+            Some(entry) if entry.deleted_ids.contains(&reported.id) => {
                 tally.last_error = Some(topic_id_conflict(topic));
                 None
             }
-            Some(known) if known.view.id != reported.id => {
-                let votes = tally.others.entry(reported.id.clone()).or_default();
+            Some(entry) if entry.view.id != reported.id => {
+                let votes = tally.votes_by_id.entry(reported.id.clone()).or_default();
                 *votes += vote;
                 if *votes * 2 > self.nodes.len() {
                     return Some(self.replace(reported, now));
                 }
-                tally.another = Some(reported);
+                tally.conflicting = Some(reported);
                 None
             }
             _ => Some(self.update(reported, now)),
@@ -378,18 +380,18 @@ impl State {
     }
 
     /// Decides the outcome of a refresh that no single response completed.
-    fn conclude(
+    fn finish_refresh(
         &mut self,
         tally: Tally,
         topic: &str,
         now: Instant,
     ) -> Result<Arc<TopicView>, Refusal> {
-        if let Some(other) = tally.another {
+        if let Some(other) = tally.conflicting {
             let since = match self.topics.get_mut(topic) {
                 Some(CachedTopic { unconfirmed_id: Some((id, since)), .. }) if *id == other.id => {
                     *since
                 }
-                Some(known) => known.unconfirmed_id.insert((other.id.clone(), now)).1,
+                Some(entry) => entry.unconfirmed_id.insert((other.id.clone(), now)).1,
                 None => now,
             };
             return match now.duration_since(since) >= NEW_TOPIC_ID_GRACE {
@@ -416,12 +418,12 @@ impl State {
         self.generation += 1;
         let name = reported.name.clone();
         let before = self.topics.remove(&name);
-        let known = before.as_ref().map(|before| &*before.view);
-        let view = Arc::new(view_of(reported, known, &self.nodes, self.generation));
-        let former = before.map(|before| before.former).unwrap_or_default();
-        let known =
-            CachedTopic { view: view.clone(), updated_at: now, former, unconfirmed_id: None };
-        self.topics.insert(name, known);
+        let entry = before.as_ref().map(|before| &*before.view);
+        let view = Arc::new(merge_view(reported, entry, &self.nodes, self.generation));
+        let deleted_ids = before.map(|before| before.deleted_ids).unwrap_or_default();
+        let entry =
+            CachedTopic { view: view.clone(), updated_at: now, deleted_ids, unconfirmed_id: None };
+        self.topics.insert(name, entry);
         view
     }
 
@@ -430,9 +432,9 @@ impl State {
         let name = reported.name.clone();
         let before = self.topics.remove(&name);
         let view = self.update(reported, now);
-        if let (Some(known), Some(before)) = (self.topics.get_mut(&name), before) {
-            known.former = before.former;
-            known.former.insert(before.view.id.clone());
+        if let (Some(entry), Some(before)) = (self.topics.get_mut(&name), before) {
+            entry.deleted_ids = before.deleted_ids;
+            entry.deleted_ids.insert(before.view.id.clone());
         }
         view
     }
@@ -446,13 +448,13 @@ pub(crate) async fn with_timeout<T>(
     match tokio::time::timeout(timeout, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(Refusal::from_status(&status)),
-        Err(_late) => Err(Refusal::connection(format!("no response within {timeout:?}"))),
+        Err(_elapsed) => Err(Refusal::connection(format!("no response within {timeout:?}"))),
     }
 }
 
 /// Merges a node's metadata into the previous view. The node may be stale, so leaders from later
 /// epochs and partitions that it omits are kept.
-fn view_of(
+fn merge_view(
     topic: v1::TopicMetadata,
     before: Option<&TopicView>,
     nodes: &BTreeMap<u64, Arc<str>>,
@@ -464,10 +466,10 @@ fn view_of(
     for partition in topic.partitions {
         // Partition numbers are dense. Ignore one that is out of range.
         let Some(slot) = leaders.get_mut(partition.partition as usize) else { continue };
-        let known = before.and_then(|before| before.leaders.get(partition.partition as usize));
-        let known = known.cloned().flatten();
-        *slot = match known {
-            Some(known) if known.epoch > partition.leader_epoch => Some(known),
+        let entry = before.and_then(|before| before.leaders.get(partition.partition as usize));
+        let entry = entry.cloned().flatten();
+        *slot = match entry {
+            Some(entry) if entry.epoch > partition.leader_epoch => Some(entry),
             _ => nodes.get(&partition.leader).map(|address| Leader {
                 node_id: partition.leader,
                 epoch: partition.leader_epoch,
@@ -501,8 +503,8 @@ mod tests {
     #[test]
     fn stale_node_does_not_restore_an_old_leader() {
         let nodes = BTreeMap::from([(1, Arc::from("h1:1")), (2, Arc::from("h2:1"))]);
-        let new = view_of(topic(&[(2, 7), (1, 7)]), None, &nodes, 1);
-        let mixed = view_of(topic(&[(1, 6), (2, 8)]), Some(&new), &nodes, 2);
+        let new = merge_view(topic(&[(2, 7), (1, 7)]), None, &nodes, 1);
+        let mixed = merge_view(topic(&[(1, 6), (2, 8)]), Some(&new), &nodes, 2);
         let ids: Vec<_> = mixed.leaders.iter().flatten().map(|leader| leader.node_id).collect();
         assert_eq!(ids, [2, 2]);
     }
@@ -516,7 +518,7 @@ mod tests {
         state
     }
 
-    fn another(id: &str) -> Option<v1::TopicMetadata> {
+    fn topic_with_id(id: &str) -> Option<v1::TopicMetadata> {
         Some(v1::TopicMetadata { id: id.into(), ..topic(&[(1, 1)]) })
     }
 
@@ -535,7 +537,7 @@ mod tests {
                 return (Ok(view), count);
             }
         }
-        (state.conclude(tally, "t", now), responses.len())
+        (state.finish_refresh(tally, "t", now), responses.len())
     }
 
     fn now() -> Instant {
@@ -558,16 +560,16 @@ mod tests {
         let now = now();
         let mut state = three_nodes(now);
         // Another node contradicts it.
-        let responses = [(2, another("old")), (1, Some(topic(&[(1, 1), (2, 1)])))];
+        let responses = [(2, topic_with_id("old")), (1, Some(topic(&[(1, 1), (2, 1)])))];
         assert_eq!(query(&mut state, &responses, now).0.unwrap().id, "a");
         // No other node responds, so the new id is accepted only after a delay.
-        let alone = [(2, another("b"))];
+        let alone = [(2, topic_with_id("b"))];
         let refusal = query(&mut state, &alone, now).0.unwrap_err();
         assert!(refusal.is_retriable(), "{refusal}");
         let later = now + NEW_TOPIC_ID_GRACE;
         assert_eq!(query(&mut state, &alone, later).0.unwrap().id, "b");
         // The replaced id is never accepted again.
-        let back = [(1, another("a")), (2, another("a")), (3, another("a"))];
+        let back = [(1, topic_with_id("a")), (2, topic_with_id("a")), (3, topic_with_id("a"))];
         assert!(query(&mut state, &back, later + NEW_TOPIC_ID_GRACE).0.unwrap_err().is_retriable());
     }
 
@@ -575,7 +577,7 @@ mod tests {
     fn majority_response_is_accepted_immediately() {
         let now = now();
         let mut state = three_nodes(now);
-        let responses = [(2, another("b")), (3, another("b")), (1, another("a"))];
+        let responses = [(2, topic_with_id("b")), (3, topic_with_id("b")), (1, topic_with_id("a"))];
         let (view, count) = query(&mut state, &responses, now);
         assert_eq!((&*view.unwrap().id, count), ("b", 2));
         let one = query(&mut state, &[(1, None)], now).0.unwrap_err();
@@ -583,14 +585,14 @@ mod tests {
         let mut tally = Tally { last_error: Some(Refusal::connection("away")), ..Tally::default() };
         assert!(state.apply_response(&mut tally, "t", &Arc::from("h1:1"), None, now).is_none());
         assert!(
-            state.conclude(tally, "t", now).unwrap_err().is_retriable(),
+            state.finish_refresh(tally, "t", now).unwrap_err().is_retriable(),
             "the others are unreachable"
         );
         let mut tally = Tally { last_error: Some(Refusal::connection("away")), ..Tally::default() };
         for node in ["h1:1", "h2:1"] {
             assert!(state.apply_response(&mut tally, "t", &Arc::from(node), None, now).is_none());
         }
-        let gone = state.conclude(tally, "t", now).unwrap_err();
+        let gone = state.finish_refresh(tally, "t", now).unwrap_err();
         assert_eq!(gone.reason(), reason::UNKNOWN_TOPIC);
     }
 
@@ -599,7 +601,7 @@ mod tests {
         let nodes = BTreeMap::from([(1, Arc::from("h1:1"))]);
         let mut odd = topic(&[(1, 1), (9, 1), (0, 1)]);
         odd.partitions[0].partition = 4_000_000_000;
-        let view = view_of(odd, None, &nodes, 1);
+        let view = merge_view(odd, None, &nodes, 1);
         assert_eq!(view.leaders, [None, None, None]);
     }
 }

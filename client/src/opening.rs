@@ -5,43 +5,44 @@ use std::sync::Arc;
 use crate::client::Shared;
 use crate::config::Backoff;
 use crate::error::Refusal;
-use crate::metadata::{ATTEMPT_MAX, NodeOrder};
+use crate::metadata::{ATTEMPT_TIMEOUT, NodeOrder};
 
-/// Tries each node once, until one opens the stream. `what` completes the error message "ADDRESS
+/// Tries each node once, until one opens the stream. `action` completes the error message "ADDRESS
 /// did not ...".
-pub(crate) async fn open_once<T, Opening>(
+pub(crate) async fn open_on_any_node<T, Opening>(
     shared: &Shared,
-    what: &str,
+    action: &str,
     open_at: impl Fn(Arc<str>) -> Opening,
 ) -> Result<T, Refusal>
 where
     Opening: Future<Output = Result<T, Refusal>>,
 {
     let metadata = &shared.metadata;
-    let mut last = Refusal::connection("no broker address is known");
+    let mut last_error = Refusal::connection("no broker address is known");
     for address in metadata.candidates(NodeOrder::RoundRobin) {
-        last = match tokio::time::timeout(ATTEMPT_MAX, open_at(Arc::clone(&address))).await {
-            Ok(Ok(opened)) => {
-                metadata.record_reachability(&address, true);
-                return Ok(opened);
-            }
-            Ok(Err(refusal)) => refusal,
-            Err(_late) => {
-                Refusal::connection(format!("{address} did not {what} within {ATTEMPT_MAX:?}"))
-            }
-        };
-        metadata.record_reachability(&address, last.is_broker_response());
-        if !last.is_retriable() {
+        last_error =
+            match tokio::time::timeout(ATTEMPT_TIMEOUT, open_at(Arc::clone(&address))).await {
+                Ok(Ok(opened)) => {
+                    metadata.record_reachability(&address, true);
+                    return Ok(opened);
+                }
+                Ok(Err(refusal)) => refusal,
+                Err(_elapsed) => Refusal::connection(format!(
+                    "{address} did not {action} within {ATTEMPT_TIMEOUT:?}"
+                )),
+            };
+        metadata.record_reachability(&address, last_error.is_broker_response());
+        if !last_error.is_retriable() {
             break;
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
-/// Repeats [`open_once`] with backoff, up to the request timeout.
-pub(crate) async fn open_in_time<T, Opening>(
+/// Repeats [`open_on_any_node`] with backoff, up to the request timeout.
+pub(crate) async fn open_with_retries<T, Opening>(
     shared: &Shared,
-    what: &str,
+    action: &str,
     open_at: impl Fn(Arc<str>) -> Opening,
 ) -> Result<T, Refusal>
 where
@@ -50,13 +51,13 @@ where
     let deadline = shared.env.now() + shared.config.request_timeout;
     let mut backoff = Backoff::default();
     loop {
-        let opening = tokio::time::timeout_at(deadline, open_once(shared, what, &open_at));
+        let opening = tokio::time::timeout_at(deadline, open_on_any_node(shared, action, &open_at));
         let refusal = match opening.await {
             Ok(Ok(opened)) => return Ok(opened),
             Ok(Err(refusal)) => refusal,
-            Err(_late) => Refusal::connection(format!("no node could {what} in time")),
+            Err(_elapsed) => Refusal::connection(format!("no node could {action} in time")),
         };
-        let next = backoff.failed(&shared.config.retry, &shared.env);
+        let next = backoff.record_failure(&shared.config.retry, &shared.env);
         if !refusal.is_retriable() || next >= deadline {
             return Err(refusal);
         }

@@ -75,6 +75,9 @@ pub enum Lost<'a> {
     Metadata,
 }
 
+/// A descriptive name for [`Lost`].
+pub type RecoveryTarget<'a> = Lost<'a>;
+
 /// Derives a health check from a health report, for brokers of the first release, which lack the
 /// `CheckHealth` call.
 impl From<ClusterHealth> for HealthCheck {
@@ -112,25 +115,25 @@ impl Admin {
     }
 
     /// Lists the surviving copies of a partition or of the metadata. Changes nothing.
-    pub async fn copies(&self, of: Lost<'_>) -> Result<Copies, AdminError> {
-        self.call_recover(of, 0, RetryMode::Always).await
+    pub async fn copies(&self, target: Lost<'_>) -> Result<Copies, AdminError> {
+        self.call_recover(target, 0, RetryMode::Always).await
     }
 
     /// Makes the copy on `from_node` authoritative after a majority of the replicas was lost
     /// permanently.
     ///
     /// Data that only the other replicas held is lost. Fails while a majority is alive.
-    pub async fn recover(&self, of: Lost<'_>, from_node: u64) -> Result<Copies, AdminError> {
-        self.call_recover(of, from_node, RetryMode::IfNotApplied).await
+    pub async fn recover(&self, target: Lost<'_>, from_node: u64) -> Result<Copies, AdminError> {
+        self.call_recover(target, from_node, RetryMode::IfNotApplied).await
     }
 
     async fn call_recover(
         &self,
-        of: Lost<'_>,
+        target: Lost<'_>,
         from_node_id: u64,
         retry_mode: RetryMode,
     ) -> Result<Copies, AdminError> {
-        let (topic, partition) = match of {
+        let (topic, partition) = match target {
             Lost::Partition(topic, partition) => (topic.to_owned(), partition),
             Lost::Metadata => (String::new(), 0),
         };

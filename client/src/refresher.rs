@@ -98,7 +98,7 @@ impl Refresher {
 
     /// Resets the backoff, because a refresh brought a change.
     pub(crate) fn reset_backoff(&mut self) {
-        self.backoff.succeeded();
+        self.backoff.reset();
     }
 
     /// Starts a refresh if one is due. Otherwise returns when the next one is.
@@ -138,7 +138,7 @@ impl Refresher {
         self.is_in_flight = false;
         let shared = &self.client.shared;
         let now = shared.env.now();
-        let next = self.backoff.failed(&shared.config.retry, &shared.env);
+        let next = self.backoff.record_failure(&shared.config.retry, &shared.env);
         self.not_before = next.min(now + WAIT_MAX);
         self.due = now + shared.config.metadata_age_max;
         let refusal = match result {

@@ -1,17 +1,17 @@
 //! OpenTelemetry spans, enabled by the `opentelemetry` feature.
 //!
-//! `recorded` and `absent` have the same interface. Without the feature, the calls compile to
+//! `otel` and `noop` have the same interface. Without the feature, the calls compile to
 //! nothing.
 
 #[cfg(not(feature = "opentelemetry"))]
-mod absent;
+mod noop;
 #[cfg(feature = "opentelemetry")]
-mod recorded;
+mod otel;
 
 #[cfg(not(feature = "opentelemetry"))]
-pub(crate) use absent::{BatchSpans, Processing, Publishing, after, received};
+pub(crate) use noop::{BatchSpans, ProcessSpan, PublishSpan, record_receive, with_remote_parent};
 #[cfg(feature = "opentelemetry")]
-pub(crate) use recorded::{BatchSpans, Processing, Publishing, after, received};
+pub(crate) use otel::{BatchSpans, ProcessSpan, PublishSpan, record_receive, with_remote_parent};
 
 use crate::event::{self, TraceContext};
 
@@ -23,16 +23,17 @@ impl TraceContext {
     /// publishes continue from the span that published the event being handled.
     ///
     /// ```
-    /// # async fn handle(own_step: u64) {
+    /// # async fn handle(span_id: u64) {
     /// use highwater_client::event::TraceContext;
     ///
-    /// if let Some(step) = TraceContext::current().and_then(|trace| trace.after(own_step)) {
-    ///     step.scope(async { /* publish */ }).await;
+    /// if let Some(child) = TraceContext::current().and_then(|trace| trace.with_parent(span_id)) {
+    ///     child.scope(async { /* publish */ }).await;
     /// }
     /// # }
     /// ```
     pub async fn scope<F: Future>(self, future: F) -> F::Output {
         let trace_context = event::trace_context_of(self);
-        event::within_trace(Some(trace_context.clone()), after(&trace_context, future)).await
+        event::within_trace(Some(trace_context.clone()), with_remote_parent(&trace_context, future))
+            .await
     }
 }

@@ -61,7 +61,10 @@ impl StoredBatch {
     /// short or has an invalid length field.
     pub fn length(head: &[u8]) -> Option<usize> {
         let length = head.get(8..LENGTH_ENDS_AT)?.try_into().ok().map(i32::from_be_bytes)?;
-        usize::try_from(length).ok().map(|it| it + LENGTH_ENDS_AT).filter(|it| *it >= HEADER_BYTES)
+        usize::try_from(length)
+            .ok()
+            .map(|length| length + LENGTH_ENDS_AT)
+            .filter(|length| *length >= HEADER_BYTES)
     }
 
     /// Parses exactly one batch. The error is a human-readable message.
@@ -124,7 +127,7 @@ impl StoredBatch {
     pub fn events(&self, topic: &Arc<str>, partition: u32) -> Result<Vec<Event>, String> {
         let records = self.0.records().map_err(|error| error.to_string())?;
         let event = |record| Event::stored(topic, partition, record);
-        records.map(|it| it.map(event).map_err(|error| error.to_string())).collect()
+        records.map(|record| record.map(event).map_err(|error| error.to_string())).collect()
     }
 }
 
@@ -203,7 +206,7 @@ impl Admin {
                     Refusal::local(reason::NOT_READY, Code::Unavailable, message)
                 }
             };
-            let next = backoff.failed(&shared.config.retry, &shared.env);
+            let next = backoff.record_failure(&shared.config.retry, &shared.env);
             if !refusal.is_retriable() || next >= deadline {
                 return Err(AdminError::Refused(refusal));
             }
@@ -219,12 +222,12 @@ impl Admin {
                 group_service(channel).fetch_offsets(request).await
             })
             .await?;
-        let convert = |it: v1::CommittedOffset| CommittedOffset {
-            topic: it.topic,
-            topic_id: it.topic_id,
-            partition: it.partition,
-            offset: it.offset,
-            metadata: it.metadata,
+        let convert = |committed: v1::CommittedOffset| CommittedOffset {
+            topic: committed.topic,
+            topic_id: committed.topic_id,
+            partition: committed.partition,
+            offset: committed.offset,
+            metadata: committed.metadata,
         };
         Ok(response.offsets.into_iter().map(convert).collect())
     }
@@ -236,12 +239,12 @@ impl Admin {
         group: &str,
         offsets: &[CommittedOffset],
     ) -> Result<(), AdminError> {
-        let offsets = offsets.iter().cloned().map(|it| v1::CommittedOffset {
-            topic: it.topic,
-            topic_id: it.topic_id,
-            partition: it.partition,
-            offset: it.offset,
-            metadata: it.metadata,
+        let offsets = offsets.iter().cloned().map(|committed| v1::CommittedOffset {
+            topic: committed.topic,
+            topic_id: committed.topic_id,
+            partition: committed.partition,
+            offset: committed.offset,
+            metadata: committed.metadata,
             committed_at_ms: 0,
         });
         let request =

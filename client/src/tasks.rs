@@ -40,7 +40,7 @@ pub(crate) enum Task {
     WorkerReader,
     /// Handles a worker's events for one key, or one event without a key. The worker fails with
     /// [`WorkerError::Ended`](crate::worker::WorkerError::Ended), and the events are redelivered.
-    WorkerLane,
+    WorkerKeyQueue,
 }
 
 #[cfg(test)]

@@ -14,9 +14,9 @@ use crate::metadata::TopicView;
 const GRACE: Duration = Duration::from_millis(500);
 
 /// The timeout for refreshing a cached topic.
-const RENEWAL_MAX: Duration = Duration::from_secs(1);
+const CACHED_REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns a topic's current metadata. Waits up to `patience` for an unknown topic to be created,
+/// Returns a topic's current metadata. Waits up to `topic_wait` for an unknown topic to be created,
 /// and retries other errors until `deadline`.
 ///
 /// The cache may describe a deleted topic with the same name, so it is used only if the refresh
@@ -24,27 +24,29 @@ const RENEWAL_MAX: Duration = Duration::from_secs(1);
 pub(crate) async fn find(
     client: &Client,
     topic: &str,
-    patience: Duration,
+    topic_wait: Duration,
     deadline: Instant,
 ) -> Result<Arc<TopicView>, Refusal> {
     let shared = &client.shared;
     let (metadata, connections, env) = (&shared.metadata, &shared.connections, &shared.env);
-    let known = metadata.cached(topic);
-    let wait_until = env.now() + if known.is_some() { patience.max(GRACE) } else { patience };
+    let cached = metadata.cached(topic);
+    let wait_until = env.now() + if cached.is_some() { topic_wait.max(GRACE) } else { topic_wait };
     let mut failures = 0;
     loop {
-        let found = match &known {
-            Some(known) => {
-                let refreshed = metadata.refresh(connections, topic, known.generation);
-                let late = |_| Err(Refusal::connection("the metadata refresh timed out"));
-                tokio::time::timeout(RENEWAL_MAX, refreshed).await.unwrap_or_else(late)
+        let found = match &cached {
+            Some(cached) => {
+                let refreshed = metadata.refresh(connections, topic, cached.generation);
+                let timed_out = |_| Err(Refusal::connection("the metadata refresh timed out"));
+                tokio::time::timeout(CACHED_REFRESH_TIMEOUT, refreshed)
+                    .await
+                    .unwrap_or_else(timed_out)
             }
             None => metadata.lookup(connections, &shared.config, topic, deadline).await,
         };
-        let refusal = match (found, &known) {
+        let refusal = match (found, &cached) {
             (Ok(view), _) => return Ok(view),
-            (Err(refusal), known) if refusal.reason() != reason::UNKNOWN_TOPIC => {
-                return known.clone().ok_or(refusal);
+            (Err(refusal), cached) if refusal.reason() != reason::UNKNOWN_TOPIC => {
+                return cached.clone().ok_or(refusal);
             }
             (Err(refusal), _) => refusal,
         };
@@ -52,8 +54,8 @@ pub(crate) async fn find(
         if now >= wait_until {
             return Err(refusal);
         }
-        if failures == 0 && patience > GRACE {
-            tracing::warn!(topic, ?patience, "the topic does not exist yet; waiting for it");
+        if failures == 0 && topic_wait > GRACE {
+            tracing::warn!(topic, ?topic_wait, "the topic does not exist yet; waiting for it");
         }
         failures += 1;
         let next = now + shared.config.retry.backoff(failures, env);

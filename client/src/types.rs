@@ -119,7 +119,11 @@ pub struct TopicDescription {
 impl TopicDescription {
     /// Returns the partitions whose leaders did not respond. Their offsets and sizes are unknown.
     pub fn unavailable_partitions(&self) -> Vec<u32> {
-        self.partitions.iter().filter(|it| it.offsets().is_none()).map(|it| it.partition).collect()
+        self.partitions
+            .iter()
+            .filter(|partition| partition.offsets().is_none())
+            .map(|partition| partition.partition)
+            .collect()
     }
 
     /// Returns the number of retained offsets in all partitions, or `None` if any partition is
@@ -127,7 +131,10 @@ impl TopicDescription {
     ///
     /// A compacted topic may hold fewer records than offsets.
     pub fn records(&self) -> Option<i64> {
-        self.partitions.iter().map(|it| it.offsets().map(|range| range.end - range.start)).sum()
+        self.partitions
+            .iter()
+            .map(|partition| partition.offsets().map(|range| range.end - range.start))
+            .sum()
     }
 }
 
@@ -426,12 +433,12 @@ pub struct Fetched {
 }
 
 /// Converts a node id from the wire, where 0 means none.
-fn known(node_id: u64) -> Option<u64> {
+fn optional_node_id(node_id: u64) -> Option<u64> {
     (node_id != 0).then_some(node_id)
 }
 
 /// Formats a list for a message: `partition 3`, `partitions 0, 3`. Long lists are truncated.
-pub(crate) fn numbered(noun: &str, numbers: &[u32]) -> String {
+pub(crate) fn format_numbers(noun: &str, numbers: &[u32]) -> String {
     const NAMED_MAX: usize = 20;
     let named: Vec<String> = numbers.iter().take(NAMED_MAX).map(u32::to_string).collect();
     let named = named.join(", ");
@@ -484,7 +491,7 @@ impl From<v1::Partition> for PartitionDescription {
         };
         Self {
             partition: partition.partition,
-            leader: known(partition.leader),
+            leader: optional_node_id(partition.leader),
             epoch: partition.epoch,
             replicas: partition.replicas,
             in_sync: partition.in_sync,
@@ -544,7 +551,7 @@ impl From<v1::GetClusterResponse> for ClusterInfo {
     fn from(cluster: v1::GetClusterResponse) -> Self {
         Self {
             broker: cluster.broker.unwrap_or_default().into(),
-            metadata_leader: known(cluster.metadata_leader),
+            metadata_leader: optional_node_id(cluster.metadata_leader),
             nodes: cluster.nodes.into_iter().map(Into::into).collect(),
             topics: cluster.topics,
             partitions: cluster.partitions,
@@ -580,7 +587,7 @@ impl From<v1::TopicMetadata> for TopicRouting {
     fn from(topic: v1::TopicMetadata) -> Self {
         let partitions = topic.partitions.into_iter().map(|partition| PartitionRouting {
             partition: partition.partition,
-            leader: known(partition.leader),
+            leader: optional_node_id(partition.leader),
             epoch: partition.leader_epoch,
         });
         Self {

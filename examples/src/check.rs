@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt::{self, Display, Write};
 
-use crate::history::Happening;
+use crate::history::HistoryEntry;
 
 /// The maximum number of problems to describe; further ones are only counted.
 const DESCRIBED_MAX: usize = 20;
@@ -35,14 +35,14 @@ pub struct Verdict {
     /// Time from the first publication to the last acknowledgement, in milliseconds.
     pub duration_ms: u64,
     /// Results by reader name.
-    pub readers: BTreeMap<String, Reading>,
+    pub readers: BTreeMap<String, ReaderCounts>,
     /// Descriptions of the first problems.
     pub problems: Vec<String>,
 }
 
 /// The event counts of one reader.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Reading {
+pub struct ReaderCounts {
     /// Events read.
     pub read: u64,
     /// Acknowledged events that the reader did not receive.
@@ -61,7 +61,7 @@ impl Verdict {
     /// Returns whether every event was acknowledged, and read by every reader exactly once and in
     /// order.
     pub fn is_clean(&self) -> bool {
-        let clean = |reading: &Reading| {
+        let clean = |reading: &ReaderCounts| {
             [reading.lost, reading.duplicated, reading.out_of_order, reading.altered] == [0; 4]
         };
         self.published > 0
@@ -88,7 +88,7 @@ struct Publication {
 /// The state of one reader while its reads are checked.
 #[derive(Debug, Default)]
 struct Reader {
-    found: Reading,
+    counts: ReaderCounts,
     seen: HashSet<u64>,
     /// Highest sequence number seen, by partition.
     latest: HashMap<u32, u64>,
@@ -105,7 +105,7 @@ pub struct Checker {
     first_reads: HashMap<(u32, i64), (u64, u32)>,
     /// Reads are checked at the end, because an event may be read before its acknowledgement is
     /// recorded.
-    reads: Vec<Happening>,
+    reads: Vec<HistoryEntry>,
     first_ms: Option<u64>,
     last_ack_ms: Option<u64>,
     last_ack_ms_of_partition: HashMap<u32, u64>,
@@ -113,17 +113,17 @@ pub struct Checker {
 
 impl Checker {
     /// Adds one history entry. Each reader's entries must be added in read order.
-    pub fn add(&mut self, happening: Happening) {
-        match happening {
-            Happening::Published { sequence, key, hash, at_ms } => {
+    pub fn add(&mut self, entry: HistoryEntry) {
+        match entry {
+            HistoryEntry::Published { sequence, key, hash, at_ms } => {
                 self.verdict.published += 1;
                 self.first_ms.get_or_insert(at_ms);
                 let publication = Publication { key, hash, at_ms, position: None };
                 if self.events.insert(sequence, publication).is_some() {
-                    self.problem(format!("event {sequence} was published twice"));
+                    self.report_problem(format!("event {sequence} was published twice"));
                 }
             }
-            Happening::Acknowledged { sequence, partition, offset, duplicate, at_ms } => {
+            HistoryEntry::Acknowledged { sequence, partition, offset, duplicate, at_ms } => {
                 self.verdict.acknowledged += 1;
                 self.verdict.deduplicated += u64::from(duplicate);
                 let last = self.last_ack_ms_of_partition.insert(partition, at_ms).unwrap_or(at_ms);
@@ -136,23 +136,25 @@ impl Checker {
                         let slowest = &mut self.verdict.acknowledgement_ms_slowest;
                         *slowest = at_ms.saturating_sub(event.at_ms).max(*slowest);
                     }
-                    None => self
-                        .problem(format!("event {sequence} was acknowledged but never published")),
+                    None => self.report_problem(format!(
+                        "event {sequence} was acknowledged but never published"
+                    )),
                 }
             }
-            Happening::Refused { sequence, may_have_been_written, .. } => {
+            HistoryEntry::Refused { sequence, may_have_been_written, .. } => {
                 let maybe = if may_have_been_written { "may have been" } else { "was not" };
-                self.problem(format!("event {sequence} was not acknowledged and {maybe} written"));
+                self.report_problem(format!(
+                    "event {sequence} was not acknowledged and {maybe} written"
+                ));
             }
-            Happening::Read { .. } => self.reads.push(happening),
+            HistoryEntry::Read { .. } => self.reads.push(entry),
         }
     }
 
     /// Returns the verdict on all entries added.
     pub fn finish(mut self) -> Verdict {
-        for happening in std::mem::take(&mut self.reads) {
-            if let Happening::Read { reader, partition, offset, sequence, key, hash, .. } =
-                happening
+        for entry in std::mem::take(&mut self.reads) {
+            if let HistoryEntry::Read { reader, partition, offset, sequence, key, hash, .. } = entry
             {
                 self.check_read(&reader, (partition, offset), sequence, key, hash);
             }
@@ -163,7 +165,7 @@ impl Checker {
         self.verdict.duration_ms =
             self.last_ack_ms.unwrap_or(0).saturating_sub(self.first_ms.unwrap_or(0));
         self.verdict.readers =
-            self.readers.into_iter().map(|(name, reader)| (name, reader.found)).collect();
+            self.readers.into_iter().map(|(name, reader)| (name, reader.counts)).collect();
         self.verdict
     }
 
@@ -175,43 +177,48 @@ impl Checker {
         key: String,
         hash: u32,
     ) {
-        let mut wrong = Vec::new();
+        let mut problems = Vec::new();
         let reader = self.readers.entry(name.to_owned()).or_default();
-        reader.found.read += 1;
+        reader.counts.read += 1;
         if !reader.seen.insert(sequence) {
-            reader.found.duplicated += 1;
-            wrong.push("was read twice".to_owned());
+            reader.counts.duplicated += 1;
+            problems.push("was read twice".to_owned());
         } else {
             let latest = reader.latest.entry(position.0).or_insert(sequence);
             if sequence < *latest {
-                reader.found.out_of_order += 1;
-                wrong.push(format!("was read after event {latest}"));
+                reader.counts.out_of_order += 1;
+                problems.push(format!("was read after event {latest}"));
             }
             *latest = sequence.max(*latest);
         }
-        let home = *reader.partition_of_key.entry(key.clone()).or_insert(position.0);
-        if home != position.0 {
-            reader.found.out_of_order += 1;
-            wrong.push(format!("has key {key}, whose earlier events are in partition {home}"));
+        let key_partition = *reader.partition_of_key.entry(key.clone()).or_insert(position.0);
+        if key_partition != position.0 {
+            reader.counts.out_of_order += 1;
+            problems.push(format!(
+                "has key {key}, whose earlier events are in partition {key_partition}"
+            ));
         }
-        let before = wrong.len();
+        let before = problems.len();
         match self.events.get(&sequence) {
-            None => wrong.push("was never published".to_owned()),
+            None => problems.push("was never published".to_owned()),
             Some(event) if event.hash != hash || event.key != key => {
-                wrong.push("differs from the published key or value".to_owned());
+                problems.push("differs from the published key or value".to_owned());
             }
             Some(Publication { position: Some(acknowledged), .. }) if *acknowledged != position => {
-                wrong.push(format!("was acknowledged at {}", show(*acknowledged)));
+                problems.push(format!("was acknowledged at {}", format_position(*acknowledged)));
             }
             Some(_) => {}
         }
         let (first, first_hash) = *self.first_reads.entry(position).or_insert((sequence, hash));
         if (first, first_hash) != (sequence, hash) {
-            wrong.push(format!("is at an offset that first returned event {first}"));
+            problems.push(format!("is at an offset that first returned event {first}"));
         }
-        reader.found.altered += u64::from(wrong.len() > before);
-        for why in wrong {
-            self.problem(format!("{name}: event {sequence} at {} {why}", show(position)));
+        reader.counts.altered += u64::from(problems.len() > before);
+        for why in problems {
+            self.report_problem(format!(
+                "{name}: event {sequence} at {} {why}",
+                format_position(position)
+            ));
         }
     }
 
@@ -222,28 +229,31 @@ impl Checker {
                 if let Some(position) = event.position
                     && !reader.seen.contains(sequence)
                 {
-                    reader.found.lost += 1;
+                    reader.counts.lost += 1;
                     lost.push((
                         *sequence,
-                        format!("{name}: event {sequence} at {} is lost", show(position)),
+                        format!(
+                            "{name}: event {sequence} at {} is lost",
+                            format_position(position)
+                        ),
                     ));
                 }
             }
         }
         lost.sort_unstable();
         for (_, problem) in lost {
-            self.problem(problem);
+            self.report_problem(problem);
         }
     }
 
-    fn problem(&mut self, problem: String) {
+    fn report_problem(&mut self, problem: String) {
         if self.verdict.problems.len() < DESCRIBED_MAX {
             self.verdict.problems.push(problem);
         }
     }
 }
 
-fn show((partition, offset): (u32, i64)) -> String {
+fn format_position((partition, offset): (u32, i64)) -> String {
     format!("{partition}:{offset}")
 }
 

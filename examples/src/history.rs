@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "what", rename_all = "snake_case", deny_unknown_fields)]
 #[expect(missing_docs, reason = "the fields' names are explained above and in the glossary")]
-pub enum Happening {
+pub enum HistoryEntry {
     /// The event was passed to the producer.
     Published { sequence: u64, key: String, hash: u32, at_ms: u64 },
     /// The broker acknowledged the event as durable.
@@ -63,8 +63,8 @@ impl Recorder {
     }
 
     /// Appends an entry to the history.
-    pub fn note(&self, happening: &Happening) -> anyhow::Result<()> {
-        let mut line = serde_json::to_vec(happening)?;
+    pub fn append(&self, entry: &HistoryEntry) -> anyhow::Result<()> {
+        let mut line = serde_json::to_vec(entry)?;
         line.push(b'\n');
         let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
         Ok(file.write_all(&line)?)
@@ -77,7 +77,7 @@ impl Recorder {
 }
 
 /// Returns the entries of a history file.
-pub fn read(path: &Path) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Happening>>> {
+pub fn read(path: &Path) -> anyhow::Result<impl Iterator<Item = anyhow::Result<HistoryEntry>>> {
     let name = path.display().to_string();
     let file = File::open(path).with_context(|| format!("cannot open {name}"))?;
     Ok(BufReader::new(file).lines().enumerate().map(move |(number, line)| {

@@ -27,13 +27,13 @@
 //!
 //! Numbers are big-endian; varints are zig-zag encoded.
 
-mod adopt;
 mod builder;
 mod checksum;
 mod codec;
 mod compact;
 mod excerpt;
 mod header;
+mod normalize;
 mod record;
 mod restore;
 mod split;
@@ -43,15 +43,17 @@ mod validate;
 mod varint;
 mod view;
 
-pub use adopt::adopt;
 pub use builder::BatchBuilder;
 pub use compact::{CompactRecord, Compacted};
 pub use header::{BatchHeader, restamp_producer, sequence_add, stamped_checksum, stamped_prefix};
+pub use normalize::validate_and_normalize;
 pub use record::RecordView;
-pub use restore::{check_stored, gap, take_back};
+pub use restore::{check_stored, gap, prepare_restore};
 pub use split::BatchPart;
 pub use validate::{BatchLimits, ValidateDepth, validate};
 pub use view::{BatchView, Records};
+#[expect(deprecated, reason = "released names stay exported")]
+pub use {normalize::adopt, restore::take_back};
 
 /// The size of a batch header, in bytes.
 pub const HEADER_BYTES: usize = 61;

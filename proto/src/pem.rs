@@ -48,13 +48,13 @@ const UNSUPPORTED_CURVES: [(&[u8], &str); 3] = [
 /// Returns every block in a file, in order. The list may be empty. Errors are phrases such as "is
 /// damaged: ...", which the caller prefixes with the file's name.
 pub fn blocks(content: &[u8]) -> Result<Vec<Block>, String> {
-    let text = plain(content);
+    let text = strip_to_ascii(content);
     let mut rest = text.as_slice();
     let mut found = Vec::new();
     while let Some(at) = find(rest, BEGIN) {
         let number = found.len() + 1;
         reject_stray_end(&rest[..at], number)?;
-        let (block, remainder) = block(&rest[at + BEGIN.len()..], number)?;
+        let (block, remainder) = parse_block(&rest[at + BEGIN.len()..], number)?;
         found.push(block);
         rest = remainder;
     }
@@ -113,7 +113,7 @@ pub fn private_key(content: &[u8]) -> Result<Block, String> {
     let Some(key) = all.iter().find(is_usable) else {
         return Err(match all.first() {
             Some(_) if all.iter().any(|block| block.label == "ENCRYPTED PRIVATE KEY") => {
-                ENCRYPTED.to_owned()
+                ENCRYPTED_KEY_ERROR.to_owned()
             }
             Some(_) => "contains no private key in a supported format: use PEM (PKCS#8, PKCS#1 or SEC1) without a passphrase".to_owned(),
             None => missing_block_error(content, "private key", "pkey"),
@@ -132,23 +132,23 @@ pub fn private_key(content: &[u8]) -> Result<Block, String> {
     Ok(key.clone())
 }
 
-const ENCRYPTED: &str = "contains a private key with a passphrase, which is not supported: remove the passphrase with 'openssl pkey -in FILE -out NEW'";
+const ENCRYPTED_KEY_ERROR: &str = "contains a private key with a passphrase, which is not supported: remove the passphrase with 'openssl pkey -in FILE -out NEW'";
 
 /// Returns the error for a file without any PEM block.
-fn missing_block_error(content: &[u8], what: &str, tool: &str) -> String {
+fn missing_block_error(content: &[u8], kind: &str, tool: &str) -> String {
     match content.first() {
         None => "is empty".to_owned(),
         // DER files start with a SEQUENCE tag.
         Some(0x30) => format!(
-            "contains no {what} in PEM format: it is a binary (DER) file; convert it with 'openssl {tool} -inform der -in FILE -out NEW'"
+            "contains no {kind} in PEM format: it is a binary (DER) file; convert it with 'openssl {tool} -inform der -in FILE -out NEW'"
         ),
-        Some(_) => format!("contains no {what}: expected PEM, which starts with '-----BEGIN'"),
+        Some(_) => format!("contains no {kind}: expected PEM, which starts with '-----BEGIN'"),
     }
 }
 
 /// Removes comment lines and all NUL and non-ASCII bytes, which also converts UTF-16 and strips
 /// byte order marks.
-fn plain(content: &[u8]) -> Vec<u8> {
+fn strip_to_ascii(content: &[u8]) -> Vec<u8> {
     let text: Vec<u8> = content.iter().copied().filter(|byte| (1..0x80).contains(byte)).collect();
     let is_comment = |line: &&[u8]| line.trim_ascii_start().first() == Some(&b'#');
     let lines = text.split(|byte| matches!(byte, b'\n' | b'\r')).filter(|line| !is_comment(line));
@@ -156,12 +156,12 @@ fn plain(content: &[u8]) -> Vec<u8> {
 }
 
 /// Parses a block from `text`, which starts at its label. Also returns the remaining text.
-fn block(text: &[u8], number: usize) -> Result<(Block, &[u8]), String> {
+fn parse_block(text: &[u8], number: usize) -> Result<(Block, &[u8]), String> {
     let label = find(text, DASHES).filter(|length| *length <= LABEL_BYTES_MAX);
     let label = label.and_then(|length| std::str::from_utf8(&text[..length]).ok());
-    let is_letter = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || " #".contains(c);
+    let is_allowed = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || " #".contains(c);
     let label = label
-        .filter(|label| label.chars().all(is_letter))
+        .filter(|label| label.chars().all(is_allowed))
         .ok_or_else(|| format!("is damaged: the BEGIN line of block {number} is incomplete"))?;
     let body = &text[label.len() + DASHES.len()..];
     let end = [END, label.as_bytes(), DASHES].concat();
@@ -173,10 +173,10 @@ fn block(text: &[u8], number: usize) -> Result<(Block, &[u8]), String> {
         })?;
     let (body, remainder) = (&body[..length], &body[length + end.len()..]);
     if find(body, b"ENCRYPTED").is_some() && body.contains(&b':') {
-        return Err(ENCRYPTED.to_owned());
+        return Err(ENCRYPTED_KEY_ERROR.to_owned());
     }
     let damaged = || format!("is damaged: block {number} ({label}) contains invalid characters");
-    let base64 = letters(body).ok_or_else(damaged)?;
+    let base64 = normalize_base64(body).ok_or_else(damaged)?;
     let der = decode(&base64).ok_or_else(damaged)?;
     Ok((Block { label: label.to_owned(), der, base64 }, remainder))
 }
@@ -192,8 +192,8 @@ fn reject_stray_end(text: &[u8], number: usize) -> Result<(), String> {
 
 /// Removes whitespace and escapes such as `\n` from a block's base64 text, and normalizes its
 /// padding.
-fn letters(body: &[u8]) -> Option<String> {
-    let mut letters = String::with_capacity(body.len());
+fn normalize_base64(body: &[u8]) -> Option<String> {
+    let mut normalized = String::with_capacity(body.len());
     let mut bytes = body.iter();
     while let Some(byte) = bytes.next() {
         match byte {
@@ -201,13 +201,13 @@ fn letters(body: &[u8]) -> Option<String> {
                 bytes.next().filter(|next| matches!(next, b'n' | b'r' | b't'))?;
             }
             byte if byte.is_ascii_whitespace() => {}
-            byte => letters.push(char::from(*byte)),
+            byte => normalized.push(char::from(*byte)),
         }
     }
-    let bare = letters.trim_end_matches('=').len();
-    letters.truncate(bare);
-    letters.extend(std::iter::repeat_n('=', (4 - bare % 4) % 4));
-    Some(letters)
+    let unpadded_len = normalized.trim_end_matches('=').len();
+    normalized.truncate(unpadded_len);
+    normalized.extend(std::iter::repeat_n('=', (4 - unpadded_len % 4) % 4));
+    Some(normalized)
 }
 
 /// Decodes base64 (RFC 4648, section 4), ignoring padding and bits that do not fill a last byte.
@@ -216,8 +216,8 @@ fn decode(text: &str) -> Option<Vec<u8>> {
     const LENIENT: GeneralPurpose =
         GeneralPurpose::new(&alphabet::STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
     let text = text.trim_end_matches('=');
-    let is_letter = |c: char| alphabet::STANDARD.as_str().contains(c);
-    let text = if text.len() % 4 == 1 { text.strip_suffix(is_letter)? } else { text };
+    let is_allowed = |c: char| alphabet::STANDARD.as_str().contains(c);
+    let text = if text.len() % 4 == 1 { text.strip_suffix(is_allowed)? } else { text };
     LENIENT.decode(text).ok()
 }
 
@@ -226,8 +226,8 @@ fn is_complete_der(der: &[u8]) -> bool {
     let [0x30, first, rest @ ..] = der else { return false };
     match usize::from(*first) {
         length @ 0..=0x7f => rest.len() == length,
-        size @ 0x81..=0x84 => rest.split_at_checked(size - 0x80).is_some_and(|(size, held)| {
-            size.iter().fold(0, |length, byte| length << 8 | usize::from(*byte)) == held.len()
+        size @ 0x81..=0x84 => rest.split_at_checked(size - 0x80).is_some_and(|(size, contents)| {
+            size.iter().fold(0, |length, byte| length << 8 | usize::from(*byte)) == contents.len()
         }),
         _ => false,
     }
@@ -264,7 +264,7 @@ mod tests {
     fn certificates_are_found_in_any_encoding_and_layout() {
         let two = format!("{CERTIFICATE}\n{CERTIFICATE}\n");
         let joined = format!("{CERTIFICATE}{CERTIFICATE}");
-        for same in [
+        for variant in [
             two.clone(),
             joined,
             format!("\u{feff}{two}"),
@@ -279,7 +279,7 @@ mod tests {
             format!("subject=CN = one\n{CERTIFICATE}\nBag Attributes\n{CERTIFICATE}\n{KEY}"),
             two.replace("CERTIFICATE", "X509 CERTIFICATE"),
         ] {
-            assert_eq!(count(&same), 2, "{same:?}");
+            assert_eq!(count(&variant), 2, "{variant:?}");
         }
         assert_eq!(count(utf16(&two, u16::to_le_bytes)), 2);
         assert_eq!(count(utf16(&two, u16::to_be_bytes)), 2);
@@ -289,7 +289,7 @@ mod tests {
 
     #[test]
     fn invalid_certificate_files_get_specific_errors() {
-        for (content, why) in [
+        for (content, expected_error) in [
             (String::new(), "is empty"),
             ("hello".to_owned(), "contains no certificate"),
             (KEY.to_owned(), "only a key"),
@@ -302,7 +302,7 @@ mod tests {
             (format!("{CERTIFICATE}{}", CERTIFICATE.replace("CERTIFICATE", "X509 CRL")), "block 2"),
         ] {
             let error = error_for(&content);
-            assert!(error.contains(why), "{content}: {error}");
+            assert!(error.contains(expected_error), "{content}: {error}");
         }
         assert!(error_for(DER).contains("-inform der"));
     }

@@ -56,8 +56,8 @@ pub fn text(content: &[u8]) -> Result<String, String> {
     }
     let bytes = content.strip_prefix(b"\xef\xbb\xbf").unwrap_or(content);
     if bytes.contains(&0) {
-        let why = "is not text: if it is UTF-16, save it with a byte order mark, or as UTF-8";
-        return Err(why.to_owned());
+        let message = "is not text: if it is UTF-16, save it with a byte order mark, or as UTF-8";
+        return Err(message.to_owned());
     }
     std::str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
         let before = &bytes[..error.valid_up_to()];
@@ -71,9 +71,9 @@ const EXCERPT_BYTES_MAX: usize = 100;
 
 /// Shortens text for use in a message, and replaces its control characters.
 pub fn excerpt(text: &str) -> String {
-    let shown = &text[..text.floor_char_boundary(EXCERPT_BYTES_MAX)];
-    let cut = if shown.len() < text.len() { "..." } else { "" };
-    format!("{}{cut}", shown.replace(char::is_control, "?"))
+    let prefix = &text[..text.floor_char_boundary(EXCERPT_BYTES_MAX)];
+    let ellipsis = if prefix.len() < text.len() { "..." } else { "" };
+    format!("{}{ellipsis}", prefix.replace(char::is_control, "?"))
 }
 
 #[cfg(test)]
@@ -112,17 +112,17 @@ mod tests {
 
     #[test]
     fn utf8_and_utf16_files_are_decoded() {
-        let words = "data_dir = \"M\u{fc}ll\"\n";
-        let marked = format!("\u{feff}{words}");
+        let original = "data_dir = \"M\u{fc}ll\"\n";
+        let marked = format!("\u{feff}{original}");
         let as_utf16 =
             |order: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(order).collect::<Vec<u8>>();
         for content in [
-            words.as_bytes().to_vec(),
+            original.as_bytes().to_vec(),
             marked.as_bytes().to_vec(),
             as_utf16(u16::to_le_bytes),
             as_utf16(u16::to_be_bytes),
         ] {
-            assert_eq!(text(&content).as_deref(), Ok(words));
+            assert_eq!(text(&content).as_deref(), Ok(original));
         }
         assert!(text(b"a = 1\nb = \"M\xfcll\"").unwrap_err().contains("line 2"));
         assert!(text(&as_utf16(u16::to_le_bytes)[2..]).unwrap_err().contains("UTF-16"));

@@ -86,7 +86,7 @@ fn read(c: &mut Criterion) {
     let body = payload(4 << 10);
     let mut log = create(dir.path());
     while log.segments().len() < 3 {
-        append_one_keeping(&mut log, &body);
+        append_without_retention(&mut log, &body);
     }
     sync(&mut log);
     let reader = log.reader();
@@ -121,7 +121,7 @@ fn read(c: &mut Criterion) {
     group.finish();
 }
 
-fn append_one_keeping(log: &mut Log, body: &[u8]) {
+fn append_without_retention(log: &mut Log, body: &[u8]) {
     let index = log.last_index() + 1;
     log.append(&meta(index), &[body]).expect("an append");
 }

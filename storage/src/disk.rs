@@ -57,16 +57,28 @@ pub trait Disk: Send + Sync + std::fmt::Debug + 'static {
     }
     /// Returns the free bytes of `dir`'s file system if writes to preallocated space can still run
     /// out of space there, or `None` if preallocation is reliable.
+    #[expect(deprecated, reason = "existing implementations override the former name")]
+    fn free_bytes_if_unreservable(&self, dir: &Path) -> io::Result<Option<u64>> {
+        self.room(dir)
+    }
+    /// Former name of [`Self::free_bytes_if_unreservable`], which calls this by default.
+    #[deprecated(note = "renamed to `free_bytes_if_unreservable`")]
     fn room(&self, _dir: &Path) -> io::Result<Option<u64>> {
         Ok(None)
     }
     /// Returns the size and free space of `dir`'s file system, if known. For reporting only: base
-    /// decisions on [`Self::room`].
+    /// decisions on [`Self::free_bytes_if_unreservable`].
     fn space(&self, _dir: &Path) -> io::Result<Option<DiskSpace>> {
         Ok(None)
     }
     /// Returns whether a journal still refers to `path` or a path below it. Renaming or reusing
     /// such a path must first wait for a sync.
+    #[expect(deprecated, reason = "existing implementations override the former name")]
+    fn is_path_journaled(&self, path: &Path) -> bool {
+        self.is_name_kept(path)
+    }
+    /// Former name of [`Self::is_path_journaled`], which calls this by default.
+    #[deprecated(note = "renamed to `is_path_journaled`")]
     fn is_name_kept(&self, _path: &Path) -> bool {
         false
     }

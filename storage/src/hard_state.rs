@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use crate::disk::{Disk, DiskFile};
 use crate::error::{IoContext, StorageError};
-use crate::log::Promised;
+use crate::log::DurablePosition;
 
 const FILE_NAMES: [&str; 2] = ["hard-state-a.journal", "hard-state-b.journal"];
 /// The file magic. Its last byte is the format version.
@@ -34,11 +34,11 @@ const RECORD_HEADER_BYTES: usize = 40;
 const STATE_BYTES: usize = 32;
 /// Initial size of both files.
 const FILE_BYTES_MIN: u64 = 1 << 20;
-/// A group's [`Promised`] is stored as a pseudo-state under its ID with this bit set, so older
-/// releases preserve it.
-const PROMISED_BIT: u64 = 1 << 62;
+/// A group's [`DurablePosition`] is stored as a pseudo-state under its ID with this bit set, so
+/// older releases preserve it.
+const DURABLE_POSITION_BIT: u64 = 1 << 62;
 /// A new live file is allocated at least this multiple of its snapshot's size.
-const ROOM_FACTOR: u64 = 4;
+const CAPACITY_FACTOR: u64 = 4;
 
 /// The state that Raft requires a replica to persist.
 #[derive(Clone, Copy, Default, Debug, PartialEq, Eq)]
@@ -53,23 +53,23 @@ pub struct HardState {
 
 /// A replica's commit index and durable log position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reached {
+pub struct ReplicaProgress {
     /// The commit index, as in [`HardState`].
     pub commit: u64,
     /// The last durable entry of the replica's log.
-    pub promised: Option<Promised>,
+    pub promised: Option<DurablePosition>,
 }
 
 /// Everything that the journal holds for a replica.
 #[derive(Clone, Copy, Default, Debug, PartialEq, Eq)]
-pub struct Saved {
+pub struct SavedState {
     /// The hard state, or `None` if the replica has never voted or seen a term.
     pub state: Option<HardState>,
     /// The last entry of the replica's log that is known to have been durable.
-    pub promised: Option<Promised>,
+    pub promised: Option<DurablePosition>,
 }
 
-impl From<Option<HardState>> for Saved {
+impl From<Option<HardState>> for SavedState {
     fn from(state: Option<HardState>) -> Self {
         Self { state, promised: None }
     }
@@ -117,14 +117,14 @@ impl JournalSyncPoint {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum RecordKind {
     /// The states of all groups.
     Snapshot = 1,
     Put = 2,
     Remove = 3,
 }
 
-impl Kind {
+impl RecordKind {
     fn from_byte(byte: u8) -> Option<Self> {
         [Self::Snapshot, Self::Put, Self::Remove].into_iter().find(|kind| *kind as u8 == byte)
     }
@@ -157,7 +157,7 @@ impl HardStateJournal {
         let is_new = matches!(generations[..], [0, 0] | [1, 0] | [1, 2]);
         let newest = match (generations[live], generations[1 - live]) {
             // New, or creation was interrupted: no state was ever written.
-            _ if is_new => Loaded::default(),
+            _ if is_new => ReplayResult::default(),
             // Creation writes both files, so a blank one was wiped.
             (_, 0) => {
                 let path = dir.join(FILE_NAMES[1 - live]);
@@ -185,7 +185,7 @@ impl HardStateJournal {
         while journal.generation < 3 {
             journal.compact()?;
         }
-        let states = journal.states.iter().filter(|(group, _)| *group & PROMISED_BIT == 0);
+        let states = journal.states.iter().filter(|(group, _)| *group & DURABLE_POSITION_BIT == 0);
         let states = states.map(|(group, state)| (*group, *state)).collect();
         Ok((journal, states))
     }
@@ -196,7 +196,7 @@ impl HardStateJournal {
         if states.is_empty() {
             return Ok(());
         }
-        self.write(Kind::Put, states)?;
+        self.write(RecordKind::Put, states)?;
         self.states.extend(states.iter().copied());
         Ok(())
     }
@@ -204,9 +204,12 @@ impl HardStateJournal {
     /// Records the groups' commit indexes and durable log positions where they have advanced; not
     /// yet durable. Terms and votes are unchanged. Groups without a hard state are skipped: they
     /// have acknowledged nothing, or were removed.
-    pub fn note(&mut self, reached: &[(u64, Reached)]) -> Result<(), StorageError> {
+    pub fn record_progress(
+        &mut self,
+        progress: &[(u64, ReplicaProgress)],
+    ) -> Result<(), StorageError> {
         let mut updates = Vec::new();
-        for (group, Reached { commit, promised }) in reached {
+        for (group, ReplicaProgress { commit, promised }) in progress {
             let Some(state) = self.get(*group) else { continue };
             if *commit > state.commit {
                 updates.push((*group, HardState { commit: *commit, ..state }));
@@ -215,20 +218,27 @@ impl HardStateJournal {
                 && self.saved(*group).promised.is_none_or(|known| known < *promised)
             {
                 let (term, commit) = (promised.sequence, promised.index);
-                updates.push((*group | PROMISED_BIT, HardState { term, vote: 0, commit }));
+                updates.push((*group | DURABLE_POSITION_BIT, HardState { term, vote: 0, commit }));
             }
         }
         self.put(&updates)
     }
 
+    /// Former name of [`Self::record_progress`].
+    #[deprecated(note = "renamed to `record_progress`")]
+    pub fn note(&mut self, progress: &[(u64, ReplicaProgress)]) -> Result<(), StorageError> {
+        self.record_progress(progress)
+    }
+
     /// Removes a group; not yet durable.
     pub fn remove(&mut self, group: u64) -> Result<(), StorageError> {
-        let known = [group, group | PROMISED_BIT].map(|key| (key, HardState::default()));
-        if known.iter().all(|(key, _)| !self.states.contains_key(key)) {
+        let tombstones =
+            [group, group | DURABLE_POSITION_BIT].map(|key| (key, HardState::default()));
+        if tombstones.iter().all(|(key, _)| !self.states.contains_key(key)) {
             return Ok(());
         }
-        self.write(Kind::Remove, &known)?;
-        for (key, _) in known {
+        self.write(RecordKind::Remove, &tombstones)?;
+        for (key, _) in tombstones {
             self.states.remove(&key);
         }
         Ok(())
@@ -240,10 +250,11 @@ impl HardStateJournal {
     }
 
     /// Returns a group's latest hard state and log position, durable or not.
-    pub fn saved(&self, group: u64) -> Saved {
-        let promised = self.get(group | PROMISED_BIT);
-        let promised = promised.map(|it| Promised { sequence: it.term, index: it.commit });
-        Saved { state: self.get(group), promised }
+    pub fn saved(&self, group: u64) -> SavedState {
+        let promised = self.get(group | DURABLE_POSITION_BIT);
+        let promised =
+            promised.map(|stored| DurablePosition { sequence: stored.term, index: stored.commit });
+        SavedState { state: self.get(group), promised }
     }
 
     /// Returns a handle for syncing all states written so far.
@@ -255,7 +266,7 @@ impl HardStateJournal {
         }
     }
 
-    fn write(&mut self, kind: Kind, states: &[(u64, HardState)]) -> Result<(), StorageError> {
+    fn write(&mut self, kind: RecordKind, states: &[(u64, HardState)]) -> Result<(), StorageError> {
         let bytes = (RECORD_HEADER_BYTES + states.len() * STATE_BYTES) as u64;
         if self.must_compact || self.position + bytes > self.files[self.live].len() {
             self.compact()?;
@@ -276,7 +287,7 @@ impl HardStateJournal {
         Ok(())
     }
 
-    fn record(&self, kind: Kind, states: &[(u64, HardState)], sequence: u64) -> Vec<u8> {
+    fn record(&self, kind: RecordKind, states: &[(u64, HardState)], sequence: u64) -> Vec<u8> {
         let durable = self.durable_sequence.load(Ordering::Acquire);
         encode_record(kind, states, self.generation, sequence, durable)
     }
@@ -289,10 +300,10 @@ impl HardStateJournal {
         let states: Vec<(u64, HardState)> = self.states.iter().map(|(g, s)| (*g, *s)).collect();
         let generation = self.generation + 1;
         let sequence = self.sequence + 1;
-        let record = encode_record(Kind::Snapshot, &states, generation, sequence, 0);
+        let record = encode_record(RecordKind::Snapshot, &states, generation, sequence, 0);
         let position = HEADER_BYTES + record.len() as u64;
-        let room = HEADER_BYTES + record.len() as u64 * ROOM_FACTOR;
-        file.allocate(room.max(FILE_BYTES_MIN)).io_context("allocate space in", &path)?;
+        let capacity = HEADER_BYTES + record.len() as u64 * CAPACITY_FACTOR;
+        file.allocate(capacity.max(FILE_BYTES_MIN)).io_context("allocate space in", &path)?;
         // Advance the generation and sequence before writing, so that the data of a failed attempt
         // cannot be mistaken for that of the next.
         self.generation = generation;
@@ -343,15 +354,15 @@ fn read_generation(file: &dyn DiskFile, path: &Path) -> Result<u64, StorageError
             version_max: VERSION.into(),
         });
     }
-    let possible = (1..=NUMBER_MAX).contains(&generation);
-    if !possible || bytes[..] != encode_header(generation) {
+    let is_in_range = (1..=NUMBER_MAX).contains(&generation);
+    if !is_in_range || bytes[..] != encode_header(generation) {
         return Err(StorageError::corrupt(path, 0, "damaged journal header"));
     }
     Ok(generation)
 }
 
 fn encode_record(
-    kind: Kind,
+    kind: RecordKind,
     states: &[(u64, HardState)],
     generation: u64,
     sequence: u64,
@@ -387,7 +398,7 @@ fn record_checksum(record: &[u8]) -> u32 {
 
 /// A decoded record.
 struct Record {
-    kind: Kind,
+    kind: RecordKind,
     sequence: u64,
     durable_sequence: u64,
     states: Vec<(u64, HardState)>,
@@ -399,7 +410,7 @@ fn decode_record(bytes: &[u8], generation: u64) -> Option<Record> {
     if u32_at(header, 0) != RECORD_MAGIC || u64_at(header, 8) != generation {
         return None;
     }
-    let kind = Kind::from_byte(header[4])?;
+    let kind = RecordKind::from_byte(header[4])?;
     let count = usize::try_from(u32_at(header, 32)).ok()?;
     let len = count.checked_mul(STATE_BYTES)?.checked_add(RECORD_HEADER_BYTES)?;
     let record = bytes.get(..len)?;
@@ -424,33 +435,33 @@ fn decode_record(bytes: &[u8], generation: u64) -> Option<Record> {
 
 /// The result of replaying a file.
 #[derive(Default)]
-struct Loaded {
+struct ReplayResult {
     sequence: u64,
     states: BTreeMap<u64, HardState>,
 }
 
-fn load(file: &dyn DiskFile, path: &Path, generation: u64) -> Result<Loaded, StorageError> {
+fn load(file: &dyn DiskFile, path: &Path, generation: u64) -> Result<ReplayResult, StorageError> {
     let len =
         usize::try_from(file.len()).map_err(|_| StorageError::corrupt(path, 0, "too large"))?;
     let bytes: Bytes = file.read(0, len).io_context("read", path)?;
     let mut at = 24;
     // The snapshot was synced before the header was written, so it cannot be torn.
     let snapshot = decode_record(&bytes[at..], generation)
-        .filter(|record| record.kind == Kind::Snapshot)
+        .filter(|record| record.kind == RecordKind::Snapshot)
         .ok_or_else(|| StorageError::corrupt(path, 0, "damaged snapshot of hard states"))?;
-    let mut loaded = Loaded { sequence: snapshot.sequence, states: BTreeMap::new() };
+    let mut loaded = ReplayResult { sequence: snapshot.sequence, states: BTreeMap::new() };
     loaded.states.extend(snapshot.states);
     at += snapshot.bytes;
-    while let Some(record) = decode_record(&bytes[at..], generation)
-        .filter(|record| record.sequence == loaded.sequence + 1 && record.kind != Kind::Snapshot)
-    {
+    while let Some(record) = decode_record(&bytes[at..], generation).filter(|record| {
+        record.sequence == loaded.sequence + 1 && record.kind != RecordKind::Snapshot
+    }) {
         loaded.sequence = record.sequence;
         at += record.bytes;
         match record.kind {
-            Kind::Remove => record.states.iter().for_each(|(group, _)| {
+            RecordKind::Remove => record.states.iter().for_each(|(group, _)| {
                 loaded.states.remove(group);
             }),
-            Kind::Put | Kind::Snapshot => loaded.states.extend(record.states),
+            RecordKind::Put | RecordKind::Snapshot => loaded.states.extend(record.states),
         }
     }
     // Unsynced records can reach the disk in any order. The gap is corruption only if a later

@@ -135,10 +135,10 @@ mod tests {
         disk.create_dir_all(dir).unwrap();
         disk.sync_dir(Path::new("")).unwrap();
         assert_eq!(Identity::load(&disk, dir).unwrap(), None);
-        let unfounded =
+        let unassigned =
             Identity { cluster_id: String::new(), node_id: 0, boot_counter: 1, ..identity() };
-        unfounded.store(&disk, dir).unwrap();
-        assert_eq!(Identity::load(&disk, dir).unwrap(), Some(unfounded));
+        unassigned.store(&disk, dir).unwrap();
+        assert_eq!(Identity::load(&disk, dir).unwrap(), Some(unassigned));
         identity().store(&disk, dir).unwrap();
         disk.crash();
         assert_eq!(Identity::load(&disk, dir).unwrap(), Some(identity()));

@@ -23,18 +23,18 @@ pub use disk::{
     Disk, DiskFile, DiskSpace, InUse, JournaledDisk, RealDisk, SimDisk, SimOp, UnsyncedDisk,
 };
 pub use error::StorageError;
-pub use hard_state::{HardState, HardStateJournal, JournalSyncPoint, Reached, Saved};
+pub use hard_state::{HardState, HardStateJournal, JournalSyncPoint, ReplicaProgress, SavedState};
 pub use identity::{DirLock, Identity};
 pub use log::{
     Compacted, CompactedManifest, CompactedReader, CompactedReceiver, CompactedSegment,
-    CompactedWriter, Dropped, DurableFloor, EntryMeta, Epoch, Finding, Gap, Log, LogOptions,
-    LogReader, LogStart, NewStart, OpenSealed, Origin, Promised, RecoveryReport, RecycledFiles,
-    Repair, ScrubStep, SegmentInfo, StagedCompaction, StagedStart, StoredEntry, SyncPoint,
-    SyncedTree, Wanted, sync_group,
+    CompactedWriter, DroppedSegments, DurableFloor, DurablePosition, EntryMeta, Epoch, FileRange,
+    Finding, Gap, Log, LogOptions, LogReader, LogStart, NewStart, OpenSealed, Origin,
+    RecoveryReport, RecycledFiles, Repair, ScrubStep, SegmentInfo, StagedCompaction, StagedStart,
+    StoredEntry, SyncPoint, SyncedTree, sync_group,
 };
 pub use mapping::exit_on_read_fault;
 pub use reserve::DiskReserve;
-pub use small_file::{Newest, StagedFile, StagedNewest, read_small_file, write_small_file};
+pub use small_file::{LatestVersion, StagedFile, StagedVersion, read_small_file, write_small_file};
 
 /// Former name of [`SyncedTree`].
 #[deprecated(note = "renamed to SyncedTree")]
@@ -42,3 +42,31 @@ pub type Settled = SyncedTree;
 /// Former name of [`RecycledFiles`].
 #[deprecated(note = "renamed to RecycledFiles")]
 pub type SparePool = RecycledFiles;
+
+/// Former name of [`DurablePosition`].
+#[deprecated(note = "renamed to `DurablePosition`")]
+pub type Promised = DurablePosition;
+
+/// Former name of [`ReplicaProgress`].
+#[deprecated(note = "renamed to `ReplicaProgress`")]
+pub type Reached = ReplicaProgress;
+
+/// Former name of [`SavedState`].
+#[deprecated(note = "renamed to `SavedState`")]
+pub type Saved = SavedState;
+
+/// Former name of [`LatestVersion`].
+#[deprecated(note = "renamed to `LatestVersion`")]
+pub type Newest = LatestVersion;
+
+/// Former name of [`StagedVersion`].
+#[deprecated(note = "renamed to `StagedVersion`")]
+pub type StagedNewest<'a> = StagedVersion<'a>;
+
+/// Former name of [`FileRange`].
+#[deprecated(note = "renamed to `FileRange`")]
+pub type Wanted = FileRange;
+
+/// Former name of [`DroppedSegments`].
+#[deprecated(note = "renamed to `DroppedSegments`")]
+pub type Dropped = DroppedSegments;

@@ -35,19 +35,20 @@ use std::sync::Arc;
 
 pub use compacted::{
     Compacted, CompactedManifest, CompactedReader, CompactedReceiver, CompactedSegment,
-    CompactedWriter, StagedCompaction, Wanted,
+    CompactedWriter, FileRange, StagedCompaction,
 };
 pub(crate) use frame::mix;
 pub use open_sealed::OpenSealed;
 pub use options::LogOptions;
-pub use prefix::{Dropped, NewStart, StagedStart};
+pub use prefix::{DroppedSegments, NewStart, StagedStart};
 pub use reader::LogReader;
 pub use repair::{Gap, Origin, Repair};
 pub use scrub::{Finding, ScrubStep};
 pub use spare::RecycledFiles;
 pub use sync::{SyncPoint, SyncedTree, sync_group};
 pub use types::{
-    DurableFloor, EntryMeta, Epoch, LogStart, Promised, RecoveryReport, SegmentInfo, StoredEntry,
+    DurableFloor, DurablePosition, EntryMeta, Epoch, LogStart, RecoveryReport, SegmentInfo,
+    StoredEntry,
 };
 
 use crate::disk::{Disk, DiskFile};
@@ -141,21 +142,40 @@ impl Log {
         recovery::open(disk, dir, options, durable_floor.into(), false)
     }
 
-    /// Like `open`, but skips directory syncs if `settled` covers `dir`. Use it to open many logs.
+    /// Like `open`, but skips directory syncs if `synced_tree` covers `dir`. Use it to open many
+    /// logs.
+    pub fn open_after_tree_sync(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        options: LogOptions,
+        durable_floor: impl Into<DurableFloor>,
+        synced_tree: &SyncedTree,
+    ) -> Result<(Self, RecoveryReport), StorageError> {
+        recovery::open(disk, dir, options, durable_floor.into(), synced_tree.covers(dir))
+    }
+
+    /// Former name of [`Self::open_after_tree_sync`].
+    #[deprecated(note = "renamed to `open_after_tree_sync`")]
     pub fn open_settled(
         disk: Arc<dyn Disk>,
         dir: &Path,
         options: LogOptions,
         durable_floor: impl Into<DurableFloor>,
-        settled: &SyncedTree,
+        synced_tree: &SyncedTree,
     ) -> Result<(Self, RecoveryReport), StorageError> {
-        recovery::open(disk, dir, options, durable_floor.into(), settled.covers(dir))
+        Self::open_after_tree_sync(disk, dir, options, durable_floor, synced_tree)
     }
 
     /// Returns the end of the log in `dir` without modifying anything, not even a torn tail. Fails
     /// in the same cases as `open`.
+    pub fn peek_end(disk: &dyn Disk, dir: &Path) -> Result<LogStart, StorageError> {
+        recovery::peek_end(disk, dir)
+    }
+
+    /// Former name of [`Self::peek_end`].
+    #[deprecated(note = "renamed to `peek_end`")]
     pub fn look(disk: &dyn Disk, dir: &Path) -> Result<LogStart, StorageError> {
-        recovery::look(disk, dir)
+        Self::peek_end(disk, dir)
     }
 
     /// Builds a log from segments that are all durable.
@@ -200,7 +220,7 @@ impl Log {
 
     /// Like `append`, but uses the payload's known CRC-32C instead of computing a checksum. The
     /// value is not verified: a wrong one makes the entry corrupt.
-    pub fn append_summed(
+    pub fn append_with_checksum(
         &mut self,
         meta: &EntryMeta,
         payload: &[&[u8]],
@@ -209,11 +229,22 @@ impl Log {
         self.append_with(meta, payload, || PayloadChecksum::Crc32c(crc32c))
     }
 
+    /// Former name of [`Self::append_with_checksum`].
+    #[deprecated(note = "renamed to `append_with_checksum`")]
+    pub fn append_summed(
+        &mut self,
+        meta: &EntryMeta,
+        payload: &[&[u8]],
+        crc32c: u32,
+    ) -> Result<u64, StorageError> {
+        self.append_with_checksum(meta, payload, crc32c)
+    }
+
     fn append_with(
         &mut self,
         meta: &EntryMeta,
         payload: &[&[u8]],
-        sum: impl FnOnce() -> PayloadChecksum,
+        checksum: impl FnOnce() -> PayloadChecksum,
     ) -> Result<u64, StorageError> {
         let payload_len = self.check_append(meta, payload)?;
         if self.will_roll(payload_len as usize) {
@@ -229,7 +260,7 @@ impl Log {
             meta: *meta,
             base_offset,
             payload_len,
-            payload_sum: sum(),
+            payload_sum: checksum(),
             durable_index: self.durable_index,
         };
         let position = self.active.position;
@@ -242,7 +273,7 @@ impl Log {
                 base_offset,
                 max_timestamp_before_ms: last_max_timestamp,
             };
-            points.write().note(self.options.index_interval_bytes, position, point);
+            points.write().add_if_due(self.options.index_interval_bytes, position, point);
         }
         self.active.position = end;
         if meta.offset_span > 0 {
@@ -334,7 +365,7 @@ impl Log {
             // A failed write may have left a complete frame, which recovery would accept, so the
             // next segment must be durable immediately, as after a truncation. That also replaces
             // an empty active segment, which must not be sealed.
-            return self.cut_and_restart(self.last_index() + 1);
+            return self.truncate_and_roll(self.last_index() + 1);
         }
         let start = self.end();
         let active = match self.create_segment(start, false) {
@@ -386,8 +417,14 @@ impl Log {
     }
 
     /// Index of the first entry in the active segment, or of the next one if it is empty.
-    pub fn active_since(&self) -> u64 {
+    pub fn active_first_index(&self) -> u64 {
         self.shared.state.read().segments.back().map_or(0, |active| active.info.first_index)
+    }
+
+    /// Former name of [`Self::active_first_index`].
+    #[deprecated(note = "renamed to `active_first_index`")]
+    pub fn active_since(&self) -> u64 {
+        self.active_first_index()
     }
 
     /// Append time of the first record in the active segment; `None` if it holds none.
@@ -408,10 +445,10 @@ impl Log {
         if from_index == next && !self.interrupted {
             return Ok(());
         }
-        self.cut_and_restart(from_index)
+        self.truncate_and_roll(from_index)
     }
 
-    fn cut_and_restart(&mut self, from: u64) -> Result<(), StorageError> {
+    fn truncate_and_roll(&mut self, from: u64) -> Result<(), StorageError> {
         let cut = self.scan_before(from)?;
         let start = match &cut {
             Some((scan, _)) => LogStart {
@@ -424,21 +461,21 @@ impl Log {
         // The new segment's header will record the kept entries as durable, so sync them first.
         self.sync_before(from)?;
         let active = self.create_durable_segment(start, cut.is_none())?;
-        let gone = {
+        let removed = {
             let mut state = self.shared.state.write();
-            let gone = state.cut_suffix(from, cut.as_ref().map(|(scan, _)| scan.info));
+            let removed = state.cut_suffix(from, cut.as_ref().map(|(scan, _)| scan.info));
             state.push_segment(Arc::clone(&active.segment), &Scan::empty(start));
-            gone
+            removed
         };
         self.begin_generation(active, from - 1);
         if let Some((scan, entry)) = cut {
             if let Some(points) = entry.segment.points() {
                 points.write().cut(scan.info.bytes);
             }
-            self.shared.note_open_sealed(&entry.segment);
+            self.shared.register_open_sealed(&entry.segment);
             self.write_index(&entry.segment, &scan);
         }
-        self.shared.remove_files(&gone);
+        self.shared.remove_files(&removed);
         Ok(())
     }
 
@@ -513,11 +550,11 @@ impl Log {
     pub fn reset(&mut self, start: LogStart) -> Result<(), StorageError> {
         let start = LogStart { first_index: start.first_index.max(1), ..start };
         let active = self.create_durable_segment(start, true)?;
-        let gone = {
+        let removed = {
             let mut state = self.shared.state.write();
-            let gone = std::mem::replace(&mut *state, State::new(start)).segments;
+            let removed = std::mem::replace(&mut *state, State::new(start)).segments;
             state.push_segment(Arc::clone(&active.segment), &Scan::empty(start));
-            Vec::from(gone)
+            Vec::from(removed)
         };
         self.begin_generation(active, start.first_index - 1);
         // If the new header were corrupted, old files that reappear after a crash would be mistaken
@@ -525,7 +562,7 @@ impl Log {
         // header already makes recovery ignore those files.
         let start = self.shared.stage_start(&self.dir, self.active.segment.header.sequence);
         let _ = start.and_then(|start| start.store(&*self.shared.disk));
-        self.shared.remove_files(&gone);
+        self.shared.remove_files(&removed);
         Ok(())
     }
 
@@ -571,7 +608,7 @@ impl Log {
             let scan = {
                 let state = self.shared.state.read();
                 let at = state.segments.iter().rposition(|e| e.segment.header.sequence == sequence);
-                at.and_then(|at| state.segments.get(at)).map(|entry| scan_of(&state, entry))
+                at.and_then(|at| state.segments.get(at)).map(|entry| scan_from_state(&state, entry))
             };
             let Some(scan) = scan else {
                 self.sealed_unsynced.pop_front();
@@ -585,7 +622,7 @@ impl Log {
                 self.write_index(segment, &Scan { points, ..scan });
             }
             // The segment is durable, so its file may now be closed.
-            self.shared.note_open_sealed(segment);
+            self.shared.register_open_sealed(segment);
             self.sealed_unsynced.pop_front();
         }
         self.summarize_if_due();
@@ -601,7 +638,7 @@ impl Log {
         }
         let sealed = state.segments.iter().take(durable).map(|entry| SegmentSummary {
             header: entry.segment.header,
-            scan: scan_of(&state, entry),
+            scan: scan_from_state(&state, entry),
         });
         let _ = summary::write(&*self.shared.disk, &self.dir, sealed);
         // Advance even after a failure, to avoid retrying on every roll.
@@ -637,11 +674,17 @@ impl Log {
 
     /// Returns the durable position, to be stored outside the log so that `open` can detect lost
     /// entries. Returns `None` if there is no durable entry.
-    pub fn promised(&self) -> Option<Promised> {
+    pub fn durable_position(&self) -> Option<DurablePosition> {
         let (state, index) = (self.shared.state.read(), self.durable_index);
         let segments = state.segments.partition_point(|entry| entry.info.first_index <= index);
-        let holder = state.segments.get(segments.checked_sub(1)?)?;
-        Some(Promised { sequence: holder.segment.header.sequence, index })
+        let entry_segment = state.segments.get(segments.checked_sub(1)?)?;
+        Some(DurablePosition { sequence: entry_segment.segment.header.sequence, index })
+    }
+
+    /// Former name of [`Self::durable_position`].
+    #[deprecated(note = "renamed to `durable_position`")]
+    pub fn promised(&self) -> Option<DurablePosition> {
+        self.durable_position()
     }
 
     /// Returns the index of the first retained entry.
@@ -699,7 +742,7 @@ impl Log {
 }
 
 /// Builds a segment's `Scan`, without the sparse index, from the in-memory state.
-fn scan_of(state: &State, entry: &SegmentEntry) -> Scan {
+fn scan_from_state(state: &State, entry: &SegmentEntry) -> Scan {
     let info = entry.info;
     let last_term = state.term(info.end_index - 1).unwrap_or(info.start.prev_term);
     let epochs = epochs_within(&state.epochs, &info);
@@ -708,9 +751,9 @@ fn scan_of(state: &State, entry: &SegmentEntry) -> Scan {
 
 /// Returns the epochs that overlap a segment, clamped to its start.
 fn epochs_within(epochs: &[Epoch], info: &SegmentInfo) -> Vec<Epoch> {
-    let begun = epochs.partition_point(|epoch| epoch.first_index <= info.first_index);
-    let ended = epochs.partition_point(|epoch| epoch.first_index < info.end_index);
-    epochs[begun.saturating_sub(1)..ended]
+    let first_after_start = epochs.partition_point(|epoch| epoch.first_index <= info.first_index);
+    let end = epochs.partition_point(|epoch| epoch.first_index < info.end_index);
+    epochs[first_after_start.saturating_sub(1)..end]
         .iter()
         .map(|epoch| Epoch {
             first_index: epoch.first_index.max(info.first_index),

@@ -104,7 +104,7 @@ extern "C" fn on_bus_error(
     // SAFETY: with `SA_SIGINFO` the kernel passes a valid pointer, and SIGBUS comes with an
     // address.
     let address = unsafe { (*info).si_addr() } as usize;
-    let mut line = Line { bytes: [0; MAPS_LINE_BYTES_MAX], len: 0 };
+    let mut line = MapsLine { bytes: [0; MAPS_LINE_BYTES_MAX], len: 0 };
     let file = line.find_path(address).unwrap_or(b"a mapped file");
     let parts: [&[u8]; 4] = [
         b"broker: cannot read a page of ",
@@ -121,12 +121,12 @@ extern "C" fn on_bus_error(
 }
 
 /// A buffer for one line of `/proc/self/maps`. Longer lines are truncated.
-struct Line {
+struct MapsLine {
     bytes: [u8; MAPS_LINE_BYTES_MAX],
     len: usize,
 }
 
-impl Line {
+impl MapsLine {
     /// Returns the name of the file that is mapped at `address`.
     fn find_path(&mut self, address: usize) -> Option<&[u8]> {
         use rustix::fs::{Mode, OFlags};
@@ -136,15 +136,19 @@ impl Line {
             let count = rustix::io::read(&maps, &mut chunk).ok().filter(|count| *count > 0)?;
             for byte in chunk.iter().take(count) {
                 if *byte != b'\n' {
-                    if let Some(place) = self.bytes.get_mut(self.len) {
-                        *place = *byte;
+                    if let Some(slot) = self.bytes.get_mut(self.len) {
+                        *slot = *byte;
                         self.len += 1;
                     }
                     continue;
                 }
                 let len = std::mem::take(&mut self.len);
-                if self.bytes.get(..len).is_some_and(|line| name_at(line, address).is_some()) {
-                    return name_at(self.bytes.get(..len)?, address);
+                if self
+                    .bytes
+                    .get(..len)
+                    .is_some_and(|line| path_if_in_range(line, address).is_some())
+                {
+                    return path_if_in_range(self.bytes.get(..len)?, address);
                 }
             }
         }
@@ -153,15 +157,15 @@ impl Line {
 
 /// Returns the path from a line of `/proc/self/maps` (`7f00-7f10 r--s 00000000 08:01 42 /path`) if
 /// its range contains `address`.
-fn name_at(line: &[u8], address: usize) -> Option<&[u8]> {
+fn path_if_in_range(line: &[u8], address: usize) -> Option<&[u8]> {
     let mut words = line.splitn(6, |byte| *byte == b' ');
-    let mut ends = words.next()?.split(|byte| *byte == b'-').map(hexadecimal);
+    let mut ends = words.next()?.split(|byte| *byte == b'-').map(parse_hex);
     let (begin, end) = (ends.next()??, ends.next()??);
     let name = words.nth(4)?.trim_ascii();
     ((begin..end).contains(&address) && !name.is_empty()).then_some(name)
 }
 
-fn hexadecimal(digits: &[u8]) -> Option<usize> {
+fn parse_hex(digits: &[u8]) -> Option<usize> {
     digits.iter().try_fold(0_usize, |number, digit| {
         let digit = char::from(*digit).to_digit(16)? as usize;
         number.checked_mul(16)?.checked_add(digit)
@@ -175,12 +179,15 @@ mod tests {
     #[test]
     fn maps_line_matches_only_its_address_range() {
         let line = b"7f001000-7f003000 r--s 00000000 08:01 42           /data/a segment.log";
-        assert_eq!(name_at(line, 0x7f00_1000), Some(&b"/data/a segment.log"[..]));
-        assert_eq!(name_at(line, 0x7f00_2fff), Some(&b"/data/a segment.log"[..]));
-        assert_eq!(name_at(line, 0x7f00_3000), None);
-        assert_eq!(name_at(b"7f001000-7f003000 rw-p 00000000 00:00 0 ", 0x7f00_1000), None);
-        assert_eq!(name_at(b"nonsense", 1), None);
-        assert_eq!(name_at(b"1-ffffffffffffffffff r--s 0 0 0 /x", 1), None);
+        assert_eq!(path_if_in_range(line, 0x7f00_1000), Some(&b"/data/a segment.log"[..]));
+        assert_eq!(path_if_in_range(line, 0x7f00_2fff), Some(&b"/data/a segment.log"[..]));
+        assert_eq!(path_if_in_range(line, 0x7f00_3000), None);
+        assert_eq!(
+            path_if_in_range(b"7f001000-7f003000 rw-p 00000000 00:00 0 ", 0x7f00_1000),
+            None
+        );
+        assert_eq!(path_if_in_range(b"nonsense", 1), None);
+        assert_eq!(path_if_in_range(b"1-ffffffffffffffffff r--s 0 0 0 /x", 1), None);
     }
 
     #[test]
@@ -190,7 +197,7 @@ mod tests {
         std::fs::write(&path, [7; 8192]).unwrap();
         let mapping = Mapping::new(&File::open(&path).unwrap(), 8192).unwrap();
         let slice = mapping.slice(5000, 100);
-        let mut line = Line { bytes: [0; MAPS_LINE_BYTES_MAX], len: 0 };
+        let mut line = MapsLine { bytes: [0; MAPS_LINE_BYTES_MAX], len: 0 };
         let found = line.find_path(slice.as_ptr() as usize).unwrap();
         assert_eq!(found, path.as_os_str().as_encoded_bytes());
     }

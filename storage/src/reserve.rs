@@ -15,7 +15,7 @@ use crate::error::{IoContext, StorageError};
 
 const FILE_NAME: &str = "reserve";
 /// The free space (one segment) required on top of the reserve if preallocation is unreliable.
-const ROOM_MIN: u64 = 64 << 20;
+const HEADROOM_BYTES: u64 = 64 << 20;
 
 /// A node's reserve of disk space, shared by all writers.
 #[derive(Debug)]
@@ -24,14 +24,14 @@ pub struct DiskReserve {
     path: PathBuf,
     bytes: u64,
     /// Whether free space is polled, because a file cannot reserve space on this file system.
-    is_watched: bool,
+    polls_free_space: bool,
     state: Mutex<ReserveState>,
-    requests: AtomicU64,
+    release_calls: AtomicU64,
 }
 
 #[derive(Debug)]
 struct ReserveState {
-    is_whole: bool,
+    is_intact: bool,
     /// Bytes drawn since the reserve was last full.
     drawn: u64,
 }
@@ -40,11 +40,14 @@ impl DiskReserve {
     /// Opens a reserve of `bytes` (0 for none) in `dir`, which must exist. If the disk is already
     /// full, the reserve starts empty.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, bytes: u64) -> Result<Self, StorageError> {
-        let state = Mutex::new(ReserveState { is_whole: bytes == 0, drawn: 0 });
-        let is_watched =
-            bytes > 0 && disk.room(dir).io_context("check the free space in", dir)?.is_some();
-        let (path, requests) = (dir.join(FILE_NAME), AtomicU64::new(0));
-        let reserve = Self { disk, path, bytes, is_watched, state, requests };
+        let state = Mutex::new(ReserveState { is_intact: bytes == 0, drawn: 0 });
+        let polls_free_space = bytes > 0
+            && disk
+                .free_bytes_if_unreservable(dir)
+                .io_context("check the free space in", dir)?
+                .is_some();
+        let (path, release_calls) = (dir.join(FILE_NAME), AtomicU64::new(0));
+        let reserve = Self { disk, path, bytes, polls_free_space, state, release_calls };
         match reserve.refill() {
             Err(error) if !error.is_disk_full() => Err(error),
             _ => Ok(reserve),
@@ -53,13 +56,25 @@ impl DiskReserve {
 
     /// Returns whether [`Self::refill`] must be called periodically even while the reserve is
     /// intact.
+    pub fn polls_free_space(&self) -> bool {
+        self.polls_free_space
+    }
+
+    /// Former name of [`Self::polls_free_space`].
+    #[deprecated(note = "renamed to `polls_free_space`")]
     pub fn is_watched(&self) -> bool {
-        self.is_watched
+        self.polls_free_space()
     }
 
     /// Returns whether the reserve is intact: false from its release until it is refilled.
+    pub fn is_intact(&self) -> bool {
+        self.state.lock().is_intact
+    }
+
+    /// Former name of [`Self::is_intact`].
+    #[deprecated(note = "renamed to `is_intact`")]
     pub fn is_whole(&self) -> bool {
-        self.state.lock().is_whole
+        self.is_intact()
     }
 
     /// Charges `bytes` of non-urgent writes to the reserve, and returns whether they are allowed.
@@ -75,43 +90,47 @@ impl DiskReserve {
 
     /// Returns the number of calls to [`Self::release`], which writers make when the disk is full.
     pub fn requests(&self) -> u64 {
-        self.requests.load(Ordering::Relaxed)
+        self.release_calls.load(Ordering::Relaxed)
     }
 
     /// Frees the reserved space. Returns false if there was none to free.
     pub fn release(&self) -> bool {
-        self.requests.fetch_add(1, Ordering::Relaxed);
+        self.release_calls.fetch_add(1, Ordering::Relaxed);
         let mut state = self.state.lock();
-        if !state.is_whole || self.bytes == 0 {
+        if !state.is_intact || self.bytes == 0 {
             return false;
         }
         // A file that cannot be removed is useless as a reserve, so mark it empty either way.
-        state.is_whole = false;
-        self.is_watched || self.disk.remove_file(&self.path).is_ok()
+        state.is_intact = false;
+        self.polls_free_space || self.disk.remove_file(&self.path).is_ok()
     }
 
     /// Reserves the space again after a release. Fails with a disk-full error while there is not
     /// enough.
     pub fn refill(&self) -> Result<(), StorageError> {
         let mut state = self.state.lock();
-        if self.is_watched {
+        if self.polls_free_space {
             let dir = self.path.parent().unwrap_or(&self.path);
-            let free = self.disk.room(dir).io_context("check the free space in", dir)?;
-            state.is_whole = free.is_none_or(|free| free >= self.bytes.saturating_add(ROOM_MIN));
-            if !state.is_whole {
+            let free = self
+                .disk
+                .free_bytes_if_unreservable(dir)
+                .io_context("check the free space in", dir)?;
+            state.is_intact =
+                free.is_none_or(|free| free >= self.bytes.saturating_add(HEADROOM_BYTES));
+            if !state.is_intact {
                 let full: io::Result<()> = Err(io::ErrorKind::StorageFull.into());
                 return full.io_context("find free space in", dir);
             }
             state.drawn = 0;
             return Ok(());
         }
-        if state.is_whole {
+        if state.is_intact {
             return Ok(());
         }
         if self.disk.exists(&self.path) {
             let file = self.disk.open(&self.path, 0).io_context("open", &self.path)?;
             if file.len() == self.bytes {
-                *state = ReserveState { is_whole: true, drawn: 0 };
+                *state = ReserveState { is_intact: true, drawn: 0 };
                 return Ok(());
             }
             self.disk.remove_file(&self.path).io_context("remove", &self.path)?;
@@ -122,7 +141,7 @@ impl DiskReserve {
             let _ = self.disk.remove_file(&self.path);
             return Err(error).io_context("allocate space in", &self.path);
         }
-        *state = ReserveState { is_whole: true, drawn: 0 };
+        *state = ReserveState { is_intact: true, drawn: 0 };
         Ok(())
     }
 }
@@ -139,19 +158,19 @@ mod tests {
         disk.create_dir_all(dir).unwrap();
         disk.set_capacity(Some(3_000));
         let reserve = DiskReserve::open(Arc::new(disk.clone()), dir, 1_000).unwrap();
-        assert!(reserve.is_whole());
+        assert!(reserve.is_intact());
         let file = disk.create(&dir.join("data"), 0).unwrap();
         file.allocate(2_000).unwrap();
         file.allocate(2_500).unwrap_err();
         assert!(reserve.release() && !reserve.release());
         file.allocate(2_500).unwrap();
-        assert!(reserve.refill().unwrap_err().is_disk_full() && !reserve.is_whole());
+        assert!(reserve.refill().unwrap_err().is_disk_full() && !reserve.is_intact());
         // Reopening on the full disk succeeds with an empty reserve.
         let reserve = DiskReserve::open(Arc::new(disk.clone()), dir, 1_000).unwrap();
-        assert!(!reserve.is_whole() && !reserve.release());
+        assert!(!reserve.is_intact() && !reserve.release());
         disk.set_capacity(Some(5_000));
         reserve.refill().unwrap();
-        assert!(reserve.is_whole());
+        assert!(reserve.is_intact());
         assert_eq!(disk.used_bytes(), 3_500);
     }
 
@@ -160,19 +179,19 @@ mod tests {
         let disk = SimDisk::new(1);
         let dir = Path::new("data");
         disk.create_dir_all(dir).unwrap();
-        disk.set_keeps_space(false);
-        disk.set_capacity(Some(ROOM_MIN + 3_000));
+        disk.set_reliable_preallocation(false);
+        disk.set_capacity(Some(HEADROOM_BYTES + 3_000));
         let reserve = DiskReserve::open(Arc::new(disk.clone()), dir, 1_000).unwrap();
-        assert!(reserve.is_whole() && reserve.is_watched());
+        assert!(reserve.is_intact() && reserve.polls_free_space());
         let file = disk.create(&dir.join("data"), 0).unwrap();
         file.write_at(0, &[&[1; 2_000]]).unwrap();
         reserve.refill().unwrap();
         // Overwriting uses new space.
         file.write_at(0, &[&[2; 2_000]]).unwrap();
-        assert!(reserve.refill().unwrap_err().is_disk_full() && !reserve.is_whole());
+        assert!(reserve.refill().unwrap_err().is_disk_full() && !reserve.is_intact());
         disk.set_capacity(None);
         reserve.refill().unwrap();
-        assert!(reserve.is_whole());
+        assert!(reserve.is_intact());
     }
 
     #[test]
@@ -180,6 +199,6 @@ mod tests {
         let disk = SimDisk::new(1);
         disk.create_dir_all(Path::new("data")).unwrap();
         let reserve = DiskReserve::open(Arc::new(disk), Path::new("data"), 0).unwrap();
-        assert!(reserve.is_whole() && !reserve.release());
+        assert!(reserve.is_intact() && !reserve.release());
     }
 }

@@ -48,25 +48,31 @@ impl StagedFile {
         body: &[u8],
     ) -> Result<Self, StorageError> {
         let temporary = temporary_path(path);
-        let file = write_fresh(disk, &temporary, magic, version, body)?;
+        let file = write_new_file(disk, &temporary, magic, version, body)?;
         Ok(Self { file, temporary, path: path.to_path_buf() })
     }
 
-    /// Returns the file to sync before [`Self::place`]. The sync may be skipped if losing the file
-    /// is acceptable: [`read_small_file`] reports a torn file as corrupt.
+    /// Returns the file to sync before [`Self::rename_into_place`]. The sync may be skipped if
+    /// losing the file is acceptable: [`read_small_file`] reports a torn file as corrupt.
     pub fn file(&self) -> &Arc<dyn DiskFile> {
         &self.file
     }
 
     /// Renames the file into place. Durable once the directory is synced.
-    pub fn place(&self, disk: &dyn Disk) -> Result<(), StorageError> {
+    pub fn rename_into_place(&self, disk: &dyn Disk) -> Result<(), StorageError> {
         disk.rename(&self.temporary, &self.path).io_context("rename into place", &self.path)
+    }
+
+    /// Former name of [`Self::rename_into_place`].
+    #[deprecated(note = "renamed to `rename_into_place`")]
+    pub fn place(&self, disk: &dyn Disk) -> Result<(), StorageError> {
+        self.rename_into_place(disk)
     }
 
     /// Syncs the file, renames it into place and syncs the directory.
     fn store(&self, disk: &dyn Disk) -> Result<(), StorageError> {
         self.file.sync().io_context("sync", &self.temporary)?;
-        self.place(disk)?;
+        self.rename_into_place(disk)?;
         let dir = self.path.parent().unwrap_or_else(|| Path::new(""));
         disk.sync_dir(dir).io_context("sync directory", dir)
     }
@@ -75,55 +81,61 @@ impl StagedFile {
 /// The latest version that this process has stored in a small file. It keeps concurrent writers
 /// from replacing newer contents with older ones.
 #[derive(Debug, Default)]
-pub struct Newest(Mutex<u64>);
+pub struct LatestVersion(Mutex<u64>);
 
-impl Newest {
+impl LatestVersion {
     /// Calls `write` to stage version `number`, unless a newer one is stored. Other writers block
     /// until the result is dropped.
     pub fn stage(
         &self,
         number: u64,
         write: impl FnOnce() -> Result<StagedFile, StorageError>,
-    ) -> Result<StagedNewest<'_>, StorageError> {
+    ) -> Result<StagedVersion<'_>, StorageError> {
         let stored = self.0.lock();
         let file = (number >= *stored).then(write).transpose()?;
-        Ok(StagedNewest { stored, number, file })
+        Ok(StagedVersion { stored, number, file })
     }
 }
 
-/// A staged version of a small file, which holds the lock of its [`Newest`].
+/// A staged version of a small file, which holds the lock of its [`LatestVersion`].
 #[derive(Debug)]
-pub struct StagedNewest<'a> {
+pub struct StagedVersion<'a> {
     stored: MutexGuard<'a, u64>,
     number: u64,
     /// `None` if a newer version is already stored.
     file: Option<StagedFile>,
 }
 
-impl StagedNewest<'_> {
-    /// Returns the file to sync before [`Self::place`].
+impl StagedVersion<'_> {
+    /// Returns the file to sync before [`Self::rename_into_place`].
     pub fn file(&self) -> Option<&Arc<dyn DiskFile>> {
         self.file.as_ref().map(StagedFile::file)
     }
 
     /// Renames the file into place. Drop `self` only after the directory is synced, because other
     /// writers then assume that it is durable.
+    pub fn rename_into_place(&mut self, disk: &dyn Disk) -> Result<(), StorageError> {
+        self.commit_with(|file| file.rename_into_place(disk))
+    }
+
+    /// Former name of [`Self::rename_into_place`].
+    #[deprecated(note = "renamed to `rename_into_place`")]
     pub fn place(&mut self, disk: &dyn Disk) -> Result<(), StorageError> {
-        self.put(|file| file.place(disk))
+        self.rename_into_place(disk)
     }
 
     /// Syncs the file, renames it into place and syncs the directory. On success, this version or a
     /// newer one is durable.
     pub fn store(mut self, disk: &dyn Disk) -> Result<(), StorageError> {
-        self.put(|file| file.store(disk))
+        self.commit_with(|file| file.store(disk))
     }
 
-    fn put(
+    fn commit_with(
         &mut self,
-        put: impl FnOnce(&StagedFile) -> Result<(), StorageError>,
+        commit: impl FnOnce(&StagedFile) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         if let Some(file) = &self.file {
-            put(file)?;
+            commit(file)?;
             *self.stored = self.number;
         }
         Ok(())
@@ -132,17 +144,17 @@ impl StagedNewest<'_> {
 
 /// Writes a rebuildable file without syncing it. After a crash, `read_small_file` may find it
 /// missing or corrupt.
-pub(crate) fn write_small_file_lazily(
+pub(crate) fn write_small_file_unsynced(
     disk: &dyn Disk,
     path: &Path,
     magic: [u8; 8],
     version: u32,
     body: &[u8],
 ) -> Result<(), StorageError> {
-    write_fresh(disk, path, magic, version, body).map(drop)
+    write_new_file(disk, path, magic, version, body).map(drop)
 }
 
-fn write_fresh(
+fn write_new_file(
     disk: &dyn Disk,
     path: &Path,
     magic: [u8; 8],

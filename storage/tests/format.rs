@@ -91,7 +91,7 @@ fn sync(log: &mut Log) {
 
 #[test]
 #[ignore = "writes tests/fixtures/v2, which is never written again"]
-fn write_the_fixture() {
+fn write_v2_fixture() {
     let dir = fixture("v2");
     fs::create_dir_all(&dir).unwrap();
     let mut log = Log::create(disk(), &dir.join("log"), START, options()).unwrap();
@@ -138,7 +138,7 @@ fn groups_payload(index: u64) -> Vec<u8> {
 
 #[test]
 #[ignore = "writes tests/fixtures/v1-groups, which is never written again"]
-fn write_the_groups() {
+fn write_v1_groups_fixture() {
     let dir = fixture("v1-groups");
     for group in ["1", "2"] {
         fs::create_dir_all(dir.join(group)).unwrap();
@@ -207,11 +207,11 @@ fn trim(path: &Path) {
 }
 
 /// Copies the `v1` fixture, because opening a log modifies its files.
-fn copy() -> tempfile::TempDir {
-    copy_of("v1")
+fn copy_v1_fixture() -> tempfile::TempDir {
+    copy_fixture("v1")
 }
 
-fn copy_of(name: &str) -> tempfile::TempDir {
+fn copy_fixture(name: &str) -> tempfile::TempDir {
     let to = tempfile::tempdir().unwrap();
     copy_dir(&fixture(name), to.path());
     to
@@ -249,7 +249,7 @@ fn v2_log_opens_with_its_entries() {
 }
 
 fn check_log_fixture(name: &str) {
-    let dir = copy_of(name);
+    let dir = copy_fixture(name);
     for round in 0..2 {
         let (mut log, report) = Log::open(disk(), &dir.path().join("log"), options(), 70).unwrap();
         assert_eq!((report.cut_from, report.index_files_rebuilt), (None, 0), "{report:?}");
@@ -278,7 +278,7 @@ fn check_log_fixture(name: &str) {
 
 #[test]
 fn v1_groups_recover_entries_that_are_only_in_the_journal() {
-    let dir = copy_of("v1-groups");
+    let dir = copy_fixture("v1-groups");
     for _ in 0..2 {
         let disk: Arc<dyn Disk> = Arc::new(JournaledDisk::open(disk(), dir.path()).unwrap());
         let part = Compacted::open(Arc::clone(&disk), &dir.path().join("1"), OpenSealed::default());
@@ -313,7 +313,7 @@ fn v1_groups_recover_entries_that_are_only_in_the_journal() {
 
 #[test]
 fn v1_hard_states_identity_and_small_file_open() {
-    let dir = copy();
+    let dir = copy_v1_fixture();
     for _ in 0..2 {
         let (_, states) = HardStateJournal::open(disk(), dir.path()).unwrap();
         assert_eq!(states, hard_states());
@@ -341,7 +341,12 @@ fn rewrite(path: &Path, at: usize, value: u8, covered_from: usize, crc_at: usize
 }
 
 #[track_caller]
-fn refused<T>(result: Result<T, StorageError>, path: &Path, found: u32, newest: u32) {
+fn assert_unsupported_version<T>(
+    result: Result<T, StorageError>,
+    path: &Path,
+    found: u32,
+    newest: u32,
+) {
     let Err(error) = result else { panic!("{} was accepted", path.display()) };
     let text = error.to_string();
     let expected =
@@ -351,67 +356,72 @@ fn refused<T>(result: Result<T, StorageError>, path: &Path, found: u32, newest: 
 
 #[test]
 fn newer_file_version_is_rejected_with_its_path_and_left_unchanged() {
-    let dir = copy();
+    let dir = copy_v1_fixture();
     let log = dir.path().join("log");
     let open_log = || Log::open(disk(), &log, options(), 0);
     for path in files(&dir.path().join("log"), "log") {
-        let whole = fs::read(&path).unwrap();
+        let original = fs::read(&path).unwrap();
         rewrite(&path, 8, 2, 0, 124, false);
         let newer = fs::read(&path).unwrap();
-        refused(open_log(), &path, 2, 1);
+        assert_unsupported_version(open_log(), &path, 2, 1);
         assert_eq!(fs::read(&path).unwrap(), newer);
-        fs::write(&path, whole).unwrap();
+        fs::write(&path, original).unwrap();
     }
     // The first frame of the newest segment.
     let newest = files(&dir.path().join("log"), "log").pop().unwrap();
-    let whole = fs::read(&newest).unwrap();
+    let original = fs::read(&newest).unwrap();
     rewrite(&newest, 128 + 4, 9, 128, 128 + 76, false);
-    refused(open_log(), &newest, 9, 2);
-    fs::write(&newest, whole).unwrap();
+    assert_unsupported_version(open_log(), &newest, 9, 2);
+    fs::write(&newest, original).unwrap();
 
     let start = log.join("start");
-    let whole = fs::read(&start).unwrap();
+    let original = fs::read(&start).unwrap();
     rewrite(&start, 8, 2, 0, 16, true);
-    refused(open_log(), &start, 2, 1);
-    fs::write(&start, whole).unwrap();
+    assert_unsupported_version(open_log(), &start, 2, 1);
+    fs::write(&start, original).unwrap();
     open_log().unwrap();
 
     let small = dir.path().join("small");
     rewrite(&small, 8, 3, 0, 16, true);
-    refused(read_small_file(&RealDisk::new(), &small, MAGIC, 2), &small, 3, 2);
+    assert_unsupported_version(read_small_file(&RealDisk::new(), &small, MAGIC, 2), &small, 3, 2);
     let identity = dir.path().join("identity");
     rewrite(&identity, 8, 2, 0, 16, true);
-    refused(Identity::load(&RealDisk::new(), dir.path()), &identity, 2, 1);
+    assert_unsupported_version(Identity::load(&RealDisk::new(), dir.path()), &identity, 2, 1);
     for name in ["hard-state-a.journal", "hard-state-b.journal"] {
         let path = dir.path().join(name);
-        let whole = fs::read(&path).unwrap();
+        let original = fs::read(&path).unwrap();
         rewrite(&path, 7, 2, 0, 16, false);
-        refused(HardStateJournal::open(disk(), dir.path()), &path, 2, 1);
-        fs::write(&path, whole).unwrap();
+        assert_unsupported_version(HardStateJournal::open(disk(), dir.path()), &path, 2, 1);
+        fs::write(&path, original).unwrap();
     }
 }
 
 #[test]
 fn newer_journal_or_manifest_version_is_rejected() {
-    let dir = copy_of("v1-groups");
+    let dir = copy_fixture("v1-groups");
     for name in ["appends-a.journal", "appends-b.journal"] {
         let path = dir.path().join(name);
-        let whole = fs::read(&path).unwrap();
+        let original = fs::read(&path).unwrap();
         // Patch both copies of the header. The checksum covers the bytes on both sides of it.
-        let mut newer = whole.clone();
+        let mut newer = original.clone();
         for at in [0, 4096] {
             newer[at + 8] = 2;
             let crc = crc32fast::hash(&[&newer[at..at + 12], &newer[at + 16..at + 32]].concat());
             newer[at + 12..at + 16].copy_from_slice(&crc.to_le_bytes());
         }
         fs::write(&path, newer).unwrap();
-        refused(JournaledDisk::open(disk(), dir.path()), &path, 2, 1);
-        fs::write(&path, whole).unwrap();
+        assert_unsupported_version(JournaledDisk::open(disk(), dir.path()), &path, 2, 1);
+        fs::write(&path, original).unwrap();
     }
     let group = dir.path().join("1");
     let manifest = walk(&group).into_iter().find(|path| path.ends_with("manifest")).unwrap();
     rewrite(&manifest, 8, 2, 0, 16, true);
-    refused(Compacted::open(disk(), &group, OpenSealed::default()), &manifest, 2, 1);
+    assert_unsupported_version(
+        Compacted::open(disk(), &group, OpenSealed::default()),
+        &manifest,
+        2,
+        1,
+    );
     // The summary is optional: if it is unreadable, the segments are opened instead.
     let group = dir.path().join("2");
     rewrite(&group.join("sealed"), 8, 2, 0, 16, true);
@@ -427,14 +437,14 @@ fn walk(dir: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn index_file_of_another_version_is_rebuilt() {
-    let dir = copy();
+    let dir = copy_v1_fixture();
     for path in files(&dir.path().join("log"), "index") {
-        let whole = fs::read(&path).unwrap();
+        let original = fs::read(&path).unwrap();
         rewrite(&path, 8, 2, 0, 16, true);
         // With a summary, the index file would not be read until the first read of the log.
         let _ = fs::remove_file(dir.path().join("log/sealed"));
         let (_, report) = Log::open(disk(), &dir.path().join("log"), options(), 0).unwrap();
         assert_eq!(report.index_files_rebuilt, 1);
-        assert_eq!(fs::read(&path).unwrap(), whole);
+        assert_eq!(fs::read(&path).unwrap(), original);
     }
 }

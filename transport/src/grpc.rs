@@ -39,21 +39,21 @@ pub const EXCHANGE: &str = "/highwater.internal.v1.RaftTransportService/Exchange
 /// Fields below this size are copied, which is cheaper than a separate piece.
 const PIECE_BYTES_MIN: usize = 4 << 10;
 /// Ready messages are coalesced up to this size.
-const GATHERED_BYTES: usize = 32 << 10;
+const COALESCE_BYTES: usize = 32 << 10;
 /// Size of the prefix of each message: the compression flag and the length.
 const HEADER_BYTES: usize = 5;
 const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
 
 /// Encoded data that has not been sent yet.
 #[derive(Debug, Default)]
-struct Pieces {
-    done: VecDeque<Bytes>,
-    done_bytes: usize,
-    /// The open buffer, which follows `done`.
-    small: BytesMut,
+struct EncodeBuffer {
+    finished: VecDeque<Bytes>,
+    finished_bytes: usize,
+    /// The open buffer, which follows `finished`.
+    current: BytesMut,
 }
 
-impl Pieces {
+impl EncodeBuffer {
     /// Fails on a message of 4 GiB or more, which the format cannot hold.
     fn encode(&mut self, message: &impl Message) -> Result<(), Status> {
         let bytes = u32::try_from(message.encoded_len())
@@ -65,22 +65,22 @@ impl Pieces {
     }
 
     fn bytes(&self) -> usize {
-        self.done_bytes + self.small.len()
+        self.finished_bytes + self.current.len()
     }
 
     fn end_piece(&mut self) {
-        if !self.small.is_empty() {
-            self.done_bytes += self.small.len();
-            self.done.push_back(self.small.split().freeze());
+        if !self.current.is_empty() {
+            self.finished_bytes += self.current.len();
+            self.finished.push_back(self.current.split().freeze());
         }
     }
 
     fn next(&mut self) -> Option<Bytes> {
-        if self.done.is_empty() {
+        if self.finished.is_empty() {
             self.end_piece();
         }
-        let piece = self.done.pop_front()?;
-        self.done_bytes -= piece.len();
+        let piece = self.finished.pop_front()?;
+        self.finished_bytes -= piece.len();
         Some(piece)
     }
 }
@@ -88,41 +88,41 @@ impl Pieces {
 // SAFETY: every method with a memory-safety contract delegates to `BytesMut`, which upholds it.
 // `put` has no such contract, and only decides whether bytes go into that buffer.
 #[expect(unsafe_code, reason = "the trait is unsafe to implement")]
-unsafe impl BufMut for Pieces {
+unsafe impl BufMut for EncodeBuffer {
     fn remaining_mut(&self) -> usize {
-        self.small.remaining_mut()
+        self.current.remaining_mut()
     }
 
     unsafe fn advance_mut(&mut self, count: usize) {
         // SAFETY: the caller upholds the same contract for this method.
-        unsafe { self.small.advance_mut(count) };
+        unsafe { self.current.advance_mut(count) };
     }
 
     fn chunk_mut(&mut self) -> &mut UninitSlice {
-        self.small.chunk_mut()
+        self.current.chunk_mut()
     }
 
     /// Keeps a large `bytes` field as its own piece. prost passes each such field in one call.
     fn put<T: Buf>(&mut self, mut source: T) {
         let bytes = source.remaining();
         if bytes < PIECE_BYTES_MIN {
-            self.small.put(source);
+            self.current.put(source);
             return;
         }
         self.end_piece();
-        self.done_bytes += bytes;
-        self.done.push_back(source.copy_to_bytes(bytes));
+        self.finished_bytes += bytes;
+        self.finished.push_back(source.copy_to_bytes(bytes));
     }
 
     fn put_slice(&mut self, source: &[u8]) {
-        self.small.put_slice(source);
+        self.current.put_slice(source);
     }
 }
 
 /// An HTTP body that encodes a stream of messages. A server's body ends with status trailers.
 struct MessageBody<S> {
     messages: Option<S>,
-    pieces: Pieces,
+    pieces: EncodeBuffer,
     /// The final status, until it is sent.
     outcome: Option<Status>,
     is_server: bool,
@@ -130,7 +130,7 @@ struct MessageBody<S> {
 
 impl<S> MessageBody<S> {
     fn new(messages: S, is_server: bool) -> Self {
-        Self { messages: Some(messages), pieces: Pieces::default(), outcome: None, is_server }
+        Self { messages: Some(messages), pieces: EncodeBuffer::default(), outcome: None, is_server }
     }
 }
 
@@ -148,7 +148,7 @@ where
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = &mut *self;
         while let Some(messages) = &mut this.messages
-            && this.pieces.bytes() < GATHERED_BYTES
+            && this.pieces.bytes() < COALESCE_BYTES
         {
             let encoded = match Pin::new(messages).poll_next(context) {
                 Poll::Pending => break,
@@ -181,14 +181,14 @@ where
 
 /// Received data that has not been decoded yet.
 #[derive(Debug, Default)]
-struct Received {
+struct ReceiveBuffer {
     pieces: VecDeque<Bytes>,
     bytes: usize,
     /// The request's `grpc-encoding` header.
     encoding: Option<HeaderValue>,
 }
 
-impl Received {
+impl ReceiveBuffer {
     fn clear(&mut self) {
         self.pieces.clear();
         self.bytes = 0;
@@ -202,7 +202,7 @@ impl Received {
     }
 
     /// Returns the length of the next message, once its header has arrived.
-    fn next_bytes(&self) -> Option<Result<usize, Status>> {
+    fn next_message_len(&self) -> Option<Result<usize, Status>> {
         let mut head = self.pieces.iter().flatten().copied();
         let (compressed, length) =
             (head.next()?, [head.next()?, head.next()?, head.next()?, head.next()?]);
@@ -217,7 +217,7 @@ impl Received {
 
     /// Decodes the next message, once all of it has arrived.
     fn decode<M: Message + Default>(&mut self, bytes_max: usize) -> Result<Option<M>, Status> {
-        let Some(bytes) = self.next_bytes().transpose()? else { return Ok(None) };
+        let Some(bytes) = self.next_message_len().transpose()? else { return Ok(None) };
         if bytes > bytes_max {
             let text = format!("a message of {bytes} bytes is too large: the limit is {bytes_max}");
             return Err(Status::resource_exhausted(text));
@@ -234,7 +234,7 @@ impl Received {
     }
 }
 
-impl Buf for Received {
+impl Buf for ReceiveBuffer {
     fn remaining(&self) -> usize {
         self.bytes
     }
@@ -246,9 +246,9 @@ impl Buf for Received {
     fn advance(&mut self, mut count: usize) {
         self.bytes -= count;
         while let Some(front) = self.pieces.front_mut() {
-            let here = count.min(front.len());
-            front.advance(here);
-            count -= here;
+            let consumed = count.min(front.len());
+            front.advance(consumed);
+            count -= consumed;
             if !front.is_empty() {
                 return;
             }
@@ -269,16 +269,16 @@ impl Buf for Received {
 }
 
 /// Passes decoded messages to tonic's `Streaming` without a copy. For each one, the body yields an
-/// empty message, and [`FromQueue`] substitutes the real one.
+/// empty message, and [`QueueDecoder`] substitutes the real one.
 type Queue<M> = Arc<Mutex<VecDeque<M>>>;
 
-fn queue_of<M>(queue: &Queue<M>) -> MutexGuard<'_, VecDeque<M>> {
+fn lock_queue<M>(queue: &Queue<M>) -> MutexGuard<'_, VecDeque<M>> {
     queue.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 struct DecodedBody<B, M> {
     body: B,
-    received: Received,
+    received: ReceiveBuffer,
     bytes_max: usize,
     queue: Queue<M>,
 }
@@ -300,7 +300,7 @@ where
         loop {
             match this.received.decode(this.bytes_max) {
                 Ok(Some(message)) => {
-                    queue_of(&this.queue).push_back(message);
+                    lock_queue(&this.queue).push_back(message);
                     let empty = Bytes::from_static(&[0; HEADER_BYTES]);
                     return Poll::Ready(Some(Ok(Frame::data(empty))));
                 }
@@ -331,26 +331,26 @@ where
     }
 }
 
-struct FromQueue<M>(Queue<M>);
+struct QueueDecoder<M>(Queue<M>);
 
-impl<M> Decoder for FromQueue<M> {
+impl<M> Decoder for QueueDecoder<M> {
     type Item = M;
     type Error = Status;
 
     fn decode(&mut self, _: &mut DecodeBuf<'_>) -> Result<Option<M>, Status> {
-        Ok(queue_of(&self.0).pop_front())
+        Ok(lock_queue(&self.0).pop_front())
     }
 }
 
 /// Wraps a body, and returns it with the matching decoder.
-fn decoded<B, M>(
+fn decoding_body<B, M>(
     body: B,
     bytes_max: usize,
     encoding: Option<HeaderValue>,
-) -> (FromQueue<M>, DecodedBody<B, M>) {
+) -> (QueueDecoder<M>, DecodedBody<B, M>) {
     let queue = Queue::default();
-    let decoder = FromQueue(Arc::clone(&queue));
-    let received = Received { encoding, ..Received::default() };
+    let decoder = QueueDecoder(Arc::clone(&queue));
+    let received = ReceiveBuffer { encoding, ..ReceiveBuffer::default() };
     (decoder, DecodedBody { body, received, bytes_max, queue })
 }
 
@@ -365,18 +365,18 @@ fn unknown_encoding(encoding: &HeaderValue) -> Status {
 
 /// Opens a bidirectional stream to `path` (`/package.Service/Method`). Each response message is
 /// limited to `bytes_max`.
-pub async fn open<T, Q, A>(
+pub async fn open<T, Req, Resp>(
     mut channel: T,
     path: &'static str,
-    requests: impl Stream<Item = Q> + Send + Unpin + 'static,
+    requests: impl Stream<Item = Req> + Send + Unpin + 'static,
     bytes_max: usize,
-) -> Result<Streaming<A>, Status>
+) -> Result<Streaming<Resp>, Status>
 where
     T: GrpcService<Body>,
     T::ResponseBody: http_body::Body + Send + Unpin + 'static,
     <T::ResponseBody as http_body::Body>::Error: Into<StdError>,
-    Q: Message + Send + Sync + 'static,
-    A: Message + Default + Send + Sync + 'static,
+    Req: Message + Send + Sync + 'static,
+    Resp: Message + Default + Send + Sync + 'static,
 {
     let status = |error: T::Error| Status::from_error(error.into());
     poll_fn(|context| channel.poll_ready(context)).await.map_err(status)?;
@@ -391,9 +391,9 @@ where
     // A trailers-only response has its status in the headers.
     match Status::from_header_map(&head.headers) {
         Some(status) if status.code() != Code::Ok => Err(status),
-        Some(_) => Ok(Streaming::new_empty(FromQueue(Queue::default()), body)),
+        Some(_) => Ok(Streaming::new_empty(QueueDecoder(Queue::default()), body)),
         None => {
-            let (decoder, body) = decoded(body, bytes_max, None);
+            let (decoder, body) = decoding_body(body, bytes_max, None);
             Ok(Streaming::new_response(decoder, body, head.status, None, None))
         }
     }
@@ -401,20 +401,20 @@ where
 
 /// Serves a bidirectional streaming call with `method`. Each request message is limited to
 /// `bytes_max`.
-pub async fn answer<Q, A, S, F>(
+pub async fn serve<Req, Resp, S, F>(
     request: http::Request<Body>,
     bytes_max: usize,
-    method: impl FnOnce(Request<Streaming<Q>>) -> F,
+    method: impl FnOnce(Request<Streaming<Req>>) -> F,
 ) -> Result<http::Response<Body>, Infallible>
 where
-    Q: Message + Default + Send + Sync + 'static,
-    A: Message + Send + Sync + 'static,
-    S: Stream<Item = Result<A, Status>> + Send + Unpin + 'static,
+    Req: Message + Default + Send + Sync + 'static,
+    Resp: Message + Send + Sync + 'static,
+    S: Stream<Item = Result<Resp, Status>> + Send + Unpin + 'static,
     F: Future<Output = Result<Response<S>, Status>>,
 {
     let (head, body) = request.into_parts();
     let encoding = head.headers.get("grpc-encoding").cloned();
-    let (decoder, body) = decoded(body, bytes_max, encoding);
+    let (decoder, body) = decoding_body(body, bytes_max, encoding);
     let messages = Streaming::new_request(decoder, body, None, None);
     let metadata = MetadataMap::from_headers(head.headers);
     let response = match method(Request::from_parts(metadata, head.extensions, messages)).await {
@@ -428,6 +428,22 @@ where
     response.headers_mut().insert(http::header::CONTENT_TYPE, CONTENT_TYPE);
     *response.extensions_mut() = extensions;
     Ok(response)
+}
+
+/// Former name of [`serve`].
+#[deprecated(note = "renamed to `serve`")]
+pub async fn answer<Req, Resp, S, F>(
+    request: http::Request<Body>,
+    bytes_max: usize,
+    method: impl FnOnce(Request<Streaming<Req>>) -> F,
+) -> Result<http::Response<Body>, Infallible>
+where
+    Req: Message + Default + Send + Sync + 'static,
+    Resp: Message + Send + Sync + 'static,
+    S: Stream<Item = Result<Resp, Status>> + Send + Unpin + 'static,
+    F: Future<Output = Result<Response<S>, Status>>,
+{
+    serve(request, bytes_max, method).await
 }
 
 #[cfg(test)]
@@ -465,7 +481,7 @@ mod tests {
         for bytes in [0, 1, PIECE_BYTES_MIN - 1, PIECE_BYTES_MIN, 1 << 20] {
             let payload = Bytes::from(vec![9; bytes]);
             let messages = [batch(1, &payload), batch(2, &payload)];
-            let mut pieces = Pieces::default();
+            let mut pieces = EncodeBuffer::default();
             messages.iter().for_each(|message| pieces.encode(message).unwrap());
             let expected = expected(&messages);
             assert_eq!(pieces.bytes(), expected.len());
@@ -485,7 +501,7 @@ mod tests {
             [batch(1, &payload), v1::ProduceStreamRequest::default(), batch(2, &payload)];
         let all = Bytes::from(expected(&messages));
         for piece_bytes in [1, 3, 4, 5, 6, 7, 1_000, 39_999, 50_000, all.len()] {
-            let mut received = Received::default();
+            let mut received = ReceiveBuffer::default();
             let mut found = Vec::new();
             for at in (0..all.len()).step_by(piece_bytes) {
                 received.push(all.slice(at..all.len().min(at + piece_bytes)));
@@ -505,9 +521,9 @@ mod tests {
 
     #[test]
     fn decode_errors_use_the_standard_grpc_codes() {
-        let refused = |head: &'static [u8], encoding: Option<&'static str>| {
+        let decode_error = |head: &'static [u8], encoding: Option<&'static str>| {
             let encoding = encoding.map(HeaderValue::from_static);
-            let mut received = Received { encoding, ..Received::default() };
+            let mut received = ReceiveBuffer { encoding, ..ReceiveBuffer::default() };
             received.push(Bytes::from_static(head));
             received.decode::<v1::ProduceStreamRequest>(1 << 20).unwrap_err()
         };
@@ -521,9 +537,9 @@ mod tests {
             (&[0, 0, 0, 0, 1, 0x0a], None, Code::Internal),
         ];
         for (head, encoding, code) in cases {
-            assert_eq!(refused(head, encoding).code(), code, "{head:?} {encoding:?}");
+            assert_eq!(decode_error(head, encoding).code(), code, "{head:?} {encoding:?}");
         }
-        let status = refused(&[1, 0, 0, 0, 0], Some("gzip"));
+        let status = decode_error(&[1, 0, 0, 0, 0], Some("gzip"));
         assert_eq!(status.metadata().get("grpc-accept-encoding").unwrap(), "identity");
         assert!(status.message().contains("gzip"), "{status}");
     }
@@ -532,7 +548,7 @@ mod tests {
     async fn messages_round_trip_through_a_body() {
         let sent = [batch(1, &Bytes::from(vec![3; 100_000])), batch(2, &Bytes::new())];
         let body = MessageBody::new(tokio_stream::iter(sent.clone().map(Ok)), true);
-        let (decoder, body) = decoded(Body::new(body), 1 << 20, None);
+        let (decoder, body) = decoding_body(Body::new(body), 1 << 20, None);
         let status = http::StatusCode::OK;
         let mut stream =
             Streaming::<v1::ProduceStreamRequest>::new_response(decoder, body, status, None, None);
@@ -540,11 +556,11 @@ mod tests {
             assert_eq!(stream.message().await.unwrap(), Some(message));
         }
         assert_eq!(stream.message().await.unwrap(), None);
-        let half = Body::new(MessageBody::new(
+        let oversized = Body::new(MessageBody::new(
             tokio_stream::iter([Ok(batch(1, &Bytes::from(vec![3; 9_000])))]),
             false,
         ));
-        let (decoder, body) = decoded(half, 8_000, None);
+        let (decoder, body) = decoding_body(oversized, 8_000, None);
         let mut stream =
             Streaming::<v1::ProduceStreamRequest>::new_request(decoder, body, None, None);
         assert_eq!(stream.message().await.unwrap_err().code(), Code::ResourceExhausted);

@@ -20,17 +20,17 @@ const WOKEN: u8 = 2;
 /// That is an eighth of a broker's cost for a small batch. Polling again avoids it.
 pub struct RepollOnce {
     future: Pin<Box<dyn Future<Output = ()> + Send>>,
-    wakes: Arc<Wakes>,
+    wakes: Arc<WakeState>,
     /// A waker backed by `wakes`.
     waker: Waker,
 }
 
 /// The former name of [`RepollOnce`].
-#[deprecated(note = "it is called RepollOnce")]
+#[deprecated(note = "renamed to `RepollOnce`")]
 pub type PolledAgain = RepollOnce;
 
 #[derive(Debug)]
-struct Wakes {
+struct WakeState {
     state: AtomicU8,
     runtime: AtomicWaker,
 }
@@ -38,7 +38,7 @@ struct Wakes {
 impl RepollOnce {
     /// Wraps a future that will be spawned as a task.
     pub fn new(future: impl Future<Output = ()> + Send + 'static) -> Self {
-        let wakes = Arc::new(Wakes { state: AtomicU8::new(IDLE), runtime: AtomicWaker::new() });
+        let wakes = Arc::new(WakeState { state: AtomicU8::new(IDLE), runtime: AtomicWaker::new() });
         Self { future: Box::pin(future), waker: Waker::from(Arc::clone(&wakes)), wakes }
     }
 
@@ -66,7 +66,7 @@ impl Future for RepollOnce {
     }
 }
 
-impl Wake for Wakes {
+impl Wake for WakeState {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
@@ -100,7 +100,7 @@ mod tests {
 
     /// Polls a task that wakes itself in its first `times` polls. Returns the number of polls and
     /// of runtime wakes.
-    fn poll_one_that_wakes_itself(times: usize) -> (usize, usize) {
+    fn poll_self_waking_task(times: usize) -> (usize, usize) {
         let polls = Arc::new(AtomicUsize::new(0));
         let polled = Arc::clone(&polls);
         let mut task = RepollOnce::new(poll_fn(move |context| {
@@ -117,42 +117,42 @@ mod tests {
 
     #[test]
     fn single_self_wake_repolls_without_waking_the_runtime() {
-        assert_eq!(poll_one_that_wakes_itself(0), (1, 0));
-        assert_eq!(poll_one_that_wakes_itself(1), (2, 0));
+        assert_eq!(poll_self_waking_task(0), (1, 0));
+        assert_eq!(poll_self_waking_task(1), (2, 0));
     }
 
     #[test]
     fn repeated_self_wake_yields_to_the_runtime() {
-        assert_eq!(poll_one_that_wakes_itself(usize::MAX), (2, 1));
+        assert_eq!(poll_self_waking_task(usize::MAX), (2, 1));
     }
 
     /// Each thread sets a flag, wakes the task, and waits for it to clear the flag. A lost wake
     /// hangs the test.
     #[test]
     fn concurrent_wakes_are_not_lost() {
-        const TURNS: u32 = 200_000;
-        let given = Arc::new([const { AtomicBool::new(false) }; 2]);
-        let offered = Arc::clone(&given);
+        const ROUNDS: u32 = 200_000;
+        let flags = Arc::new([const { AtomicBool::new(false) }; 2]);
+        let task_flags = Arc::clone(&flags);
         let (waker_sender, waker) = std::sync::mpsc::channel();
-        let mut left = TURNS * 2;
+        let mut left = ROUNDS * 2;
         let task = RepollOnce::new(poll_fn(move |context| {
             // The waker is the same for the task's whole life.
             let _ = waker_sender.send(context.waker().clone());
-            for one in offered.iter() {
-                left -= u32::from(one.swap(false, Ordering::Relaxed));
+            for flag in task_flags.iter() {
+                left -= u32::from(flag.swap(false, Ordering::Relaxed));
             }
             if left == 0 { Poll::Ready(()) } else { Poll::Pending }
         }));
         std::thread::scope(|scope| {
             scope.spawn(|| futures::executor::block_on(task));
             let waker = waker.recv().unwrap();
-            for one in given.iter() {
+            for flag in flags.iter() {
                 let waker = waker.clone();
                 scope.spawn(move || {
-                    for _ in 0..TURNS {
-                        one.store(true, Ordering::Relaxed);
+                    for _ in 0..ROUNDS {
+                        flag.store(true, Ordering::Relaxed);
                         waker.wake_by_ref();
-                        while one.load(Ordering::Relaxed) {
+                        while flag.load(Ordering::Relaxed) {
                             std::thread::yield_now();
                         }
                     }

@@ -10,13 +10,13 @@ use futures::future::BoxFuture;
 use highwater_client::{Acks, Client, ClientBuilder, Compression, NewTopic, reason};
 
 use super::{Server, Side, Workload};
-use crate::load::{Load, Output, Reading};
-use crate::report::Measured;
+use crate::load::{Load, Output, ReadOptions};
+use crate::report::RunResult;
 use crate::{consume, end_to_end, produce};
 
 /// The number of segments that a long-lived topic retains. The broker recycles the files of older
 /// segments, as it does in steady state.
-const KEPT_SEGMENTS: u64 = 4;
+const RETAINED_SEGMENTS: u64 = 4;
 /// Segment size, which shrinks as partitions increase. Active segments are preallocated in MiB
 /// steps, so a thousand of the default size would fill the disk.
 const SEGMENT_BYTES: RangeInclusive<u64> = 1 << 20..=64 << 20;
@@ -25,12 +25,12 @@ const ACTIVE_BYTES: u64 = 256 << 20;
 
 /// Returns the bytes needed to fill a long-lived topic past its retention limit, and the topic's
 /// settings. Kafka uses the same settings.
-pub(super) fn lasting_settings(partitions: u32) -> (u64, [(&'static str, String); 2]) {
+pub(super) fn long_lived_settings(partitions: u32) -> (u64, [(&'static str, String); 2]) {
     let segment_bytes =
         (ACTIVE_BYTES / u64::from(partitions)).clamp(*SEGMENT_BYTES.start(), *SEGMENT_BYTES.end());
-    let kept_bytes = KEPT_SEGMENTS * segment_bytes;
-    let settings = [("segment.bytes", segment_bytes), ("retention.bytes", kept_bytes)];
-    (kept_bytes + segment_bytes, settings.map(|(name, value)| (name, value.to_string())))
+    let retained_bytes = RETAINED_SEGMENTS * segment_bytes;
+    let settings = [("segment.bytes", segment_bytes), ("retention.bytes", retained_bytes)];
+    (retained_bytes + segment_bytes, settings.map(|(name, value)| (name, value.to_string())))
 }
 
 struct Highwater {
@@ -107,7 +107,7 @@ impl Highwater {
         workload: &Workload,
         time: Duration,
         topic: &str,
-    ) -> anyhow::Result<Measured> {
+    ) -> anyhow::Result<RunResult> {
         let load = self.load(workload, time, topic);
         if workload.rate.is_some() {
             return end_to_end::run(&self.client, &load).await;
@@ -117,7 +117,7 @@ impl Highwater {
             return Ok(published);
         }
         let load = Load { duration: None, ..load };
-        consume::run(&self.client, &load, &Reading::default()).await
+        consume::run(&self.client, &load, &ReadOptions::default()).await
     }
 }
 
@@ -138,12 +138,12 @@ impl Side for Highwater {
         &'a self,
         workload: &'a Workload,
         time: Duration,
-    ) -> BoxFuture<'a, anyhow::Result<Option<Measured>>> {
+    ) -> BoxFuture<'a, anyhow::Result<Option<RunResult>>> {
         async move {
             let admin = self.client.admin();
             if !workload.read {
                 let topic = format!("{}.{}", self.acks, workload.name);
-                let (filled_bytes, settings) = lasting_settings(workload.partitions);
+                let (filled_bytes, settings) = long_lived_settings(workload.partitions);
                 let new = NewTopic::new(&topic).partitions(workload.partitions);
                 let new =
                     settings.into_iter().fold(new, |new, (key, value)| new.config(key, value));

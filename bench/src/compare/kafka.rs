@@ -17,8 +17,8 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-use super::highwater::lasting_settings;
-use super::peer::{Ack, Driver, Lasting, Peer, Publisher, Values};
+use super::highwater::long_lived_settings;
+use super::peer::{Ack, Driver, Peer, Publisher, StreamReuse, Values};
 use super::{Server, Side};
 use crate::env::{Clock, spawn, unix_ms};
 
@@ -61,7 +61,7 @@ struct Kafka {
 /// Adds a side for each durability setting that is compared.
 pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> anyhow::Result<()> {
     type Settings = &'static [(&'static str, &'static str)];
-    let ways: &[(&str, &str, Settings)] = match server.setting.as_str() {
+    let variants: &[(&str, &str, Settings)] = match server.setting.as_str() {
         "kafka" => &[
             ("kafka", "in the server's memory; synced by the kernel", &[]),
             ("kafka flush.messages=1", "synced", &[("flush.messages", "1")]),
@@ -69,8 +69,8 @@ pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> 
         _ => &[("highwater-1 over Kafka's protocol", "synced", &[])],
     };
     let address = server.addresses.first().context("the server has no address")?;
-    Wire::dial(address).await?;
-    for (name, durability, settings) in ways {
+    Connection::open(address).await?;
+    for (name, durability, settings) in variants {
         let partitions = AtomicU64::new(1);
         let driver = Kafka { address: address.clone(), settings, partitions };
         sides.push(Box::new(Peer::new(name, durability, &server.pids, driver)));
@@ -117,9 +117,9 @@ async fn read_response(read: &mut OwnedReadHalf) -> anyhow::Result<Bytes> {
 }
 
 /// A response reader that returns an error, instead of panicking, on truncated input.
-struct Fields(Bytes);
+struct ResponseReader(Bytes);
 
-impl Fields {
+impl ResponseReader {
     fn take(&mut self, bytes: usize) -> anyhow::Result<Bytes> {
         ensure!(self.0.len() >= bytes, "truncated response");
         Ok(self.0.split_to(bytes))
@@ -143,7 +143,7 @@ impl Fields {
     }
 
     /// Reads an array length, which must be 1.
-    fn one(&mut self) -> anyhow::Result<()> {
+    fn expect_one_entry(&mut self) -> anyhow::Result<()> {
         let count = self.i32()?;
         ensure!(count == 1, "expected 1 entry, got {count}");
         Ok(())
@@ -152,19 +152,19 @@ impl Fields {
 
 /// Parses the error code from a CreateTopics or DeleteTopics response.
 fn parse_topic_error(body: Bytes) -> anyhow::Result<i16> {
-    let mut fields = Fields(body);
+    let mut fields = ResponseReader(body);
     fields.i32()?;
-    fields.one()?;
+    fields.expect_one_entry()?;
     fields.skip_string()?;
     fields.i16()
 }
 
 /// Parses the end offset from a ListOffsets response.
-fn end(body: Bytes) -> anyhow::Result<i64> {
-    let mut fields = Fields(body);
-    fields.one()?;
+fn parse_end_offset(body: Bytes) -> anyhow::Result<i64> {
+    let mut fields = ResponseReader(body);
+    fields.expect_one_entry()?;
     fields.skip_string()?;
-    fields.one()?;
+    fields.expect_one_entry()?;
     fields.i32()?;
     let code = fields.i16()?;
     ensure!(code == 0, "listing offsets failed with error code {code}");
@@ -174,10 +174,10 @@ fn end(body: Bytes) -> anyhow::Result<i64> {
 
 /// Checks the error code of a Produce response.
 fn parse_produce(body: Bytes) -> anyhow::Result<()> {
-    let mut fields = Fields(body);
-    fields.one()?;
+    let mut fields = ResponseReader(body);
+    fields.expect_one_entry()?;
     fields.skip_string()?;
-    fields.one()?;
+    fields.expect_one_entry()?;
     fields.i32()?;
     let code = fields.i16()?;
     ensure!(code == 0, "publishing failed with error code {code}");
@@ -186,14 +186,14 @@ fn parse_produce(body: Bytes) -> anyhow::Result<()> {
 
 /// Parses the records from a Fetch response. The last batch may be truncated.
 fn parse_fetch(body: Bytes) -> anyhow::Result<Bytes> {
-    let mut fields = Fields(body);
+    let mut fields = ResponseReader(body);
     fields.i32()?;
     let code = fields.i16()?;
     ensure!(code == 0, "reading failed with error code {code}");
     fields.i32()?;
-    fields.one()?;
+    fields.expect_one_entry()?;
     fields.skip_string()?;
-    fields.one()?;
+    fields.expect_one_entry()?;
     fields.i32()?;
     let code = fields.i16()?;
     ensure!(code == 0, "reading the partition failed with error code {code}");
@@ -256,13 +256,13 @@ fn fetch(topic: &str, partition: i32, offset: i64, bytes_min: i32) -> BytesMut {
 }
 
 /// An open connection.
-struct Wire {
+struct Connection {
     read: OwnedReadHalf,
     write: OwnedWriteHalf,
 }
 
-impl Wire {
-    async fn dial(address: &str) -> anyhow::Result<Self> {
+impl Connection {
+    async fn open(address: &str) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let (read, write) = stream.into_split();
@@ -276,9 +276,13 @@ impl Wire {
 }
 
 impl Kafka {
-    /// Creates a topic with the side's settings plus `more`, and waits for its leaders.
-    async fn create_with(&self, stream: &str, more: &[(&str, String)]) -> anyhow::Result<Lasting> {
-        let mut wire = Wire::dial(&self.address).await?;
+    /// Creates a topic with the side's settings plus `extra_settings`, and waits for its leaders.
+    async fn create_with(
+        &self,
+        stream: &str,
+        extra_settings: &[(&str, String)],
+    ) -> anyhow::Result<StreamReuse> {
+        let mut connection = Connection::open(&self.address).await?;
         let mut create = request(CREATE_TOPICS, 0);
         create.put_i32(1);
         put_string(&mut create, stream);
@@ -287,7 +291,7 @@ impl Kafka {
         create.put_i32(0);
         let own = self.settings.iter().map(|(name, value)| (*name, *value));
         let settings: Vec<(&str, &str)> =
-            own.chain(more.iter().map(|(name, value)| (*name, value.as_str()))).collect();
+            own.chain(extra_settings.iter().map(|(name, value)| (*name, value.as_str()))).collect();
         create.put_i32(i32::try_from(settings.len())?);
         for (name, value) in settings {
             put_string(&mut create, name);
@@ -295,35 +299,41 @@ impl Kafka {
         }
         create.put_i32(TIMEOUT_MS);
         create.put_i8(0);
-        match parse_topic_error(wire.call(&create).await?)? {
+        match parse_topic_error(connection.call(&create).await?)? {
             0 => {}
-            TOPIC_EXISTS => return Ok(Lasting::Known),
+            TOPIC_EXISTS => return Ok(StreamReuse::Existing),
             code => bail!("creating a topic failed with error code {code}"),
         }
         let clock = Clock::start();
         for partition in 0..i32::try_from(self.partitions.load(Ordering::Relaxed))? {
-            while let Err(error) = parse_fetch(wire.call(&fetch(stream, partition, 0, 0)).await?) {
+            while let Err(error) =
+                parse_fetch(connection.call(&fetch(stream, partition, 0, 0)).await?)
+            {
                 if clock.now() > LEADER_TIMEOUT {
                     bail!("partition {partition} did not elect a leader in time: {error}");
                 }
                 tokio::time::sleep(LEADER_POLL_INTERVAL).await;
             }
         }
-        Ok(Lasting::New)
+        Ok(StreamReuse::Created)
     }
 
     /// Streams the values of partition 0, starting at `offset`.
-    async fn read_from(mut wire: Wire, stream: &str, offset: i64) -> anyhow::Result<Values> {
-        send(&mut wire.write, &fetch(stream, 0, offset, 1), &[]).await?;
-        let state = (wire, stream.to_owned(), offset);
-        Ok(futures::stream::try_unfold(state, |(mut wire, topic, mut next)| async move {
-            let whole = batches(parse_fetch(read_response(&mut wire.read).await?)?)?;
+    async fn read_from(
+        mut connection: Connection,
+        stream: &str,
+        offset: i64,
+    ) -> anyhow::Result<Values> {
+        send(&mut connection.write, &fetch(stream, 0, offset, 1), &[]).await?;
+        let state = (connection, stream.to_owned(), offset);
+        Ok(futures::stream::try_unfold(state, |(mut connection, topic, mut next)| async move {
+            let whole = batches(parse_fetch(read_response(&mut connection.read).await?)?)?;
             if let Some(last) = whole.last() {
                 next = BatchHeader::read(last)?.last_offset() + 1;
             }
             // Send the next fetch before decoding this one.
-            send(&mut wire.write, &fetch(&topic, 0, next, 1), &[]).await?;
-            Ok(Some((values(whole)?, (wire, topic, next))))
+            send(&mut connection.write, &fetch(&topic, 0, next, 1), &[]).await?;
+            Ok(Some((values(whole)?, (connection, topic, next))))
         })
         .boxed())
     }
@@ -337,13 +347,16 @@ impl Driver for Kafka {
     }
 
     async fn create(&self, stream: &str) -> anyhow::Result<()> {
-        ensure!(self.create_with(stream, &[]).await? == Lasting::New, "the topic already exists");
+        ensure!(
+            self.create_with(stream, &[]).await? == StreamReuse::Created,
+            "the topic already exists"
+        );
         Ok(())
     }
 
-    async fn create_lasting(&self, stream: &str) -> anyhow::Result<Lasting> {
+    async fn create_long_lived(&self, stream: &str) -> anyhow::Result<StreamReuse> {
         let partitions = u32::try_from(self.partitions.load(Ordering::Relaxed))?;
-        self.create_with(stream, &lasting_settings(partitions).1).await
+        self.create_with(stream, &long_lived_settings(partitions).1).await
     }
 
     async fn remove(&self, stream: &str) -> anyhow::Result<()> {
@@ -351,33 +364,33 @@ impl Driver for Kafka {
         delete.put_i32(1);
         put_string(&mut delete, stream);
         delete.put_i32(TIMEOUT_MS);
-        let code = parse_topic_error(Wire::dial(&self.address).await?.call(&delete).await?)?;
+        let code = parse_topic_error(Connection::open(&self.address).await?.call(&delete).await?)?;
         ensure!(code == 0, "deleting a topic failed with error code {code}");
         Ok(())
     }
 
     async fn publisher(&self, stream: &str) -> anyhow::Result<Arc<dyn Publisher>> {
-        let wire = Wire::dial(&self.address).await?;
+        let connection = Connection::open(&self.address).await?;
         let (submit, submitted) = mpsc::unbounded_channel();
         let (sent, in_flight) = mpsc::unbounded_channel();
         let sender = Sender {
             topic: stream.to_owned(),
             partitions: self.partitions.load(Ordering::Relaxed),
-            write: wire.write,
+            write: connection.write,
             submitted,
             sent,
         };
         spawn(sender.run());
-        spawn(receive_responses(wire.read, in_flight));
+        spawn(receive_responses(connection.read, in_flight));
         Ok(Arc::new(KafkaPublisher { submit }))
     }
 
     async fn read(&self, stream: &str) -> anyhow::Result<Values> {
-        Kafka::read_from(Wire::dial(&self.address).await?, stream, 0).await
+        Kafka::read_from(Connection::open(&self.address).await?, stream, 0).await
     }
 
     async fn read_new(&self, stream: &str) -> anyhow::Result<Values> {
-        let mut wire = Wire::dial(&self.address).await?;
+        let mut connection = Connection::open(&self.address).await?;
         let mut body = request(LIST_OFFSETS, 0);
         body.put_i32(-1);
         body.put_i32(1);
@@ -386,8 +399,8 @@ impl Driver for Kafka {
         body.put_i32(0);
         // Timestamp -1 requests the latest offset.
         body.put_i64(-1);
-        let end = end(wire.call(&body).await?)?;
-        Kafka::read_from(wire, stream, end).await
+        let end = parse_end_offset(connection.call(&body).await?)?;
+        Kafka::read_from(connection, stream, end).await
     }
 
     fn window(&self) -> (usize, usize) {
@@ -407,9 +420,9 @@ struct KafkaPublisher {
 impl Publisher for KafkaPublisher {
     fn submit(&self, values: Vec<Bytes>) -> BoxFuture<'_, anyhow::Result<Ack>> {
         let (ack_tx, ack_rx) = oneshot::channel();
-        let handed_over = self.submit.send((values, ack_tx));
+        let queued = self.submit.send((values, ack_tx));
         async move {
-            handed_over.ok().context("the connection is closed")?;
+            queued.ok().context("the connection is closed")?;
             Ok(async move { ack_rx.await.context("the connection is closed")? }.boxed())
         }
         .boxed()
@@ -428,11 +441,11 @@ struct Sender {
 impl Sender {
     /// Runs until the publisher or the connection closes, which fails the remaining waiters.
     async fn run(mut self) {
-        let room = Arc::new(Semaphore::new(IN_FLIGHT));
-        let mut turn = 0;
-        let mut kept: Option<Submission> = None;
-        while let Ok(permit) = Arc::clone(&room).acquire_owned().await {
-            let first = match kept.take() {
+        let permits = Arc::new(Semaphore::new(IN_FLIGHT));
+        let mut request_count = 0;
+        let mut carried_over: Option<Submission> = None;
+        while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
+            let first = match carried_over.take() {
                 Some(first) => Some(first),
                 None => self.submitted.recv().await,
             };
@@ -442,14 +455,14 @@ impl Sender {
             while let Ok((values, ack_tx)) = self.submitted.try_recv() {
                 bytes += size(&values);
                 if bytes > BATCH_BYTES_MAX {
-                    kept = Some((values, ack_tx));
+                    carried_over = Some((values, ack_tx));
                     break;
                 }
                 all.extend(values);
                 waiting.push_back(ack_tx);
             }
-            let partition = i32::try_from(turn % self.partitions.max(1)).unwrap_or(0);
-            turn += 1;
+            let partition = i32::try_from(request_count % self.partitions.max(1)).unwrap_or(0);
+            request_count += 1;
             if self.write(partition, &all).await.is_err()
                 || self.sent.send((waiting.into(), permit)).is_err()
             {
@@ -490,7 +503,7 @@ async fn receive_responses(
     mut read: OwnedReadHalf,
     mut sent: mpsc::UnboundedReceiver<InFlightRequest>,
 ) {
-    while let Some((waiting, _room)) = sent.recv().await {
+    while let Some((waiting, _permit)) = sent.recv().await {
         let outcome = match read_response(&mut read).await {
             Ok(body) => parse_produce(body).map_err(|error| error.to_string()),
             Err(error) => Err(error.to_string()),

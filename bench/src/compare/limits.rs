@@ -12,9 +12,9 @@ use futures::future::BoxFuture;
 use super::{Side, Workload};
 use crate::env::{Clock, in_parallel};
 use crate::latency::Latencies;
-use crate::report::Measured;
+use crate::report::RunResult;
 use crate::storage::compare::Side as _;
-use crate::storage::sides::{After, BareAppend, KIB, MIB};
+use crate::storage::sides::{AfterWrite, BareAppend, KIB, MIB};
 
 /// Overwrites existing blocks and calls `fdatasync`: 1 MiB at a time for throughput, 4 KiB for
 /// latency.
@@ -28,8 +28,8 @@ impl Disk {
         Ok(Self { path: dir.join(format!("bench-compare-{}", std::process::id())) })
     }
 
-    fn write(&self, bytes: usize, time: Duration) -> anyhow::Result<Measured> {
-        let mut file = BareAppend::new(&self.path, true, bytes, After::Sync)?;
+    fn write(&self, bytes: usize, time: Duration) -> anyhow::Result<RunResult> {
+        let mut file = BareAppend::new(&self.path, true, bytes, AfterWrite::Sync)?;
         repeat(time, bytes, || file.operation())
     }
 }
@@ -47,7 +47,7 @@ impl Side for Disk {
         &'a self,
         workload: &'a Workload,
         time: Duration,
-    ) -> BoxFuture<'a, anyhow::Result<Option<Measured>>> {
+    ) -> BoxFuture<'a, anyhow::Result<Option<RunResult>>> {
         let bytes = match workload {
             Workload { read: true, .. } | Workload { partitions: 2.., .. } => None,
             Workload { rate: None, .. } => Some(MIB),
@@ -69,12 +69,12 @@ pub(super) const BASELINE_RATE: u64 = 2_000;
 
 /// Converts a throughput result from bytes to the workload's records. Latency results are
 /// unchanged.
-pub(super) fn in_records(measured: Measured, workload: &Workload) -> Measured {
+pub(super) fn in_records(measured: RunResult, workload: &Workload) -> RunResult {
     match workload.rate {
         Some(_) => measured,
         None => {
             let records = measured.bytes / u64::from(workload.record_bytes);
-            Measured { records, latency: None, ..measured }
+            RunResult { records, latency: None, ..measured }
         }
     }
 }
@@ -84,9 +84,9 @@ fn repeat(
     time: Duration,
     bytes: usize,
     mut operation: impl FnMut() -> anyhow::Result<()>,
-) -> anyhow::Result<Measured> {
+) -> anyhow::Result<RunResult> {
     let mut latencies = Latencies::new();
-    let mut measured = Measured::default();
+    let mut measured = RunResult::default();
     let clock = Clock::start();
     let mut now = clock.now();
     while now < time {
@@ -107,17 +107,17 @@ fn repeat(
 pub(super) struct Tcp;
 
 impl Tcp {
-    fn transfer(bytes: usize, answered: bool, time: Duration) -> anyhow::Result<Measured> {
+    fn transfer(bytes: usize, expects_reply: bool, time: Duration) -> anyhow::Result<RunResult> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let address = listener.local_addr()?;
         let measured = std::sync::Mutex::new(None);
-        in_parallel([true, false].into_iter(), |serves| -> anyhow::Result<()> {
+        in_parallel([true, false].into_iter(), |is_server| -> anyhow::Result<()> {
             let mut body = vec![7; bytes];
-            if serves {
+            if is_server {
                 let (mut stream, _) = listener.accept()?;
                 stream.set_nodelay(true)?;
                 while stream.read_exact(&mut body).is_ok() {
-                    if answered {
+                    if expects_reply {
                         stream.write_all(&body[..1])?;
                     }
                 }
@@ -125,14 +125,14 @@ impl Tcp {
             }
             let mut stream = TcpStream::connect(address)?;
             stream.set_nodelay(true)?;
-            let found = repeat(time, bytes, || {
+            let result = repeat(time, bytes, || {
                 stream.write_all(&body)?;
-                if answered {
+                if expects_reply {
                     stream.read_exact(&mut [0])?;
                 }
                 Ok(())
             })?;
-            *measured.lock().map_err(|_| anyhow::anyhow!("a thread panicked"))? = Some(found);
+            *measured.lock().map_err(|_| anyhow::anyhow!("a thread panicked"))? = Some(result);
             Ok(())
         })?;
         let measured = measured.into_inner().map_err(|_| anyhow::anyhow!("a thread panicked"))?;
@@ -153,14 +153,15 @@ impl Side for Tcp {
         &'a self,
         workload: &'a Workload,
         time: Duration,
-    ) -> BoxFuture<'a, anyhow::Result<Option<Measured>>> {
+    ) -> BoxFuture<'a, anyhow::Result<Option<RunResult>>> {
         let bytes = match workload {
             Workload { partitions: 2.., .. } => None,
             Workload { rate: None, .. } => Some((MIB, false)),
             Workload { rate: Some(rate), .. } => (*rate == BASELINE_RATE).then_some((KIB, true)),
         };
-        let measured = bytes.map(|(bytes, answered)| {
-            let measured = tokio::task::block_in_place(|| Self::transfer(bytes, answered, time));
+        let measured = bytes.map(|(bytes, expects_reply)| {
+            let measured =
+                tokio::task::block_in_place(|| Self::transfer(bytes, expects_reply, time));
             measured.map(|measured| in_records(measured, workload))
         });
         async move { measured.transpose() }.boxed()

@@ -17,7 +17,7 @@ use crate::env::Clock;
 /// Publishes in flight per publisher at full speed.
 const WINDOW: usize = 1000;
 /// Messages per pull request.
-const READ_AT_ONCE: usize = 10_000;
+const READ_BATCH_RECORDS: usize = 10_000;
 /// How long a stream with replicas may take to elect a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -101,7 +101,7 @@ impl Driver for Nats {
             ..pull::Config::default()
         };
         let consumer = stream.create_consumer(config).await?;
-        let messages = consumer.stream().max_messages_per_batch(READ_AT_ONCE).messages();
+        let messages = consumer.stream().max_messages_per_batch(READ_BATCH_RECORDS).messages();
         let chunks = messages
             .await?
             .ready_chunks(1024)

@@ -16,9 +16,9 @@ use super::{Side, Workload};
 use crate::end_to_end::read_stamped;
 use crate::env::{Clock, spawn};
 use crate::latency::Latencies;
-use crate::pace::{Share, punctual};
+use crate::pace::{LoadShare, start_schedule};
 use crate::payload::Payloads;
-use crate::report::Measured;
+use crate::report::RunResult;
 
 /// Timeout for acknowledgements and for the delivery of acknowledged records.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -34,11 +34,11 @@ pub(super) type Values = BoxStream<'static, anyhow::Result<Vec<Bytes>>>;
 
 /// Whether a stream is reused across measurements, and if so, whether it already existed.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Lasting {
+pub(super) enum StreamReuse {
     /// Each measurement gets its own stream.
-    Not,
-    New,
-    Known,
+    Unsupported,
+    Created,
+    Existing,
 }
 
 /// A client for one broker's protocol.
@@ -49,8 +49,8 @@ pub(super) trait Driver: Send + Sync {
     async fn remove(&self, stream: &str) -> anyhow::Result<()>;
     /// Creates a long-lived stream with a retention limit, unless it exists. Only drivers of
     /// brokers that are faster in steady state override this.
-    async fn create_lasting(&self, _stream: &str) -> anyhow::Result<Lasting> {
-        Ok(Lasting::Not)
+    async fn create_long_lived(&self, _stream: &str) -> anyhow::Result<StreamReuse> {
+        Ok(StreamReuse::Unsupported)
     }
     /// Returns a publisher with its own connection.
     async fn publisher(&self, stream: &str) -> anyhow::Result<Arc<dyn Publisher>>;
@@ -93,13 +93,13 @@ impl<D: Driver> Peer<D> {
         workload: &Workload,
         time: Duration,
         stream: &str,
-    ) -> anyhow::Result<Measured> {
+    ) -> anyhow::Result<RunResult> {
         let clock = Clock::start();
         let latency = workload.rate.is_some();
-        let (enough, enough_rx) = tokio::sync::watch::channel(None);
+        let (expected_count, expected_count_rx) = tokio::sync::watch::channel(None);
         let reader = if latency {
             let values = self.driver.read_new(stream).await?;
-            Some(spawn(read_stamped(values, clock, enough_rx)))
+            Some(spawn(read_stamped(values, clock, expected_count_rx)))
         } else {
             None
         };
@@ -107,11 +107,11 @@ impl<D: Driver> Peer<D> {
         let mut senders = Vec::new();
         for index in 0..u64::from(workload.producers) {
             let publisher = self.driver.publisher(stream).await?;
-            let place = usize::try_from(index)?;
-            let mut payloads = payloads.for_producer(place, workload.producers as usize);
+            let producer_index = usize::try_from(index)?;
+            let mut payloads = payloads.for_producer(producer_index, workload.producers as usize);
             // As for Highwater, an untimed first record sets up connections and buffers.
             publisher.submit(vec![payloads.next_stamped(0)]).await?.await?;
-            let share = Share {
+            let share = LoadShare {
                 index,
                 producers: u64::from(workload.producers),
                 rate: workload.rate,
@@ -133,17 +133,17 @@ impl<D: Driver> Peer<D> {
                 }
             })
             .collect();
-        let mut all = Measured::default();
+        let mut all = RunResult::default();
         let mut latencies = Latencies::new();
         for task in tasks {
-            let (sent, of_one) = task.await??;
+            let (sent, task_latencies) = task.await??;
             all.records += sent;
-            latencies.add(&of_one);
+            latencies.add(&task_latencies);
         }
         all.seconds = (clock.now() - begin).as_secs_f64();
         all.bytes = all.records * u64::from(workload.record_bytes);
         if let Some(reader) = reader {
-            enough.send_replace(Some(all.records));
+            expected_count.send_replace(Some(all.records));
             let read = tokio::time::timeout(TIMEOUT, reader).await;
             let read = read.context("acknowledged records did not arrive")??;
             all.end_to_end = read?.percentiles();
@@ -153,32 +153,32 @@ impl<D: Driver> Peer<D> {
     }
 
     /// Measures on a long-lived stream, if the driver supports one.
-    async fn measure_lasting(
+    async fn measure_long_lived(
         &self,
         workload: &Workload,
         time: Duration,
-    ) -> anyhow::Result<Option<Measured>> {
+    ) -> anyhow::Result<Option<RunResult>> {
         // Include the side in the stream name, because sides may share a server.
-        let side = self.name.replace(|it: char| !it.is_ascii_alphanumeric(), "-");
+        let side = self.name.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
         let stream = format!("{side}.{}", workload.name);
-        let lasting = self.driver.create_lasting(&stream).await;
-        let lasting = lasting.context("cannot create the stream")?;
-        if lasting == Lasting::Not {
+        let reuse = self.driver.create_long_lived(&stream).await;
+        let reuse = reuse.context("cannot create the stream")?;
+        if reuse == StreamReuse::Unsupported {
             return Ok(None);
         }
         let measured = self.measure(workload, time, &stream).await?;
-        if lasting == Lasting::New && workload.rate.is_some() {
+        if reuse == StreamReuse::Created && workload.rate.is_some() {
             // Fill at full speed: at the fixed rate, reaching retention would take minutes.
-            let freely = Workload { rate: None, ..workload.clone() };
-            self.measure(&freely, FILL_TIME, &stream).await?;
+            let full_speed = Workload { rate: None, ..workload.clone() };
+            self.measure(&full_speed, FILL_TIME, &stream).await?;
         }
         Ok(Some(measured))
     }
 
-    async fn read_back(&self, stream: &str, written: &Measured) -> anyhow::Result<Measured> {
+    async fn read_back(&self, stream: &str, written: &RunResult) -> anyhow::Result<RunResult> {
         let clock = Clock::start();
         let mut values = self.driver.read(stream).await?;
-        let mut measured = Measured::default();
+        let mut measured = RunResult::default();
         while measured.records < written.records {
             let next = tokio::time::timeout(TIMEOUT, values.next()).await;
             let chunk =
@@ -208,13 +208,13 @@ impl<D: Driver> Side for Peer<D> {
         &'a self,
         workload: &'a Workload,
         time: Duration,
-    ) -> BoxFuture<'a, anyhow::Result<Option<Measured>>> {
+    ) -> BoxFuture<'a, anyhow::Result<Option<RunResult>>> {
         async move {
             if !self.driver.set_partitions(workload.partitions) {
                 return Ok(None);
             }
             if !workload.read
-                && let Some(measured) = self.measure_lasting(workload, time).await?
+                && let Some(measured) = self.measure_long_lived(workload, time).await?
             {
                 return Ok(Some(measured));
             }
@@ -236,7 +236,7 @@ impl<D: Driver> Side for Peer<D> {
 struct Sender {
     publisher: Arc<dyn Publisher>,
     payloads: Payloads,
-    share: Share,
+    share: LoadShare,
     clock: Clock,
     begin: Duration,
 }
@@ -269,7 +269,7 @@ impl Sender {
 
     /// Submits each record at its scheduled time, and measures latency from that time.
     async fn send_by_schedule(mut self) -> Sent {
-        let mut schedule = punctual(self.share, self.clock, self.begin);
+        let mut schedule = start_schedule(self.share, self.clock, self.begin);
         let mut latencies = Latencies::new();
         let mut sent = 0;
         let mut pending = FuturesUnordered::new();

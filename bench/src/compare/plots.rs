@@ -15,22 +15,22 @@ use super::table::{Bar, Curve, Spread, Table};
 const WIDTH: i32 = 960;
 const PNG_SCALE: i32 = 2;
 /// Margins left and right of the bars, for names and values.
-const NAMES: i32 = 230;
-const FIGURES: i32 = 190;
-const ROW: i32 = 26;
-const HEAD: i32 = 64;
-const FOOT: i32 = 26;
+const NAME_MARGIN: i32 = 230;
+const VALUE_MARGIN: i32 = 190;
+const ROW_HEIGHT: i32 = 26;
+const HEADER_HEIGHT: i32 = 64;
+const FOOTER_HEIGHT: i32 = 26;
 const CURVES_HEIGHT: i32 = 480;
 /// Width of the legend, right of the curves.
-const LEGEND: i32 = 250;
+const LEGEND_WIDTH: i32 = 250;
 
-const INK: RGBColor = RGBColor(40, 40, 40);
-const PALE: RGBColor = RGBColor(110, 110, 110);
-const GRID: RGBColor = RGBColor(225, 225, 225);
+const TEXT_COLOUR: RGBColor = RGBColor(40, 40, 40);
+const MUTED_COLOUR: RGBColor = RGBColor(110, 110, 110);
+const GRID_COLOUR: RGBColor = RGBColor(225, 225, 225);
 const FONT: &str = "sans-serif";
 
 /// The contents of a plot.
-enum Picture {
+enum Plot {
     Bars { unit: &'static str, digits: usize, bars: Vec<Bar> },
     Curves(Vec<Curve>),
 }
@@ -40,18 +40,18 @@ pub(super) fn draw(table: &Table, out: &Path) -> anyhow::Result<()> {
     let font = register_font(FONT, FontStyle::Normal, epaint_default_fonts::UBUNTU_LIGHT);
     font.map_err(|_| anyhow::anyhow!("cannot load the plot font"))?;
     for workload in table.workloads() {
-        let bars = |unit, digits, bars| Picture::Bars { unit, digits, bars };
-        let pictures = if table.is_latency(&workload) {
+        let bars = |unit, digits, bars| Plot::Bars { unit, digits, bars };
+        let plots = if table.is_latency(&workload) {
             [
                 (
                     "ack",
                     "latency from scheduled send to acknowledgement",
-                    Picture::Curves(table.ack_curves(&workload)),
+                    Plot::Curves(table.ack_curves(&workload)),
                 ),
                 (
                     "end-to-end",
                     "latency from scheduled send to delivery",
-                    Picture::Curves(table.read_curves(&workload)),
+                    Plot::Curves(table.read_curves(&workload)),
                 ),
             ]
         } else {
@@ -61,21 +61,17 @@ pub(super) fn draw(table: &Table, out: &Path) -> anyhow::Result<()> {
                 ("cpu", "server CPU seconds per million records", bars("s", 2, cpu)),
             ]
         };
-        for (name, what, picture) in pictures {
-            if !picture.is_empty() {
+        for (name, title, plot) in plots {
+            if !plot.is_empty() {
                 let path = out.join(format!("{workload}-{name}"));
-                picture.save(
-                    &format!("{workload}: {what}"),
-                    &table.conditions(&workload),
-                    &path,
-                )?;
+                plot.save(&format!("{workload}: {title}"), &table.conditions(&workload), &path)?;
             }
         }
     }
     Ok(())
 }
 
-impl Picture {
+impl Plot {
     fn is_empty(&self) -> bool {
         match self {
             Self::Bars { bars, .. } => bars.is_empty(),
@@ -86,7 +82,9 @@ impl Picture {
     fn height(&self) -> i32 {
         match self {
             Self::Bars { bars, .. } => {
-                HEAD + ROW * i32::try_from(bars.len()).unwrap_or(1_000) + FOOT
+                HEADER_HEIGHT
+                    + ROW_HEIGHT * i32::try_from(bars.len()).unwrap_or(1_000)
+                    + FOOTER_HEIGHT
             }
             Self::Curves(_) => CURVES_HEIGHT,
         }
@@ -97,24 +95,24 @@ impl Picture {
             let side = |points: i32| u32::try_from(points * scale).unwrap_or(1);
             (side(WIDTH), side(self.height()))
         };
-        let file = |ending: &str| -> PathBuf {
+        let file = |extension: &str| -> PathBuf {
             let mut name = path.as_os_str().to_owned();
-            name.push(ending);
+            name.push(extension);
             name.into()
         };
         let (svg, png) = (file(".svg"), file(".png"));
-        let head = Head { title, conditions };
+        let heading = Heading { title, conditions };
         let area = SVGBackend::new(&svg, size(1)).into_drawing_area();
-        Canvas { area: &area, scale: 1 }.draw(self, &head)?;
+        Canvas { area: &area, scale: 1 }.draw(self, &heading)?;
         area.present().with_context(|| format!("cannot write {}", svg.display()))?;
         let area = BitMapBackend::new(&png, size(PNG_SCALE)).into_drawing_area();
-        Canvas { area: &area, scale: PNG_SCALE }.draw(self, &head)?;
+        Canvas { area: &area, scale: PNG_SCALE }.draw(self, &heading)?;
         area.present().with_context(|| format!("cannot write {}", png.display()))
     }
 }
 
 /// A plot's title and subtitle.
-struct Head<'a> {
+struct Heading<'a> {
     title: &'a str,
     conditions: &'a str,
 }
@@ -129,13 +127,13 @@ impl<B: DrawingBackend> Canvas<'_, B>
 where
     B::ErrorType: 'static,
 {
-    fn draw(&self, picture: &Picture, head: &Head<'_>) -> anyhow::Result<()> {
+    fn draw(&self, plot: &Plot, heading: &Heading<'_>) -> anyhow::Result<()> {
         self.area.fill(&WHITE)?;
-        self.text(head.title, (16, 20), 17, INK, HPos::Left)?;
-        self.text(head.conditions, (16, 42), 12, PALE, HPos::Left)?;
-        match picture {
-            Picture::Bars { unit, digits, bars } => self.bars(unit, *digits, bars),
-            Picture::Curves(curves) => self.curves(curves),
+        self.text(heading.title, (16, 20), 17, TEXT_COLOUR, HPos::Left)?;
+        self.text(heading.conditions, (16, 42), 12, MUTED_COLOUR, HPos::Left)?;
+        match plot {
+            Plot::Bars { unit, digits, bars } => self.bars(unit, *digits, bars),
+            Plot::Curves(curves) => self.curves(curves),
         }
     }
 
@@ -173,43 +171,53 @@ where
     }
 
     fn bars(&self, unit: &str, digits: usize, bars: &[Bar]) -> anyhow::Result<()> {
-        let most = bars.iter().map(|bar| bar.spread.greatest).fold(f64::MIN_POSITIVE, f64::max);
-        let place = |value: f64| NAMES + whole(value / most * f64::from(WIDTH - NAMES - FIGURES));
+        let highest = bars.iter().map(|bar| bar.spread.maximum).fold(f64::MIN_POSITIVE, f64::max);
+        let x_of = |value: f64| {
+            NAME_MARGIN
+                + round_to_i32(value / highest * f64::from(WIDTH - NAME_MARGIN - VALUE_MARGIN))
+        };
         for (row, bar) in (0..).zip(bars) {
-            let middle = HEAD + ROW * row + ROW / 2;
-            let (top, bottom) = (middle - ROW / 3, middle + ROW / 3);
-            let Spread { median, least, greatest } = bar.spread;
-            let corners = [self.at((NAMES, top)), self.at((place(median), bottom))];
+            let middle = HEADER_HEIGHT + ROW_HEIGHT * row + ROW_HEIGHT / 2;
+            let (top, bottom) = (middle - ROW_HEIGHT / 3, middle + ROW_HEIGHT / 3);
+            let Spread { median, minimum, maximum } = bar.spread;
+            let corners = [self.at((NAME_MARGIN, top)), self.at((x_of(median), bottom))];
             self.area.draw(&Rectangle::new(corners, colour(&bar.side, bar.synced).filled()))?;
             // Draw a whisker from the minimum to the maximum.
-            self.line((place(least), middle), (place(greatest), middle), INK, 1)?;
-            for end in [least, greatest] {
-                self.line((place(end), middle - 4), (place(end), middle + 4), INK, 1)?;
+            self.line((x_of(minimum), middle), (x_of(maximum), middle), TEXT_COLOUR, 1)?;
+            for end in [minimum, maximum] {
+                self.line((x_of(end), middle - 4), (x_of(end), middle + 4), TEXT_COLOUR, 1)?;
             }
-            self.text(&bar.side, (NAMES - 10, middle), 13, INK, HPos::Right)?;
-            let figures =
-                format!("{median:.digits$} {unit} ({least:.digits$} to {greatest:.digits$})");
-            self.text(&figures, (place(greatest.max(median)) + 8, middle), 12, INK, HPos::Left)?;
+            self.text(&bar.side, (NAME_MARGIN - 10, middle), 13, TEXT_COLOUR, HPos::Right)?;
+            let label =
+                format!("{median:.digits$} {unit} ({minimum:.digits$} to {maximum:.digits$})");
+            self.text(
+                &label,
+                (x_of(maximum.max(median)) + 8, middle),
+                12,
+                TEXT_COLOUR,
+                HPos::Left,
+            )?;
         }
         let bottom = self.area.dim_in_pixel().1;
-        let foot = i32::try_from(bottom).unwrap_or(0) / self.scale - FOOT / 2;
+        let foot = i32::try_from(bottom).unwrap_or(0) / self.scale - FOOTER_HEIGHT / 2;
         let note =
             "Pale bars: acknowledges before syncing. Whiskers: minimum to maximum over the rounds.";
-        self.text(note, (16, foot), 11, PALE, HPos::Left)
+        self.text(note, (16, foot), 11, MUTED_COLOUR, HPos::Left)
     }
 
     fn curves(&self, curves: &[Curve]) -> anyhow::Result<()> {
         let all = || curves.iter().flat_map(|curve| &curve.points);
-        let least = all().map(|point| point.1).fold(f64::INFINITY, f64::min).max(1.0);
-        let most = all().map(|point| point.1).fold(least, f64::max);
+        let minimum = all().map(|point| point.1).fold(f64::INFINITY, f64::min).max(1.0);
+        let highest = all().map(|point| point.1).fold(minimum, f64::max);
         let nines_max = all().map(|point| nines(point.0)).fold(1.0, f64::max);
         // Round the axis limits to powers of ten.
-        let (low, high) = (least.log10().floor(), (most.log10() + 1e-9).ceil().max(1.0));
-        let (left, right, top, bottom) = (74, WIDTH - LEGEND, HEAD + 8, CURVES_HEIGHT - 52);
-        let x = |nine: f64| left + whole(nine / nines_max * f64::from(right - left));
+        let (low, high) = (minimum.log10().floor(), (highest.log10() + 1e-9).ceil().max(1.0));
+        let (left, right, top, bottom) =
+            (74, WIDTH - LEGEND_WIDTH, HEADER_HEIGHT + 8, CURVES_HEIGHT - 52);
+        let x = |nine: f64| left + round_to_i32(nine / nines_max * f64::from(right - left));
         let y = |us: f64| {
             let part = (us.max(1.0).log10() - low) / (high - low).max(1.0);
-            bottom - whole(part * f64::from(bottom - top))
+            bottom - round_to_i32(part * f64::from(bottom - top))
         };
         let mut power = low;
         while power <= high {
@@ -217,8 +225,14 @@ where
             for step in [1.0, 2.0, 5.0] {
                 if us * step <= 10_f64.powf(high) {
                     let height = y(us * step);
-                    self.line((left, height), (right, height), GRID, 1)?;
-                    self.text(&duration(us * step), (left - 8, height), 12, PALE, HPos::Right)?;
+                    self.line((left, height), (right, height), GRID_COLOUR, 1)?;
+                    self.text(
+                        &duration(us * step),
+                        (left - 8, height),
+                        12,
+                        MUTED_COLOUR,
+                        HPos::Right,
+                    )?;
                 }
             }
             power += 1.0;
@@ -232,23 +246,24 @@ where
             (4.0, "99.99 %"),
         ] {
             if nine <= nines_max + 1e-9 {
-                self.line((x(nine), top), (x(nine), bottom), GRID, 1)?;
-                self.text(name, (x(nine), bottom + 16), 12, PALE, HPos::Center)?;
+                self.line((x(nine), top), (x(nine), bottom), GRID_COLOUR, 1)?;
+                self.text(name, (x(nine), bottom + 16), 12, MUTED_COLOUR, HPos::Center)?;
             }
         }
         let note = "Latency by percentile. Dashed: acknowledges before syncing.";
-        self.text(note, (16, CURVES_HEIGHT - 14), 11, PALE, HPos::Left)?;
+        self.text(note, (16, CURVES_HEIGHT - 14), 11, MUTED_COLOUR, HPos::Left)?;
         // Order the legend by each curve's last value.
         let end = |curve: &Curve| curve.points.last().map_or(0.0, |point| point.1);
-        let mut order: Vec<&Curve> = curves.iter().filter(|it| !it.points.is_empty()).collect();
+        let mut order: Vec<&Curve> =
+            curves.iter().filter(|curve| !curve.points.is_empty()).collect();
         order.sort_by(|a, b| end(b).total_cmp(&end(a)));
         for (row, curve) in (0..).zip(order) {
             let points: Vec<(i32, i32)> =
-                curve.points.iter().map(|it| self.at((x(nines(it.0)), y(it.1)))).collect();
-            let middle = top + 10 + ROW * row;
+                curve.points.iter().map(|point| self.at((x(nines(point.0)), y(point.1)))).collect();
+            let middle = top + 10 + ROW_HEIGHT * row;
             self.path(points, curve)?;
             self.path(vec![self.at((right + 14, middle)), self.at((right + 44, middle))], curve)?;
-            self.text(&curve.side, (right + 52, middle), 13, INK, HPos::Left)?;
+            self.text(&curve.side, (right + 52, middle), 13, TEXT_COLOUR, HPos::Left)?;
         }
         Ok(())
     }
@@ -267,8 +282,8 @@ where
 }
 
 /// Converts a quantile to nines: 0.9 is 1, and 0.99 is 2.
-fn nines(part: f64) -> f64 {
-    -(1.0 - part).max(1e-9).log10()
+fn nines(quantile: f64) -> f64 {
+    -(1.0 - quantile).max(1e-9).log10()
 }
 
 fn duration(us: f64) -> String {
@@ -280,7 +295,7 @@ fn duration(us: f64) -> String {
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "a pixel coordinate")]
-fn whole(points: f64) -> i32 {
+fn round_to_i32(points: f64) -> i32 {
     points.round() as i32
 }
 
@@ -299,7 +314,7 @@ fn colour(side: &str, synced: bool) -> RGBColor {
         ("limit", RGBColor(120, 120, 120)),
     ];
     let found = families.iter().find(|(family, _)| side.starts_with(family));
-    let full = found.map_or(INK, |(_, colour)| *colour);
+    let full = found.map_or(TEXT_COLOUR, |(_, colour)| *colour);
     if synced || side.starts_with("limit") {
         return full;
     }

@@ -34,7 +34,7 @@ pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> 
     let [amqp, stream] = server.addresses.as_slice() else {
         bail!("expected two addresses: AMQP and streams");
     };
-    let connection = dial(amqp).await.context("AMQP")?;
+    let connection = open_connection(amqp).await.context("AMQP")?;
     let queues = Queues { address: amqp.clone(), connection };
     let (name, durability) = ("rabbitmq-quorum", "synced");
     sides.push(Box::new(Peer::new(name, durability, &server.pids, queues)));
@@ -44,7 +44,7 @@ pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> 
     Ok(())
 }
 
-async fn dial(address: &str) -> anyhow::Result<Connection> {
+async fn open_connection(address: &str) -> anyhow::Result<Connection> {
     let uri = format!("amqp://{address}/%2f");
     Ok(Connection::connect(&uri, ConnectionProperties::default()).await?)
 }
@@ -67,7 +67,7 @@ impl Driver for Queues {
     }
 
     async fn publisher(&self, stream: &str) -> anyhow::Result<Arc<dyn Publisher>> {
-        let connection = dial(&self.address).await?;
+        let connection = open_connection(&self.address).await?;
         let channel = connection.create_channel().await?;
         channel.confirm_select(ConfirmSelectOptions::default()).await?;
         let queue = stream.to_owned();
@@ -76,7 +76,7 @@ impl Driver for Queues {
     }
 
     async fn read(&self, stream: &str) -> anyhow::Result<Values> {
-        let connection = dial(&self.address).await?;
+        let connection = open_connection(&self.address).await?;
         let channel = connection.create_channel().await?;
         // No consumer acknowledgements, which is the fastest mode.
         let options = BasicConsumeOptions { no_ack: true, ..BasicConsumeOptions::default() };

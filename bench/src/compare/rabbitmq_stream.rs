@@ -51,7 +51,7 @@ pub(super) struct Streams {
 
 impl Streams {
     pub(super) async fn new(address: &str) -> anyhow::Result<Self> {
-        Wire::dial(address).await?;
+        Connection::open(address).await?;
         Ok(Self { address: address.to_owned() })
     }
 }
@@ -71,7 +71,7 @@ fn frame(command: u16, body: &[u8]) -> BytesMut {
 }
 
 /// Reads the next frame and returns its command and body.
-async fn next(from: &mut OwnedReadHalf) -> anyhow::Result<(u16, Bytes)> {
+async fn read_frame(from: &mut OwnedReadHalf) -> anyhow::Result<(u16, Bytes)> {
     let size = from.read_u32().await?;
     ensure!((4..=FRAME_BYTES_MAX).contains(&size), "invalid frame size: {size} bytes");
     let mut body = vec![0; size as usize];
@@ -83,35 +83,36 @@ async fn next(from: &mut OwnedReadHalf) -> anyhow::Result<(u16, Bytes)> {
 }
 
 /// An open connection.
-struct Wire {
+struct Connection {
     read: OwnedReadHalf,
     write: OwnedWriteHalf,
 }
 
-impl Wire {
-    async fn dial(address: &str) -> anyhow::Result<Self> {
+impl Connection {
+    async fn open(address: &str) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let (read, write) = stream.into_split();
-        let mut wire = Self { read, write };
-        wire.call(PEER_PROPERTIES, |body| body.put_i32(0)).await?;
-        wire.call(SASL_HANDSHAKE, |_| {}).await?;
-        wire.call(SASL_AUTHENTICATE, |body| {
-            put_string(body, "PLAIN");
-            let secret = b"\0guest\0guest";
-            body.put_i32(i32::try_from(secret.len()).unwrap_or(0));
-            body.put_slice(secret);
-        })
-        .await?;
-        let (command, mut limits) = next(&mut wire.read).await?;
+        let mut connection = Self { read, write };
+        connection.call(PEER_PROPERTIES, |body| body.put_i32(0)).await?;
+        connection.call(SASL_HANDSHAKE, |_| {}).await?;
+        connection
+            .call(SASL_AUTHENTICATE, |body| {
+                put_string(body, "PLAIN");
+                let secret = b"\0guest\0guest";
+                body.put_i32(i32::try_from(secret.len()).unwrap_or(0));
+                body.put_slice(secret);
+            })
+            .await?;
+        let (command, mut limits) = read_frame(&mut connection.read).await?;
         ensure!(command == TUNE && limits.len() >= 8, "expected Tune, got command {command}");
         let mut tune = BytesMut::new();
         tune.put_u32(limits.get_u32());
         // No heartbeats.
         tune.put_u32(0);
-        wire.write.write_all(&frame(TUNE, &tune)).await?;
-        wire.call(OPEN, |body| put_string(body, "/")).await?;
-        Ok(wire)
+        connection.write.write_all(&frame(TUNE, &tune)).await?;
+        connection.call(OPEN, |body| put_string(body, "/")).await?;
+        Ok(connection)
     }
 
     /// Sends a request and waits for its response.
@@ -122,7 +123,7 @@ impl Wire {
         fill(&mut body);
         self.write.write_all(&frame(command, &body)).await?;
         loop {
-            let (received, mut body) = next(&mut self.read).await?;
+            let (received, mut body) = read_frame(&mut self.read).await?;
             if received != command | RESPONSE {
                 continue;
             }
@@ -142,31 +143,34 @@ impl Driver for Streams {
             put_string(body, stream);
             body.put_i32(0);
         };
-        Wire::dial(&self.address).await?.call(CREATE, create).await
+        Connection::open(&self.address).await?.call(CREATE, create).await
     }
 
     async fn remove(&self, stream: &str) -> anyhow::Result<()> {
-        Wire::dial(&self.address).await?.call(DELETE, |body| put_string(body, stream)).await
+        Connection::open(&self.address).await?.call(DELETE, |body| put_string(body, stream)).await
     }
 
     async fn publisher(&self, stream: &str) -> anyhow::Result<Arc<dyn Publisher>> {
-        let mut wire = Wire::dial(&self.address).await?;
+        let mut connection = Connection::open(&self.address).await?;
         let declare = |body: &mut BytesMut| {
             body.put_u8(1);
             // Without a name there is no deduplication.
             put_string(body, "");
             put_string(body, stream);
         };
-        wire.call(DECLARE_PUBLISHER, declare).await?;
+        connection.call(DECLARE_PUBLISHER, declare).await?;
         let waiting = Arc::new(Mutex::new(VecDeque::new()));
-        spawn(receive_confirms(wire.read, Arc::clone(&waiting)));
-        let publisher =
-            StreamPublisher { write: Mutex::new(wire.write), sent: AtomicU64::new(0), waiting };
+        spawn(receive_confirms(connection.read, Arc::clone(&waiting)));
+        let publisher = StreamPublisher {
+            write: Mutex::new(connection.write),
+            sent: AtomicU64::new(0),
+            waiting,
+        };
         Ok(Arc::new(publisher))
     }
 
     async fn read(&self, stream: &str) -> anyhow::Result<Values> {
-        let mut wire = Wire::dial(&self.address).await?;
+        let mut connection = Connection::open(&self.address).await?;
         let subscribe = |body: &mut BytesMut| {
             body.put_u8(1);
             put_string(body, stream);
@@ -174,16 +178,16 @@ impl Driver for Streams {
             body.put_u16(1);
             body.put_u16(CREDIT);
         };
-        wire.call(SUBSCRIBE, subscribe).await?;
-        Ok(futures::stream::try_unfold(wire, |mut wire| async move {
+        connection.call(SUBSCRIBE, subscribe).await?;
+        Ok(futures::stream::try_unfold(connection, |mut connection| async move {
             loop {
-                let (command, body) = next(&mut wire.read).await?;
+                let (command, body) = read_frame(&mut connection.read).await?;
                 if command == DELIVER {
                     let mut credit = BytesMut::new();
                     credit.put_u8(1);
                     credit.put_u16(1);
-                    wire.write.write_all(&frame(CREDIT_MORE, &credit)).await?;
-                    return Ok(Some((delivered(body)?, wire)));
+                    connection.write.write_all(&frame(CREDIT_MORE, &credit)).await?;
+                    return Ok(Some((parse_chunk(body)?, connection)));
                 }
             }
         })
@@ -196,25 +200,25 @@ impl Driver for Streams {
 }
 
 /// Splits a delivered chunk into its messages.
-fn delivered(mut chunk: Bytes) -> anyhow::Result<Vec<Bytes>> {
+fn parse_chunk(mut chunk: Bytes) -> anyhow::Result<Vec<Bytes>> {
     // The header fields: subscription ID, magic, chunk type, entry count, record count, timestamp,
     // epoch, first offset, checksum, data length, trailer length, reserved.
-    const HEAD: usize = 1 + 1 + 1 + 2 + 4 + 8 + 8 + 8 + 4 + 4 + 4 + 4;
-    ensure!(chunk.len() >= HEAD, "truncated chunk header: {} bytes", chunk.len());
+    const HEADER_BYTES: usize = 1 + 1 + 1 + 2 + 4 + 8 + 8 + 8 + 4 + 4 + 4 + 4;
+    ensure!(chunk.len() >= HEADER_BYTES, "truncated chunk header: {} bytes", chunk.len());
     let entries = chunk.slice(3..5).get_u16();
-    chunk.advance(HEAD);
+    chunk.advance(HEADER_BYTES);
     let mut values = Vec::with_capacity(entries.into());
     for _ in 0..entries {
         ensure!(chunk.len() >= 4, "truncated chunk");
         let size =
             usize::try_from(chunk.get_i32()).context("sub-entry batches are not supported")?;
         ensure!(chunk.len() >= size, "truncated chunk");
-        values.push(unwrapped(chunk.split_to(size))?);
+        values.push(strip_data_section(chunk.split_to(size))?);
     }
     Ok(values)
 }
 
-fn unwrapped(mut message: Bytes) -> anyhow::Result<Bytes> {
+fn strip_data_section(mut message: Bytes) -> anyhow::Result<Bytes> {
     let head = if message.starts_with(&DATA_SHORT) { 5 } else { 8 };
     if message.len() < head || !(head == 5 || message.starts_with(&DATA_LONG)) {
         bail!("the message is not a data section");
@@ -230,7 +234,7 @@ type Waiting = Arc<Mutex<VecDeque<(u64, oneshot::Sender<()>)>>>;
 /// waiters.
 async fn receive_confirms(mut read: OwnedReadHalf, waiting: Waiting) {
     let mut confirmed = 0;
-    while let Ok((command, mut body)) = next(&mut read).await {
+    while let Ok((command, mut body)) = read_frame(&mut read).await {
         if command != PUBLISH_CONFIRM || body.len() < 5 {
             break;
         }
@@ -300,8 +304,8 @@ mod tests {
         chunk.put_i32(9);
         chunk.put_slice(&DATA_LONG);
         chunk.put_slice(&[0, 0, 0, 1, 5]);
-        let values = delivered(chunk.freeze()).unwrap();
+        let values = parse_chunk(chunk.freeze()).unwrap();
         assert_eq!(values, [Bytes::from_static(&[8, 9]), Bytes::from_static(&[5])]);
-        assert!(delivered(Bytes::from_static(&[1, 2])).is_err());
+        assert!(parse_chunk(Bytes::from_static(&[1, 2])).is_err());
     }
 }

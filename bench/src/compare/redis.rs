@@ -16,7 +16,7 @@ use crate::env::spawn;
 
 /// Records per pipeline, and pipelines in flight per publisher, at full speed.
 const WINDOW: (usize, usize) = (250, 4);
-const READ_AT_ONCE: usize = 1000;
+const READ_BATCH_RECORDS: usize = 1000;
 /// How long XREAD blocks at the end of the stream.
 const BLOCK_MS: usize = 1000;
 const FIELD: &str = "v";
@@ -65,7 +65,7 @@ impl Driver for Redis {
     async fn read(&self, stream: &str) -> anyhow::Result<Values> {
         let state = (self.connection().await?, stream.to_owned(), "0-0".to_owned());
         Ok(futures::stream::try_unfold(state, |(mut connection, stream, last)| async move {
-            let options = StreamReadOptions::default().count(READ_AT_ONCE).block(BLOCK_MS);
+            let options = StreamReadOptions::default().count(READ_BATCH_RECORDS).block(BLOCK_MS);
             let reply: Option<StreamReadReply> =
                 connection.xread_options(&[&stream], &[&last], &options).await?;
             let entries = reply.unwrap_or_default().keys.into_iter().flat_map(|key| key.ids);

@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use super::{Side, Workload};
 use crate::latency::Percentiles;
 use crate::processes::Sample;
-use crate::report::{Machine, Measured};
+use crate::report::{Machine, RunResult};
 
 /// The Highwater sides that all others are compared with.
-const OURS: [&str; 2] = ["highwater-1 quorum-fsync", "highwater-3 quorum-fsync"];
+const HIGHWATER_SIDES: [&str; 2] = ["highwater-1 quorum-fsync", "highwater-3 quorum-fsync"];
 
 /// One measurement.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -38,32 +38,32 @@ impl Measurement {
     pub(super) fn new(
         side: &dyn Side,
         workload: &Workload,
-        (round, asked_seconds): (u32, u64),
-        measured: &Measured,
+        (round, requested_seconds): (u32, u64),
+        measured: &RunResult,
         before: &[Sample],
         after: &[Sample],
     ) -> Self {
-        let cpu = |samples: &[Sample]| samples.iter().map(|it| it.cpu_seconds).sum::<f64>();
+        let cpu = |samples: &[Sample]| samples.iter().map(|sample| sample.cpu_seconds).sum::<f64>();
         let seconds = measured.seconds.max(f64::MIN_POSITIVE);
         // Omit CPU time if a process was not sampled, or for a read workload, where it includes
         // publishing.
-        let seen = !after.is_empty() && before.len() == after.len();
-        let counted = seen && !workload.read;
+        let is_sampled = !after.is_empty() && before.len() == after.len();
+        let has_cpu_time = is_sampled && !workload.read;
         let per_million = (cpu(after) - cpu(before)) * 1e6 / measured.records.max(1) as f64;
         Self {
             workload: workload.name.to_owned(),
             side: side.name().to_owned(),
             durability: side.durability().to_owned(),
             round,
-            seconds: asked_seconds,
+            seconds: requested_seconds,
             note: String::new(),
             records_per_second: measured.records as f64 / seconds,
             megabytes_per_second: measured.bytes as f64 / 1e6 / seconds,
             // At full speed, latency only reflects the queue length.
             ack_latency_us: workload.rate.and(measured.latency.clone()),
             end_to_end_latency_us: measured.end_to_end.clone(),
-            server_cpu_seconds_per_million_records: counted.then_some(per_million),
-            server_memory_bytes: seen
+            server_cpu_seconds_per_million_records: has_cpu_time.then_some(per_million),
+            server_memory_bytes: is_sampled
                 .then(|| after.iter().map(|sample| sample.rss_anonymous_bytes).sum()),
         }
     }
@@ -86,15 +86,16 @@ pub(super) struct Table {
     version: String,
     optimized: bool,
     machine: Machine,
-    slots: Vec<Measurement>,
+    #[serde(rename = "slots")]
+    measurements: Vec<Measurement>,
 }
 
 /// The median, minimum and maximum of some values.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Spread {
     pub(super) median: f64,
-    pub(super) least: f64,
-    pub(super) greatest: f64,
+    pub(super) minimum: f64,
+    pub(super) maximum: f64,
 }
 
 /// One side's result for a metric, drawn as a bar.
@@ -113,22 +114,22 @@ pub(super) struct Curve {
 }
 
 impl Spread {
-    fn of(figures: impl Iterator<Item = f64>) -> Option<Self> {
-        let mut figures: Vec<f64> = figures.collect();
-        figures.sort_by(f64::total_cmp);
-        let (least, greatest) = (*figures.first()?, *figures.last()?);
-        let half = figures.len() / 2;
-        let median = match figures.len() % 2 {
-            0 => f64::midpoint(figures[half - 1], figures[half]),
-            _ => figures[half],
+    fn from_values(values: impl Iterator<Item = f64>) -> Option<Self> {
+        let mut values: Vec<f64> = values.collect();
+        values.sort_by(f64::total_cmp);
+        let (minimum, maximum) = (*values.first()?, *values.last()?);
+        let half = values.len() / 2;
+        let median = match values.len() % 2 {
+            0 => f64::midpoint(values[half - 1], values[half]),
+            _ => values[half],
         };
-        Some(Self { median, least, greatest })
+        Some(Self { median, minimum, maximum })
     }
 
     /// Formats the median and range with `digits` decimals.
-    fn text(found: Option<Self>, digits: usize) -> String {
-        found.map_or_else(String::new, |Self { median, least, greatest }| {
-            format!("{median:.digits$} ({least:.digits$} to {greatest:.digits$})")
+    fn text(spread: Option<Self>, digits: usize) -> String {
+        spread.map_or_else(String::new, |Self { median, minimum, maximum }| {
+            format!("{median:.digits$} ({minimum:.digits$} to {maximum:.digits$})")
         })
     }
 }
@@ -139,27 +140,32 @@ impl Table {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             optimized: !cfg!(debug_assertions),
             machine: Machine::detect(),
-            slots: Vec::new(),
+            measurements: Vec::new(),
         }
     }
 
-    pub(super) fn add(&mut self, slot: Measurement, note: &str) {
-        self.slots.push(Measurement { note: note.to_owned(), ..slot });
+    pub(super) fn add(&mut self, measurement: Measurement, note: &str) {
+        self.measurements.push(Measurement { note: note.to_owned(), ..measurement });
     }
 
-    /// Keeps the results of an earlier run, except for the workloads in `but`.
-    pub(super) fn keep(&mut self, earlier: Self, but: &[&Workload]) {
-        let is_remeasured =
-            |slot: &Measurement| but.iter().any(|workload| workload.name == slot.workload);
-        self.slots.extend(earlier.slots.into_iter().filter(|slot| !is_remeasured(slot)));
+    /// Keeps the results of an earlier run, except for the workloads in `remeasured`.
+    pub(super) fn merge_earlier(&mut self, earlier: Self, remeasured: &[&Workload]) {
+        let is_remeasured = |measurement: &Measurement| {
+            remeasured.iter().any(|workload| workload.name == measurement.workload)
+        };
+        self.measurements.extend(
+            earlier.measurements.into_iter().filter(|measurement| !is_remeasured(measurement)),
+        );
     }
 
     /// Describes a workload's rounds, machine, note and build.
     pub(super) fn conditions(&self, workload: &str) -> String {
-        let of_it = || self.slots.iter().filter(|slot| slot.workload == workload);
-        let rounds = of_it().map(|slot| slot.round).max().unwrap_or(0);
-        let seconds = of_it().map(|slot| slot.seconds).max().unwrap_or(0);
-        let note = of_it().map(|slot| slot.note.as_str()).find(|note| !note.is_empty());
+        let rows =
+            || self.measurements.iter().filter(|measurement| measurement.workload == workload);
+        let rounds = rows().map(|measurement| measurement.round).max().unwrap_or(0);
+        let seconds = rows().map(|measurement| measurement.seconds).max().unwrap_or(0);
+        let note =
+            rows().map(|measurement| measurement.note.as_str()).find(|note| !note.is_empty());
         let note = note.map_or_else(String::new, |note| format!(" {note}."));
         let slow = if self.optimized { "" } else { " NOT an optimised build." };
         format!(
@@ -171,42 +177,44 @@ impl Table {
     /// Returns the workloads in order of first appearance.
     pub(super) fn workloads(&self) -> Vec<String> {
         let mut workloads: Vec<String> = Vec::new();
-        for slot in &self.slots {
-            if !workloads.contains(&slot.workload) {
-                workloads.push(slot.workload.clone());
+        for measurement in &self.measurements {
+            if !workloads.contains(&measurement.workload) {
+                workloads.push(measurement.workload.clone());
             }
         }
         workloads
     }
 
     pub(super) fn is_latency(&self, workload: &str) -> bool {
-        let timed = |slot: &Measurement| slot.workload == workload && slot.ack_latency_us.is_some();
-        self.slots.iter().any(timed)
+        let timed = |measurement: &Measurement| {
+            measurement.workload == workload && measurement.ack_latency_us.is_some()
+        };
+        self.measurements.iter().any(timed)
     }
 
-    /// Returns a bar for each side that has the metric that `figure` extracts.
-    fn bars(&self, workload: &str, figure: fn(&Measurement) -> Option<f64>) -> Vec<Bar> {
-        let bar = |slot: &Measurement| {
-            let spread = self.spread(workload, &slot.side, figure)?;
-            Some(Bar { side: slot.side.clone(), synced: is_synced(slot), spread })
+    /// Returns a bar for each side for which `metric` has a value.
+    fn bars(&self, workload: &str, metric: fn(&Measurement) -> Option<f64>) -> Vec<Bar> {
+        let bar = |measurement: &Measurement| {
+            let spread = self.spread(workload, &measurement.side, metric)?;
+            Some(Bar { side: measurement.side.clone(), synced: is_synced(measurement), spread })
         };
         self.sides(workload).into_iter().filter_map(bar).collect()
     }
 
     pub(super) fn rates(&self, workload: &str) -> Vec<Bar> {
-        self.bars(workload, |slot| Some(slot.megabytes_per_second))
+        self.bars(workload, |measurement| Some(measurement.megabytes_per_second))
     }
 
     pub(super) fn cpu(&self, workload: &str) -> Vec<Bar> {
-        self.bars(workload, |slot| slot.server_cpu_seconds_per_million_records)
+        self.bars(workload, |measurement| measurement.server_cpu_seconds_per_million_records)
     }
 
     pub(super) fn ack_curves(&self, workload: &str) -> Vec<Curve> {
-        self.curves(workload, |slot| slot.ack_latency_us.as_ref())
+        self.curves(workload, |measurement| measurement.ack_latency_us.as_ref())
     }
 
     pub(super) fn read_curves(&self, workload: &str) -> Vec<Curve> {
-        self.curves(workload, |slot| slot.end_to_end_latency_us.as_ref())
+        self.curves(workload, |measurement| measurement.end_to_end_latency_us.as_ref())
     }
 
     /// Returns each side's curve, using the median over the rounds at each percentile.
@@ -215,16 +223,16 @@ impl Table {
         workload: &str,
         latency: fn(&Measurement) -> Option<&Percentiles>,
     ) -> Vec<Curve> {
-        let curve = |slot: &Measurement| {
+        let curve = |measurement: &Measurement| {
             let rounds: Vec<&Percentiles> =
-                self.counted(workload, &slot.side).filter_map(latency).collect();
-            let places = rounds.iter().map(|round| round.curve.len()).min().unwrap_or(0);
-            let point = |place: usize| {
-                let of_all = rounds.iter().map(|round| round.curve[place].1 as f64);
-                Some((rounds.first()?.curve[place].0, Spread::of(of_all)?.median))
+                self.warm_rounds(workload, &measurement.side).filter_map(latency).collect();
+            let point_count = rounds.iter().map(|round| round.curve.len()).min().unwrap_or(0);
+            let point = |index: usize| {
+                let latencies = rounds.iter().map(|round| round.curve[index].1 as f64);
+                Some((rounds.first()?.curve[index].0, Spread::from_values(latencies)?.median))
             };
-            let points = (0..places).filter_map(point).collect();
-            Curve { side: slot.side.clone(), synced: is_synced(slot), points }
+            let points = (0..point_count).filter_map(point).collect();
+            Curve { side: measurement.side.clone(), synced: is_synced(measurement), points }
         };
         self.sides(workload).into_iter().map(curve).collect()
     }
@@ -232,20 +240,22 @@ impl Table {
     /// Returns a workload's sides in order of first appearance.
     fn sides(&self, workload: &str) -> Vec<&Measurement> {
         let mut sides: Vec<&Measurement> = Vec::new();
-        for slot in self.slots.iter().filter(|slot| slot.workload == workload) {
-            if !sides.iter().any(|seen| seen.side == slot.side) {
-                sides.push(slot);
+        for measurement in
+            self.measurements.iter().filter(|measurement| measurement.workload == workload)
+        {
+            if !sides.iter().any(|seen| seen.side == measurement.side) {
+                sides.push(measurement);
             }
         }
         sides
     }
 
     /// Returns a side's measurements, without the cold round.
-    fn counted(&self, workload: &str, side: &str) -> impl Iterator<Item = &Measurement> {
-        let counts = move |slot: &&Measurement| {
-            slot.workload == workload && slot.side == side && slot.round > 0
+    fn warm_rounds(&self, workload: &str, side: &str) -> impl Iterator<Item = &Measurement> {
+        let is_warm_round = move |measurement: &&Measurement| {
+            measurement.workload == workload && measurement.side == side && measurement.round > 0
         };
-        self.slots.iter().filter(counts)
+        self.measurements.iter().filter(is_warm_round)
     }
 
     /// Summarizes one metric of a side, without the cold round.
@@ -253,9 +263,9 @@ impl Table {
         &self,
         workload: &str,
         side: &str,
-        figure: impl Fn(&Measurement) -> Option<f64>,
+        metric: impl Fn(&Measurement) -> Option<f64>,
     ) -> Option<Spread> {
-        Spread::of(self.counted(workload, side).filter_map(figure))
+        Spread::from_values(self.warm_rounds(workload, side).filter_map(metric))
     }
 
     /// Formats the ratio of each Highwater configuration's median to this side's.
@@ -263,14 +273,14 @@ impl Table {
         &self,
         workload: &str,
         side: &str,
-        figure: fn(&Measurement) -> Option<f64>,
+        metric: fn(&Measurement) -> Option<f64>,
     ) -> String {
-        let median = |name: &str| Some(self.spread(workload, name, figure)?.median);
+        let median = |name: &str| Some(self.spread(workload, name, metric)?.median);
         let ratio = |ours: &str| {
             let ratio = median(ours)? / median(side)?;
             Some(format!("{ratio:.2} x"))
         };
-        OURS.map(|ours| ratio(ours).unwrap_or_default()).join(" | ")
+        HIGHWATER_SIDES.map(|ours| ratio(ours).unwrap_or_default()).join(" | ")
     }
 
     fn throughput(&self, f: &mut fmt::Formatter<'_>, workload: &str) -> fmt::Result {
@@ -280,23 +290,29 @@ impl Table {
         )?;
         writeln!(f, "| --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: |")?;
         for Measurement { side, durability, .. } in self.sides(workload) {
-            let all = |figure: fn(&Measurement) -> Option<f64>| self.spread(workload, side, figure);
-            let rate = all(|slot| Some(slot.records_per_second));
-            let cold = self
-                .slots
-                .iter()
-                .find(|slot| slot.round == 0 && slot.workload == workload && slot.side == *side);
+            let all = |metric: fn(&Measurement) -> Option<f64>| self.spread(workload, side, metric);
+            let rate = all(|measurement| Some(measurement.records_per_second));
+            let cold = self.measurements.iter().find(|measurement| {
+                measurement.round == 0
+                    && measurement.workload == workload
+                    && measurement.side == *side
+            });
             writeln!(
                 f,
                 "| {side} | {durability} | {} | {} | {} | {} | {} | {} |",
                 Spread::text(rate, 0),
-                all(|slot| Some(slot.megabytes_per_second))
-                    .map_or_else(String::new, |it| format!("{:.0}", it.median)),
-                cold.map_or_else(String::new, |it| format!("{:.0}", it.megabytes_per_second)),
-                Spread::text(all(|slot| slot.server_cpu_seconds_per_million_records), 2),
-                all(|slot| Some(slot.server_memory_bytes? as f64 / f64::from(1 << 20)))
-                    .map_or_else(String::new, |it| format!("{:.0}", it.median)),
-                self.ratios(workload, side, |slot| Some(slot.records_per_second)),
+                all(|measurement| Some(measurement.megabytes_per_second))
+                    .map_or_else(String::new, |spread| format!("{:.0}", spread.median)),
+                cold.map_or_else(String::new, |cold| format!("{:.0}", cold.megabytes_per_second)),
+                Spread::text(
+                    all(|measurement| measurement.server_cpu_seconds_per_million_records),
+                    2
+                ),
+                all(|measurement| Some(
+                    measurement.server_memory_bytes? as f64 / f64::from(1 << 20)
+                ))
+                .map_or_else(String::new, |spread| format!("{:.0}", spread.median)),
+                self.ratios(workload, side, |measurement| Some(measurement.records_per_second)),
             )?;
         }
         Ok(())
@@ -309,19 +325,21 @@ impl Table {
         )?;
         writeln!(f, "| --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | ---: |")?;
         for Measurement { side, durability, .. } in self.sides(workload) {
-            let text = |figure: fn(&Measurement) -> Option<f64>| {
-                Spread::text(self.spread(workload, side, figure), 0)
+            let text = |metric: fn(&Measurement) -> Option<f64>| {
+                Spread::text(self.spread(workload, side, metric), 0)
             };
             writeln!(
                 f,
                 "| {side} | {durability} | {} | {} | {} | {} | {} | {} | {} |",
-                text(|slot| Some(slot.records_per_second)),
-                text(|slot| Some(slot.ack_latency_us.as_ref()?.p50 as f64)),
-                text(|slot| Some(slot.ack_latency_us.as_ref()?.p99 as f64)),
-                text(|slot| Some(slot.ack_latency_us.as_ref()?.p99_9 as f64)),
-                text(|slot| Some(slot.end_to_end_latency_us.as_ref()?.p50 as f64)),
-                text(|slot| Some(slot.end_to_end_latency_us.as_ref()?.p99 as f64)),
-                self.ratios(workload, side, |slot| Some(slot.ack_latency_us.as_ref()?.p99 as f64)),
+                text(|measurement| Some(measurement.records_per_second)),
+                text(|measurement| Some(measurement.ack_latency_us.as_ref()?.p50 as f64)),
+                text(|measurement| Some(measurement.ack_latency_us.as_ref()?.p99 as f64)),
+                text(|measurement| Some(measurement.ack_latency_us.as_ref()?.p99_9 as f64)),
+                text(|measurement| Some(measurement.end_to_end_latency_us.as_ref()?.p50 as f64)),
+                text(|measurement| Some(measurement.end_to_end_latency_us.as_ref()?.p99 as f64)),
+                self.ratios(workload, side, |measurement| Some(
+                    measurement.ack_latency_us.as_ref()?.p99 as f64
+                )),
             )?;
         }
         Ok(())
@@ -329,8 +347,8 @@ impl Table {
 }
 
 /// Returns whether the side syncs before it acknowledges.
-fn is_synced(slot: &Measurement) -> bool {
-    slot.durability.starts_with("synced")
+fn is_synced(measurement: &Measurement) -> bool {
+    measurement.durability.starts_with("synced")
 }
 
 impl fmt::Display for Table {
@@ -355,7 +373,7 @@ mod tests {
     use super::*;
     use crate::latency::Latencies;
 
-    fn slot(side: &str, round: u32, records_per_second: f64) -> Measurement {
+    fn measurement(side: &str, round: u32, records_per_second: f64) -> Measurement {
         Measurement {
             workload: "publish-1k-1p".to_owned(),
             side: side.to_owned(),
@@ -377,19 +395,19 @@ mod tests {
         pub(in super::super) fn example() -> Self {
             let mut table = Self::new();
             for (round, ours, other) in [(1, 4000.0, 2000.0), (2, 6000.0, 1000.0)] {
-                for (side, rate) in [(OURS[0], ours), ("nats-r1", other)] {
+                for (side, rate) in [(HIGHWATER_SIDES[0], ours), ("nats-r1", other)] {
                     let published = Measurement {
                         server_cpu_seconds_per_million_records: Some(rate / 1000.0),
-                        ..slot(side, round, rate)
+                        ..measurement(side, round, rate)
                     };
                     let mut latencies = Latencies::new();
                     (1..1000).for_each(|us| latencies.record(Duration::from_micros(us)));
                     let timed = Measurement {
                         workload: "latency-2000".to_owned(),
                         ack_latency_us: latencies.percentiles(),
-                        ..slot(side, round, rate)
+                        ..measurement(side, round, rate)
                     };
-                    table.slots.extend([published, timed]);
+                    table.measurements.extend([published, timed]);
                 }
             }
             table
@@ -399,19 +417,25 @@ mod tests {
     #[test]
     fn partial_run_keeps_earlier_results_of_other_workloads() {
         let (mut now, mut earlier) = (Table::new(), Table::example());
-        earlier.slots.retain(|slot| slot.round == 1);
+        earlier.measurements.retain(|measurement| measurement.round == 1);
         let again = [&super::super::WORKLOADS[0]];
         assert_eq!(again[0].name, "publish-1k-1p");
-        now.add(slot(OURS[0], 1, 7.0), "");
-        now.keep(earlier, &again);
+        now.add(measurement(HIGHWATER_SIDES[0], 1, 7.0), "");
+        now.merge_earlier(earlier, &again);
         assert_eq!(now.workloads(), ["publish-1k-1p", "latency-2000"]);
-        assert_eq!(now.slots.iter().filter(|slot| slot.workload == again[0].name).count(), 1);
+        assert_eq!(
+            now.measurements
+                .iter()
+                .filter(|measurement| measurement.workload == again[0].name)
+                .count(),
+            1
+        );
     }
 
     #[test]
     fn note_is_printed_above_its_workload() {
         let mut table = Table::new();
-        table.add(slot(OURS[0], 1, 7.0), "Busy");
+        table.add(measurement(HIGHWATER_SIDES[0], 1, 7.0), "Busy");
         assert!(table.to_string().contains(". Busy."));
     }
 
@@ -426,8 +450,8 @@ mod tests {
     fn row_shows_median_range_cold_round_and_ratio() {
         let mut table = Table::new();
         for (round, ours, other) in [(0, 9e6, 1000.0), (1, 4000.0, 2000.0), (2, 6000.0, 1000.0)] {
-            table.add(slot(OURS[0], round, ours), "");
-            table.add(slot("other", round, other), "");
+            table.add(measurement(HIGHWATER_SIDES[0], round, ours), "");
+            table.add(measurement("other", round, other), "");
         }
         let text = table.to_string();
         let row = "| other | synced | 1500 (1000 to 2000) | 2 | 1 |  |  | 3.33 x |  |";
@@ -436,8 +460,8 @@ mod tests {
 
     #[test]
     fn median_of_odd_count_is_the_middle_value() {
-        let spread = Spread::of([3.0, 1.0, 20.0].into_iter()).unwrap();
-        assert_eq!(spread, Spread { median: 3.0, least: 1.0, greatest: 20.0 });
-        assert_eq!(Spread::of(std::iter::empty()), None);
+        let spread = Spread::from_values([3.0, 1.0, 20.0].into_iter()).unwrap();
+        assert_eq!(spread, Spread { median: 3.0, minimum: 1.0, maximum: 20.0 });
+        assert_eq!(Spread::from_values(std::iter::empty()), None);
     }
 }

@@ -26,7 +26,7 @@ use super::{Side, Workload};
 use crate::env::Clock;
 use crate::latency::Latencies;
 use crate::payload::Payloads;
-use crate::report::Measured;
+use crate::report::RunResult;
 
 const MESSAGE_BYTES: usize = 1 << 20;
 const WINDOW_BYTES: u32 = 8 << 20;
@@ -35,9 +35,9 @@ const SMALL_BYTES: usize = 1 << 10;
 
 /// A codec that passes bytes through.
 #[derive(Clone, Copy, Debug, Default)]
-struct Raw;
+struct RawCodec;
 
-impl Codec for Raw {
+impl Codec for RawCodec {
     type Encode = Bytes;
     type Decode = Bytes;
     type Encoder = Self;
@@ -52,7 +52,7 @@ impl Codec for Raw {
     }
 }
 
-impl Encoder for Raw {
+impl Encoder for RawCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -62,7 +62,7 @@ impl Encoder for Raw {
     }
 }
 
-impl Decoder for Raw {
+impl Decoder for RawCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -74,13 +74,13 @@ impl Decoder for Raw {
 /// The server. `/bench.Limit/Publish` responds to each message with an empty one.
 /// `/bench.Limit/Read` streams messages until the client cancels.
 #[derive(Clone, Debug)]
-struct Limit(Payloads);
+struct BaselineService(Payloads);
 
-impl NamedService for Limit {
+impl NamedService for BaselineService {
     const NAME: &'static str = "bench.Limit";
 }
 
-impl Service<http::Request<Body>> for Limit {
+impl Service<http::Request<Body>> for BaselineService {
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
@@ -92,7 +92,8 @@ impl Service<http::Request<Body>> for Limit {
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let reads = request.uri().path().ends_with("/Read");
         let handler = StreamHandler(reads.then(|| self.0.clone()));
-        let mut grpc = tonic::server::Grpc::new(Raw).max_decoding_message_size(2 * MESSAGE_BYTES);
+        let mut grpc =
+            tonic::server::Grpc::new(RawCodec).max_decoding_message_size(2 * MESSAGE_BYTES);
         async move { Ok(grpc.streaming(handler, request).await) }.boxed()
     }
 }
@@ -129,14 +130,14 @@ pub(crate) async fn serve() -> anyhow::Result<()> {
         .context("cannot listen on loopback")?
         .with_nodelay(Some(true));
     println!("{}", incoming.local_addr()?);
-    let until_end = || std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
-    let ended = tokio::task::spawn_blocking(until_end).map(drop);
+    let drain_stdin = || std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+    let stdin_closed = tokio::task::spawn_blocking(drain_stdin).map(drop);
     Server::builder()
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(2 * WINDOW_BYTES)
         .max_frame_size(Some(1 << 20))
-        .add_service(Limit(Payloads::new(1, MESSAGE_BYTES)))
-        .serve_with_incoming_shutdown(incoming, ended)
+        .add_service(BaselineService(Payloads::new(1, MESSAGE_BYTES)))
+        .serve_with_incoming_shutdown(incoming, stdin_closed)
         .await?;
     Ok(())
 }
@@ -186,16 +187,16 @@ impl BareTonic {
             .max_decoding_message_size(2 * MESSAGE_BYTES);
         grpc.ready().await.context("the bare server does not respond")?;
         let path = PathAndQuery::from_static(path);
-        Ok(grpc.streaming(Request::new(messages), path, Raw).await?.into_inner())
+        Ok(grpc.streaming(Request::new(messages), path, RawCodec).await?.into_inner())
     }
 
     /// Publishes as fast as flow control allows, and awaits every response.
-    async fn publish(&self, time: Duration) -> anyhow::Result<Measured> {
+    async fn publish(&self, time: Duration) -> anyhow::Result<RunResult> {
         let clock = Clock::start();
         let messages =
             endless(self.payloads.clone()).take_while(move |_| future::ready(clock.now() < time));
         let mut responses = self.call("/bench.Limit/Publish", messages.boxed()).await?;
-        let mut measured = Measured::default();
+        let mut measured = RunResult::default();
         while responses.message().await?.is_some() {
             measured.bytes += MESSAGE_BYTES as u64;
         }
@@ -203,11 +204,11 @@ impl BareTonic {
         Ok(measured)
     }
 
-    async fn read(&self, time: Duration) -> anyhow::Result<Measured> {
+    async fn read(&self, time: Duration) -> anyhow::Result<RunResult> {
         let clock = Clock::start();
-        let ask = stream::once(future::ready(Bytes::new()));
-        let mut messages = self.call("/bench.Limit/Read", ask.boxed()).await?;
-        let mut measured = Measured::default();
+        let request = stream::once(future::ready(Bytes::new()));
+        let mut messages = self.call("/bench.Limit/Read", request.boxed()).await?;
+        let mut measured = RunResult::default();
         while clock.now() < time {
             let message = messages.message().await?.context("the bare server closed the stream")?;
             measured.bytes += message.len() as u64;
@@ -217,19 +218,19 @@ impl BareTonic {
     }
 
     /// Times round trips, one at a time.
-    async fn round_trips(&self, time: Duration) -> anyhow::Result<Measured> {
-        let (ask, asked) = tokio::sync::mpsc::channel(1);
-        let messages = stream::unfold(asked, |mut asked| async {
-            asked.recv().await.map(|message| (message, asked))
+    async fn round_trips(&self, time: Duration) -> anyhow::Result<RunResult> {
+        let (request_tx, request_rx) = tokio::sync::mpsc::channel(1);
+        let messages = stream::unfold(request_rx, |mut request_rx| async {
+            request_rx.recv().await.map(|message| (message, request_rx))
         });
         let mut responses = self.call("/bench.Limit/Publish", messages.boxed()).await?;
         let message = self.payloads.clone().next().slice(..SMALL_BYTES);
         let mut latencies = Latencies::new();
-        let mut measured = Measured::default();
+        let mut measured = RunResult::default();
         let clock = Clock::start();
         while clock.now() < time {
             let begin = clock.now();
-            ask.send(message.clone()).await?;
+            request_tx.send(message.clone()).await?;
             responses.message().await?.context("the bare server closed the stream")?;
             latencies.record(clock.now() - begin);
             measured.records += 1;
@@ -258,7 +259,7 @@ impl Side for BareTonic {
         &'a self,
         workload: &'a Workload,
         time: Duration,
-    ) -> BoxFuture<'a, anyhow::Result<Option<Measured>>> {
+    ) -> BoxFuture<'a, anyhow::Result<Option<RunResult>>> {
         async move {
             let measured = match workload {
                 Workload { partitions: 2.., .. } => return Ok(None),

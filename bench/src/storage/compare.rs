@@ -13,7 +13,7 @@ pub(crate) trait Side {
     fn operation(&mut self) -> anyhow::Result<()>;
 
     /// Untimed cleanup between rounds.
-    fn rest(&mut self) -> anyhow::Result<()> {
+    fn clean_up(&mut self) -> anyhow::Result<()> {
         Ok(())
     }
 }
@@ -57,7 +57,7 @@ pub(super) enum Target {
 
 /// Microseconds per operation.
 #[derive(Clone, Copy, Debug, Serialize)]
-struct Figures {
+struct Timings {
     /// Median, minimum and maximum of the rounds' means.
     median_us: f64,
     fastest_us: f64,
@@ -67,17 +67,17 @@ struct Figures {
     p99_us: f64,
 }
 
-impl Figures {
-    fn of(rounds: &[Vec<f64>]) -> Self {
+impl Timings {
+    fn from_rounds(rounds: &[Vec<f64>]) -> Self {
         let mean = |calls: &Vec<f64>| calls.iter().sum::<f64>() / calls.len() as f64;
         let means = sorted(rounds.iter().map(mean).collect());
         let calls = sorted(rounds.concat());
         Self {
-            median_us: at(&means, 0.5),
-            fastest_us: at(&means, 0.0),
-            slowest_us: at(&means, 1.0),
-            p50_us: at(&calls, 0.5),
-            p99_us: at(&calls, 0.99),
+            median_us: quantile(&means, 0.5),
+            fastest_us: quantile(&means, 0.0),
+            slowest_us: quantile(&means, 1.0),
+            p50_us: quantile(&calls, 0.5),
+            p99_us: quantile(&calls, 0.99),
         }
     }
 }
@@ -87,14 +87,15 @@ fn sorted(mut values: Vec<f64>) -> Vec<f64> {
     values
 }
 
-/// Returns the quantile `part` of sorted values.
-fn at(sorted: &[f64], part: f64) -> f64 {
+/// Returns the quantile `fraction` of sorted values.
+fn quantile(sorted: &[f64], fraction: f64) -> f64 {
     let last = sorted.len().saturating_sub(1);
-    let below = sorted.iter().enumerate().find(|(index, _)| *index as f64 >= part * last as f64);
+    let below =
+        sorted.iter().enumerate().find(|(index, _)| *index as f64 >= fraction * last as f64);
     below.map_or(f64::NAN, |(_, value)| *value)
 }
 
-impl fmt::Display for Figures {
+impl fmt::Display for Timings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { median_us, fastest_us, slowest_us, .. } = self;
         let digits = if *median_us < 100.0 { 2 } else { 0 };
@@ -106,8 +107,8 @@ impl fmt::Display for Figures {
 #[derive(Debug, Serialize)]
 struct Row {
     case: &'static str,
-    bare: Figures,
-    log: Figures,
+    bare: Timings,
+    log: Timings,
     /// The log's median speed as a fraction of the bare loop's.
     of_bare: f64,
     gb_per_s: Option<f64>,
@@ -117,7 +118,7 @@ struct Row {
 
 /// A result without a baseline.
 #[derive(Debug, Serialize)]
-struct Fact {
+struct SingleResult {
     what: String,
     value: String,
     target: String,
@@ -128,7 +129,7 @@ struct Fact {
 #[derive(Debug, Serialize)]
 struct Strategy {
     way: &'static str,
-    figures: Figures,
+    figures: Timings,
 }
 
 /// The results of all cases.
@@ -138,7 +139,7 @@ pub(super) struct Report {
     optimized: bool,
     rows: Vec<Row>,
     ways: Vec<Strategy>,
-    facts: Vec<Fact>,
+    facts: Vec<SingleResult>,
 }
 
 impl Report {
@@ -159,7 +160,7 @@ impl Report {
         bare: &mut dyn Side,
         log: &mut dyn Side,
     ) -> anyhow::Result<()> {
-        let figures = self.take_turns(&case, &mut [bare, log])?;
+        let figures = self.run_alternating(&case, &mut [bare, log])?;
         let (bare, log) = (figures[0], figures[1]);
         self.add_row(&case, bare, log);
         Ok(())
@@ -167,30 +168,34 @@ impl Report {
 
     /// Measures several strategies in alternating rounds; the last is the log. Each gets a line in
     /// the strategy table, and each of `cases` compares the log with the strategy at its index.
-    pub(super) fn compare_ways(
+    pub(super) fn compare_strategies(
         &mut self,
         cases: &[(Case, usize)],
-        ways: &mut [(&'static str, Box<dyn Side + '_>)],
+        strategies: &mut [(&'static str, Box<dyn Side + '_>)],
     ) -> anyhow::Result<()> {
         let Some((first, _)) = cases.first() else { return Ok(()) };
         let figures = {
             let mut sides: Vec<&mut dyn Side> =
-                ways.iter_mut().map(|(_, side)| &mut **side as &mut dyn Side).collect();
-            self.take_turns(first, &mut sides)?
+                strategies.iter_mut().map(|(_, side)| &mut **side as &mut dyn Side).collect();
+            self.run_alternating(first, &mut sides)?
         };
-        let names = ways.iter().map(|(name, _)| *name);
+        let names = strategies.iter().map(|(name, _)| *name);
         self.ways
             .extend(names.zip(&figures).map(|(way, figures)| Strategy { way, figures: *figures }));
         let Some(log) = figures.last() else { return Ok(()) };
-        for (case, limit) in cases {
-            self.add_row(case, figures[*limit], *log);
+        for (case, baseline) in cases {
+            self.add_row(case, figures[*baseline], *log);
         }
         Ok(())
     }
 
     /// Runs the sides alternately, after one unmeasured warm-up round.
-    fn take_turns(&self, case: &Case, sides: &mut [&mut dyn Side]) -> anyhow::Result<Vec<Figures>> {
-        let things = case.operations.max(1) as f64;
+    fn run_alternating(
+        &self,
+        case: &Case,
+        sides: &mut [&mut dyn Side],
+    ) -> anyhow::Result<Vec<Timings>> {
+        let operations_per_call = case.operations.max(1) as f64;
         let mut times: Vec<Vec<Vec<f64>>> = sides.iter().map(|_| Vec::new()).collect();
         for round in 0..=self.rounds {
             for (side, times) in sides.iter_mut().zip(&mut times) {
@@ -198,45 +203,47 @@ impl Report {
                 for _ in 0..case.calls {
                     let clock = Clock::start();
                     side.operation()?;
-                    calls.push(clock.now().as_secs_f64() * 1e6 / things);
+                    calls.push(clock.now().as_secs_f64() * 1e6 / operations_per_call);
                 }
                 if round > 0 {
                     times.push(calls);
                 }
-                side.rest()?;
+                side.clean_up()?;
             }
         }
-        Ok(times.iter().map(|rounds| Figures::of(rounds)).collect())
+        Ok(times.iter().map(|rounds| Timings::from_rounds(rounds)).collect())
     }
 
-    fn add_row(&mut self, case: &Case, bare: Figures, log: Figures) {
+    fn add_row(&mut self, case: &Case, bare: Timings, log: Timings) {
         let of_bare = bare.median_us / log.median_us;
         let gb_per_s = (case.bytes > 0).then(|| case.bytes as f64 / log.median_us / 1e3);
-        let percent = |part: f64| format!(">= {:.0} %", part * 100.0);
+        let percent = |fraction: f64| format!(">= {:.0} %", fraction * 100.0);
         let (target, reached) = match case.target {
             Target::None => (String::new(), None),
-            Target::Speed(part) => (percent(part), Some(of_bare >= part)),
-            Target::SpeedAndLatency(part) => (
-                format!("{}, p50 <= 1.2 x, p99 <= 2 x", percent(part)),
+            Target::Speed(fraction) => (percent(fraction), Some(of_bare >= fraction)),
+            Target::SpeedAndLatency(fraction) => (
+                format!("{}, p50 <= 1.2 x, p99 <= 2 x", percent(fraction)),
                 Some(
-                    of_bare >= part
+                    of_bare >= fraction
                         && log.p50_us <= 1.2 * bare.p50_us
                         && log.p99_us <= 2.0 * bare.p99_us,
                 ),
             ),
-            Target::Rate(rate) => (format!(">= {rate} GB/s"), gb_per_s.map(|is| is >= rate)),
+            Target::Rate(rate) => {
+                (format!(">= {rate} GB/s"), gb_per_s.map(|actual| actual >= rate))
+            }
         };
         self.rows.push(Row { case: case.name, bare, log, of_bare, gb_per_s, target, reached });
     }
 
     /// Adds a result without a baseline, and its optional upper limit.
-    pub(super) fn fact(&mut self, what: String, value: f64, unit: &str, most: Option<f64>) {
+    pub(super) fn add_result(&mut self, what: String, value: f64, unit: &str, limit: Option<f64>) {
         let digits = if value < 100.0 { 2 } else { 0 };
-        self.facts.push(Fact {
+        self.facts.push(SingleResult {
             what,
             value: format!("{value:.digits$} {unit}"),
-            target: most.map_or(String::new(), |most| format!("<= {most} {unit}")),
-            reached: most.map(|most| value <= most),
+            target: limit.map_or(String::new(), |limit| format!("<= {limit} {unit}")),
+            reached: limit.map(|limit| value <= limit),
         });
     }
 }
@@ -259,12 +266,12 @@ impl fmt::Display for Report {
         writeln!(f, "| --- | ---: | ---: | ---: | ---: | ---: | ---: | --- | --- |")?;
         for row in &self.rows {
             let Row { case, bare, log, of_bare, gb_per_s, target, reached } = row;
-            let part = of_bare * 100.0;
+            let percent = of_bare * 100.0;
             let (p50, p99) = (log.p50_us / bare.p50_us, log.p99_us / bare.p99_us);
             let rate = gb_per_s.map_or(String::new(), |rate| format!("{rate:.2} GB/s"));
             writeln!(
                 f,
-                "| {case} | {bare} | {log} | {part:.0} % | {p50:.2} x | {p99:.2} x | {rate} | {target} | {} |",
+                "| {case} | {bare} | {log} | {percent:.0} % | {p50:.2} x | {p99:.2} x | {rate} | {target} | {} |",
                 verdict(*reached)
             )?;
         }
@@ -276,7 +283,7 @@ impl fmt::Display for Report {
         }
         if !self.facts.is_empty() {
             writeln!(f, "\n| measurement | value | target | met |\n| --- | ---: | --- | --- |")?;
-            for Fact { what, value, target, reached } in &self.facts {
+            for SingleResult { what, value, target, reached } in &self.facts {
                 writeln!(f, "| {what} | {value} | {target} | {} |", verdict(*reached))?;
             }
         }
@@ -291,19 +298,22 @@ mod tests {
     #[test]
     fn quantiles_are_read_from_sorted_values() {
         let values = sorted(vec![3.0, 1.0, 2.0, 5.0, 4.0]);
-        assert_eq!((at(&values, 0.0), at(&values, 0.5), at(&values, 1.0)), (1.0, 3.0, 5.0));
-        assert_eq!(at(&values, 0.99), 5.0);
+        assert_eq!(
+            (quantile(&values, 0.0), quantile(&values, 0.5), quantile(&values, 1.0)),
+            (1.0, 3.0, 5.0)
+        );
+        assert_eq!(quantile(&values, 0.99), 5.0);
     }
 
     #[test]
     fn missed_target_is_reported() {
         let case = |target| Case { name: "c", calls: 1, target, ..Case::default() };
-        let figures = |us: f64| Figures::of(&[vec![us], vec![us]]);
+        let figures = |us: f64| Timings::from_rounds(&[vec![us], vec![us]]);
         let mut report = Report::new(2);
         report.add_row(&case(Target::Speed(0.9)), figures(90.0), figures(100.0));
         report.add_row(&case(Target::Speed(0.9)), figures(80.0), figures(100.0));
         report.add_row(&case(Target::SpeedAndLatency(0.5)), figures(80.0), figures(100.0));
-        report.fact("f".into(), 3.0, "s", Some(2.0));
+        report.add_result("f".into(), 3.0, "s", Some(2.0));
         let reached: Vec<_> = report.rows.iter().map(|row| row.reached).collect();
         assert_eq!(reached, [Some(true), Some(false), Some(false)]);
         assert_eq!(report.facts[0].reached, Some(false));

@@ -10,7 +10,7 @@ use super::sides::{MIB, START, append, payload, sync};
 
 /// The number of trailing entries that are not known to be durable at startup, as after a power
 /// loss.
-const UNKNOWN: u64 = 16;
+const UNSYNCED_ENTRIES: u64 = 16;
 
 /// Compares the time to open a 1 GiB log with the time to open one of `gib` GiB.
 pub(super) fn open(report: &mut Report, dir: &Path, gib: u32) -> anyhow::Result<()> {
@@ -51,5 +51,5 @@ fn write(path: &Path, gib: u32) -> anyhow::Result<u64> {
         }
     }
     sync(&mut log)?;
-    Ok(log.last_index() - UNKNOWN)
+    Ok(log.last_index() - UNSYNCED_ENTRIES)
 }

@@ -25,7 +25,7 @@ pub(super) fn frame_bytes(payload: usize) -> usize {
 
 /// The step that follows each write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum After {
+pub(crate) enum AfterWrite {
     Nothing,
     /// The loop checksums what it writes, as the log does, and nothing is synced.
     Checksum,
@@ -40,7 +40,7 @@ pub(crate) struct BareAppend {
     recycled: bool,
     position: usize,
     body: Vec<u8>,
-    after: After,
+    after: AfterWrite,
 }
 
 impl BareAppend {
@@ -48,7 +48,7 @@ impl BareAppend {
         path: &Path,
         recycled: bool,
         payload_bytes: usize,
-        after: After,
+        after: AfterWrite,
     ) -> anyhow::Result<Self> {
         let file = open_new(path)?;
         rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, FILE_BYTES as u64)?;
@@ -71,12 +71,12 @@ impl Side for BareAppend {
             }
             self.position = 0;
         }
-        if self.after == After::Checksum {
+        if self.after == AfterWrite::Checksum {
             black_box(crc32fast::hash(&self.body));
         }
         self.file.write_all_at(&self.body, self.position as u64)?;
         self.position += self.body.len();
-        if self.after == After::Sync {
+        if self.after == AfterWrite::Sync {
             self.file.sync_data()?;
         }
         Ok(())
@@ -87,7 +87,7 @@ impl Side for BareAppend {
 pub(super) struct LogAppend {
     pub(super) log: Log,
     body: Vec<u8>,
-    after: After,
+    after: AfterWrite,
 }
 
 impl LogAppend {
@@ -96,16 +96,16 @@ impl LogAppend {
         dir: &Path,
         recycled: bool,
         payload_bytes: usize,
-        after: After,
+        after: AfterWrite,
     ) -> anyhow::Result<Self> {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
         let spares = recycled.then(|| RecycledFiles::new(1 << 30));
         let options = LogOptions { spares, ..LogOptions::default() };
         let log = Log::create(disk, dir, START, options)?;
-        let mut new = Self { log, body: payload(MIB), after: After::Nothing };
+        let mut new = Self { log, body: payload(MIB), after: AfterWrite::Nothing };
         while recycled && new.log.first_index() < 100 {
             new.operation()?;
-            new.rest()?;
+            new.clean_up()?;
         }
         sync(&mut new.log)?;
         Ok(Self { body: payload(payload_bytes), after, ..new })
@@ -115,10 +115,10 @@ impl LogAppend {
 impl Side for LogAppend {
     fn operation(&mut self) -> anyhow::Result<()> {
         append(&mut self.log, &self.body)?;
-        if self.after == After::Sync { sync(&mut self.log) } else { Ok(()) }
+        if self.after == AfterWrite::Sync { sync(&mut self.log) } else { Ok(()) }
     }
 
-    fn rest(&mut self) -> anyhow::Result<()> {
+    fn clean_up(&mut self) -> anyhow::Result<()> {
         let segments = self.log.segments();
         if let (true, Some(active)) = (segments.len() > 1, segments.last()) {
             self.log.truncate_prefix(active.first_index)?;
@@ -136,7 +136,7 @@ pub(super) fn append(log: &mut Log, body: &[u8]) -> anyhow::Result<()> {
 /// Appends a body with a precomputed CRC-32C.
 pub(super) fn append_summed(log: &mut Log, body: &[u8], crc32c: u32) -> anyhow::Result<()> {
     let index = log.last_index() + 1;
-    black_box(log.append_summed(&meta(index), &[body], crc32c)?);
+    black_box(log.append_with_checksum(&meta(index), &[body], crc32c)?);
     Ok(())
 }
 
@@ -152,7 +152,7 @@ pub(super) fn open_new(path: &Path) -> anyhow::Result<File> {
 }
 
 /// Syncs the files in a directory and evicts them from the page cache.
-pub(super) fn forget_pages(dir: &Path) -> anyhow::Result<()> {
+pub(super) fn evict_page_cache(dir: &Path) -> anyhow::Result<()> {
     for entry in fs::read_dir(dir)? {
         let file = File::open(entry?.path())?;
         file.sync_all()?;

@@ -35,7 +35,7 @@ impl PartialEq for AclRules {
 
 impl AclRules {
     pub(crate) fn add(&mut self, rule: RightImage) {
-        if self.of(&rule.principal).contains(&rule) {
+        if self.for_principal(&rule.principal).contains(&rule) {
             return;
         }
         if allows(&rule, Operation::ALTER) && rule.kind == CLUSTER {
@@ -52,13 +52,13 @@ impl AclRules {
         let Some(rules) = self.by_principal.get_mut(principal) else { return };
         Arc::make_mut(rules).retain(|other| other != rule);
         if rules.is_empty() {
-            self.remove_all_of(principal);
+            self.remove_principal(principal);
         } else if !rules.iter().any(|it| allows(it, Operation::ALTER) && it.kind == CLUSTER) {
             self.administrators.remove(principal);
         }
     }
 
-    pub(crate) fn remove_all_of(&mut self, principal: &str) {
+    pub(crate) fn remove_principal(&mut self, principal: &str) {
         self.by_principal.remove(principal);
         self.administrators.remove(principal);
     }
@@ -66,7 +66,7 @@ impl AclRules {
     /// Whether `principal` has lost an allow rule or gained a deny rule since `before`.
     pub(crate) fn has_restricted(&self, principal: &str, before: &Self) -> bool {
         [principal, ALL_USERS].into_iter().any(|principal| {
-            let (old, new) = (before.of(principal), self.of(principal));
+            let (old, new) = (before.for_principal(principal), self.for_principal(principal));
             !std::ptr::eq(old, new)
                 && (old.iter().any(|it| !it.is_denied && !new.contains(it))
                     || new.iter().any(|it| it.is_denied && !old.contains(it)))
@@ -79,7 +79,7 @@ impl AclRules {
     }
 
     /// The rules that name exactly `principal`, such as `User:ada`.
-    pub(crate) fn of(&self, principal: &str) -> &[RightImage] {
+    pub(crate) fn for_principal(&self, principal: &str) -> &[RightImage] {
         self.by_principal.get(principal).map_or(&[], |rules| rules.as_slice())
     }
 
@@ -89,7 +89,7 @@ impl AclRules {
         principal: &str,
         host: &'h str,
     ) -> impl Iterator<Item = &'a RightImage> + Clone + use<'a, 'h> {
-        let rules = self.of(principal).iter().chain(self.of(ALL_USERS));
+        let rules = self.for_principal(principal).iter().chain(self.for_principal(ALL_USERS));
         rules.filter(move |rule| matches_host(&rule.host, host))
     }
 
@@ -106,17 +106,18 @@ impl AclRules {
         let (kind, name) = (resource.kind(), resource.name());
         let needs_exact_name =
             kind == TOPIC && is_internal(name) && !has_all_on_cluster(rules.clone());
-        let mut allowing = None;
+        let mut allow_rule = None;
         for rule in rules.filter(|rule| rule.kind == kind && matches_name(rule, name)) {
             if denies(rule, operation) {
                 return Err(Some(rule));
             }
             let is_exact = || !rule.is_prefix && rule.name == name;
-            if allowing.is_none() && allows(rule, operation) && (!needs_exact_name || is_exact()) {
-                allowing = Some(rule);
+            if allow_rule.is_none() && allows(rule, operation) && (!needs_exact_name || is_exact())
+            {
+                allow_rule = Some(rule);
             }
         }
-        allowing.ok_or(None)
+        allow_rule.ok_or(None)
     }
 
     /// Whether some topic name exists on which `principal` may do `operation`. Kafka requires
@@ -142,7 +143,7 @@ impl AclRules {
     /// Whether some user may change users and permissions, from some address.
     pub(crate) fn has_administrator(&self) -> bool {
         self.administrators.keys().filter(|it| it.starts_with("User:")).any(|principal| {
-            self.of(principal).iter().any(|rule| {
+            self.for_principal(principal).iter().any(|rule| {
                 self.decide(principal, &rule.host, Operation::ALTER, Resource::Cluster).is_ok()
             })
         })
@@ -211,21 +212,21 @@ mod tests {
         RightImage { is_denied: true, ..allow(kind, pattern, operation) }
     }
 
-    fn rights(rules: impl IntoIterator<Item = RightImage>) -> AclRules {
-        let mut rights = AclRules::default();
-        rules.into_iter().for_each(|rule| rights.add(rule));
-        rights
+    fn acls(rules: impl IntoIterator<Item = RightImage>) -> AclRules {
+        let mut acls = AclRules::default();
+        rules.into_iter().for_each(|rule| acls.add(rule));
+        acls
     }
 
-    fn may_read(rights: &AclRules, resource: Resource<'_>) -> bool {
-        rights.decide("User:a", "::1", Operation::READ, resource).is_ok()
+    fn may_read(acls: &AclRules, resource: Resource<'_>) -> bool {
+        acls.decide("User:a", "::1", Operation::READ, resource).is_ok()
     }
 
     #[test]
     fn wildcard_covers_user_topics_and_groups_that_begin_with_underscores() {
-        let rights = rights([TOPIC, GROUP].map(|kind| allow(kind, "*", Operation::READ)));
-        assert!(may_read(&rights, Resource::Topic("__debezium-heartbeat.shop")));
-        assert!(may_read(&rights, Resource::Group("__audit")));
+        let acls = acls([TOPIC, GROUP].map(|kind| allow(kind, "*", Operation::READ)));
+        assert!(may_read(&acls, Resource::Topic("__debezium-heartbeat.shop")));
+        assert!(may_read(&acls, Resource::Group("__audit")));
     }
 
     #[test]
@@ -234,12 +235,12 @@ mod tests {
         let administrator = allow(CLUSTER, CLUSTER_NAME, Operation::ALL);
         for pattern in ["*", "_*", "__*", "__audit*"] {
             let rule = allow(TOPIC, pattern, Operation::ALL);
-            assert!(!may_read(&rights([rule.clone()]), audit), "{pattern}");
-            assert!(may_read(&rights([rule.clone(), administrator.clone()]), audit), "{pattern}");
+            assert!(!may_read(&acls([rule.clone()]), audit), "{pattern}");
+            assert!(may_read(&acls([rule.clone(), administrator.clone()]), audit), "{pattern}");
             let demoted = deny(CLUSTER, CLUSTER_NAME, Operation::ALTER);
-            assert!(!may_read(&rights([rule, administrator.clone(), demoted]), audit));
+            assert!(!may_read(&acls([rule, administrator.clone(), demoted]), audit));
         }
-        assert!(may_read(&rights([allow(TOPIC, "__audit", Operation::READ)]), audit));
+        assert!(may_read(&acls([allow(TOPIC, "__audit", Operation::READ)]), audit));
     }
 
     #[test]
@@ -248,7 +249,7 @@ mod tests {
             for pattern in ["*", "__*", name] {
                 let rules =
                     [allow(TOPIC, name, Operation::READ), deny(TOPIC, pattern, Operation::ALL)];
-                assert!(!may_read(&rights(rules), Resource::Topic(name)), "{name} {pattern}");
+                assert!(!may_read(&acls(rules), Resource::Topic(name)), "{name} {pattern}");
             }
         }
     }
@@ -276,9 +277,9 @@ mod tests {
             host: host.to_owned(),
             ..deny(CLUSTER, CLUSTER_NAME, Operation::ALTER)
         };
-        assert!(rights([administrator.clone(), denial("User:a", "10.0.0.1")]).has_administrator());
-        assert!(!rights([administrator.clone(), denial("User:a", ANY)]).has_administrator());
-        assert!(!rights([administrator, denial(ALL_USERS, ANY)]).has_administrator());
+        assert!(acls([administrator.clone(), denial("User:a", "10.0.0.1")]).has_administrator());
+        assert!(!acls([administrator.clone(), denial("User:a", ANY)]).has_administrator());
+        assert!(!acls([administrator, denial(ALL_USERS, ANY)]).has_administrator());
     }
 
     fn any_rule() -> impl Strategy<Value = RightImage> {
@@ -302,18 +303,19 @@ mod tests {
             added in prop::collection::vec(any_rule(), 0..10),
             removed in prop::collection::vec(any_rule(), 0..30),
         ) {
-            let mut rights = rights(added);
-            removed.iter().for_each(|rule| rights.remove(rule));
-            let may = |user, operation, resource| rights.decide(user, "::1", operation, resource).is_ok();
+            let mut acls = acls(added);
+            removed.iter().for_each(|rule| acls.remove(rule));
+            let may =
+                |user, operation, resource| acls.decide(user, "::1", operation, resource).is_ok();
             // One name for each class of names that the patterns above can distinguish.
             let names = ["a", "ab", "ac", "abc", "bc", "c"];
             prop_assert_eq!(
-                rights.allows_some_topic("User:a", "::1", Operation::WRITE),
+                acls.allows_some_topic("User:a", "::1", Operation::WRITE),
                 names.into_iter().any(|name| may("User:a", Operation::WRITE, Resource::Topic(name)))
             );
             let users = ["User:a", "User:b", "User:c"];
             prop_assert_eq!(
-                rights.has_administrator(),
+                acls.has_administrator(),
                 users.into_iter().any(|user| may(user, Operation::ALTER, Resource::Cluster))
             );
         }

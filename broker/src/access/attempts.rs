@@ -75,11 +75,11 @@ struct Bucket {
     rate: Rate,
     /// Tokio's mutex is fair, so waiting checks run in the order of their arrival.
     queue: Arc<tokio::sync::Mutex<()>>,
-    level: Mutex<Level>,
+    state: Mutex<BucketState>,
 }
 
 #[derive(Default)]
-struct Level {
+struct BucketState {
     full_at: Duration,
     failed_at: Option<Duration>,
 }
@@ -90,7 +90,7 @@ pub(crate) struct Attempt {
     taken_from: Vec<Arc<Bucket>>,
     has_waited: bool,
     /// One client's checks run one at a time, so that each can use the result of the last.
-    turn: Option<OwnedMutexGuard<()>>,
+    queue_guard: Option<OwnedMutexGuard<()>>,
 }
 
 impl Attempts {
@@ -106,8 +106,8 @@ impl Attempts {
         let wait = async {
             let mut attempt = Attempt::default();
             let client = self.bucket(("client", method, user, address), PER_CLIENT);
-            attempt.turn = Some(attempt.take(&client, clock).await);
-            let failed_at = client.level.lock().failed_at;
+            attempt.queue_guard = Some(attempt.take(&client, clock).await);
+            let failed_at = client.state.lock().failed_at;
             if failed_at.is_some_and(|at| clock.monotonic() < at + FAILURE_MEMORY) {
                 attempt.take(&self.bucket(("user", user), PER_USER), clock).await;
             }
@@ -123,7 +123,7 @@ impl Attempts {
         if buckets.by_key.len() >= BUCKETS_MAX + buckets.in_use {
             buckets.evict();
         }
-        let new = || Arc::new(Bucket { rate, queue: Arc::default(), level: Mutex::default() });
+        let new = || Arc::new(Bucket { rate, queue: Arc::default(), state: Mutex::default() });
         Arc::clone(buckets.by_key.entry(key).or_insert_with(new))
     }
 }
@@ -133,7 +133,7 @@ impl Buckets {
     /// full soonest.
     fn evict(&mut self) {
         let idle = self.by_key.iter().filter(|(_, bucket)| Arc::strong_count(bucket) == 1);
-        let mut idle: Vec<_> = idle.map(|(key, it)| (it.level.lock().full_at, *key)).collect();
+        let mut idle: Vec<_> = idle.map(|(key, it)| (it.state.lock().full_at, *key)).collect();
         self.in_use = self.by_key.len() - idle.len();
         idle.sort_unstable();
         for (_, key) in &idle[..idle.len().saturating_sub(BUCKETS_MAX / 2)] {
@@ -145,7 +145,7 @@ impl Buckets {
 impl Bucket {
     /// The time until a token is available.
     fn wait(&self, now: Duration) -> Duration {
-        let refill = self.level.lock().full_at.saturating_sub(now);
+        let refill = self.state.lock().full_at.saturating_sub(now);
         refill.saturating_sub(self.rate.interval * (self.rate.burst - 1))
     }
 }
@@ -153,23 +153,23 @@ impl Bucket {
 impl Attempt {
     /// Waits for a token. The next check in the bucket's queue waits until the guard is dropped.
     async fn take(&mut self, bucket: &Arc<Bucket>, clock: &dyn Clock) -> OwnedMutexGuard<()> {
-        let turn = Arc::clone(&bucket.queue).lock_owned().await;
+        let queue_guard = Arc::clone(&bucket.queue).lock_owned().await;
         let wait = bucket.wait(clock.monotonic());
         if !wait.is_zero() {
             self.has_waited = true;
             tokio::time::sleep(wait).await;
         }
-        let mut level = bucket.level.lock();
-        level.full_at = level.full_at.max(clock.monotonic()) + bucket.rate.interval;
+        let mut state = bucket.state.lock();
+        state.full_at = state.full_at.max(clock.monotonic()) + bucket.rate.interval;
         self.taken_from.push(Arc::clone(bucket));
-        turn
+        queue_guard
     }
 
     /// Counts a wrong password, and returns how long to delay the error.
     #[must_use]
     pub(crate) fn fail(mut self, now: Duration) -> Duration {
         for bucket in self.taken_from.drain(..) {
-            bucket.level.lock().failed_at = Some(now);
+            bucket.state.lock().failed_at = Some(now);
         }
         if self.has_waited { FAILURE_DELAY } else { Duration::ZERO }
     }
@@ -178,8 +178,8 @@ impl Attempt {
 impl Drop for Attempt {
     fn drop(&mut self) {
         for bucket in &self.taken_from {
-            let mut level = bucket.level.lock();
-            level.full_at = level.full_at.saturating_sub(bucket.rate.interval);
+            let mut state = bucket.state.lock();
+            state.full_at = state.full_at.saturating_sub(bucket.rate.interval);
         }
     }
 }

@@ -57,7 +57,7 @@ impl Principal {
     }
 
     /// Sets the client's address.
-    pub(crate) fn from(self, host: &Arc<str>) -> Self {
+    pub(crate) fn with_host(self, host: &Arc<str>) -> Self {
         Self { host: Arc::clone(host), ..self }
     }
 

@@ -22,19 +22,19 @@ pub(crate) struct Fingerprint([u8; 32]);
 /// A cache of password check results, keyed by fingerprint.
 pub(crate) struct PasswordCache {
     key: hmac::Key,
-    correct: Mutex<Recent>,
+    correct: Mutex<GenerationalSet>,
     /// Separate, so that guesses cannot evict correct passwords.
-    wrong: Mutex<Recent>,
+    wrong: Mutex<GenerationalSet>,
 }
 
 /// A set that drops the entries that were not used for a generation.
 #[derive(Default)]
-struct Recent {
+struct GenerationalSet {
     young: HashSet<Fingerprint>,
     old: HashSet<Fingerprint>,
 }
 
-impl Recent {
+impl GenerationalSet {
     fn insert(&mut self, fingerprint: Fingerprint) {
         if self.young.len() >= GENERATION_MAX {
             self.old = std::mem::take(&mut self.young);

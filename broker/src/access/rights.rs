@@ -123,7 +123,7 @@ impl fmt::Display for Resource<'_> {
 
 impl Right {
     /// The name that the command line uses.
-    pub(crate) fn word(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::See => "see",
             Self::Publish => "publish",
@@ -162,8 +162,8 @@ impl Right {
 
 /// Returns the ACL rules that a permission is stored as. Empty if the permission is invalid.
 pub(crate) fn to_rules(user: &str, right: &v1::Right) -> Vec<RightImage> {
-    let Some((word, kind)) = read(right) else { return Vec::new() };
-    let tuple = |kind: u32, name: &str, operation: Operation| {
+    let Some((permission, kind)) = parse_permission(right) else { return Vec::new() };
+    let rule = |kind: u32, name: &str, operation: Operation| {
         let prefix = name.strip_suffix('*').filter(|prefix| !prefix.is_empty());
         RightImage {
             principal: format!("User:{user}"),
@@ -177,28 +177,30 @@ pub(crate) fn to_rules(user: &str, right: &v1::Right) -> Vec<RightImage> {
     };
     let name = if kind == CLUSTER { CLUSTER_NAME } else { &right.name };
     let mut all: Vec<RightImage> =
-        word.operations(kind).iter().map(|operation| tuple(kind, name, *operation)).collect();
-    if kind == CLUSTER && word == Right::Admin {
+        permission.operations(kind).iter().map(|operation| rule(kind, name, *operation)).collect();
+    if kind == CLUSTER && permission == Right::Admin {
         // In Kafka, rules on the cluster do not cover other resource types, so each needs its own.
-        all.extend([TOPIC, GROUP, TRANSACTIONAL_ID].map(|kind| tuple(kind, ANY, Operation::ALL)));
+        all.extend([TOPIC, GROUP, TRANSACTIONAL_ID].map(|kind| rule(kind, ANY, Operation::ALL)));
     }
     all
 }
 
 /// Formats a permission in the syntax of the command line, such as `consume topic orders`.
 pub(crate) fn format_permission(right: &v1::Right) -> String {
-    let Some((word, kind)) = read(right) else { return "unknown permission".to_owned() };
+    let Some((permission, kind)) = parse_permission(right) else {
+        return "unknown permission".to_owned();
+    };
     let kind = match kind {
         TOPIC => "topic",
         GROUP => "group",
         _ => "cluster",
     };
-    format!("{} {kind} {}", word.word(), right.name).trim_end().to_owned()
+    format!("{} {kind} {}", permission.name(), right.name).trim_end().to_owned()
 }
 
 /// Returns the permission and resource type, or `None` if the combination is invalid.
-pub(crate) fn read(right: &v1::Right) -> Option<(Right, u32)> {
-    let word = match right.word() {
+pub(crate) fn parse_permission(right: &v1::Right) -> Option<(Right, u32)> {
+    let permission = match right.word() {
         v1::RightWord::See => Right::See,
         v1::RightWord::Publish => Right::Publish,
         v1::RightWord::Consume => Right::Consume,
@@ -211,18 +213,18 @@ pub(crate) fn read(right: &v1::Right) -> Option<(Right, u32)> {
         v1::ResourceKind::Cluster => CLUSTER,
         v1::ResourceKind::Unspecified => return None,
     };
-    (!word.operations(kind).is_empty()).then_some((word, kind))
+    (!permission.operations(kind).is_empty()).then_some((permission, kind))
 }
 
 /// Converts ACL rules to permissions. Rules that no permission expresses exactly are returned as
 /// text.
-pub(crate) fn to_permissions(tuples: &[RightImage]) -> (Vec<v1::Right>, Vec<String>) {
-    let mut remaining: Vec<&RightImage> = tuples.iter().collect();
-    let mut words = Vec::new();
+pub(crate) fn to_permissions(rules: &[RightImage]) -> (Vec<v1::Right>, Vec<String>) {
+    let mut remaining: Vec<&RightImage> = rules.iter().collect();
+    let mut permissions = Vec::new();
     let mut resources: Vec<(u32, &str, bool)> =
-        tuples.iter().map(|it| (it.kind, it.name.as_str(), it.is_prefix)).collect();
+        rules.iter().map(|it| (it.kind, it.name.as_str(), it.is_prefix)).collect();
     // The cluster comes first, because `admin cluster` absorbs the wildcard rules granted with it.
-    resources.sort_by_key(|place| (place.0 != CLUSTER, *place));
+    resources.sort_by_key(|resource| (resource.0 != CLUSTER, *resource));
     resources.dedup();
     for (kind, name, is_prefix) in &resources {
         let kinds = [
@@ -230,10 +232,10 @@ pub(crate) fn to_permissions(tuples: &[RightImage]) -> (Vec<v1::Right>, Vec<Stri
             (GROUP, v1::ResourceKind::Group),
             (CLUSTER, v1::ResourceKind::Cluster),
         ];
-        let Some((_, named)) = kinds.into_iter().find(|(number, _)| number == kind) else {
+        let Some((_, resource_kind)) = kinds.into_iter().find(|(number, _)| number == kind) else {
             continue;
         };
-        for word in [
+        for permission in [
             v1::RightWord::Admin,
             v1::RightWord::Publish,
             v1::RightWord::Consume,
@@ -244,27 +246,27 @@ pub(crate) fn to_permissions(tuples: &[RightImage]) -> (Vec<v1::Right>, Vec<Stri
                 (_, true) => format!("{name}*"),
                 (_, false) => (*name).to_owned(),
             };
-            let right = v1::Right { word: word.into(), kind: named.into(), name };
-            let user = tuples.first().map_or("", |it| it.principal.trim_start_matches("User:"));
-            let whole = self::to_rules(user, &right);
-            if !whole.is_empty() && whole.iter().all(|it| remaining.contains(&it)) {
-                remaining.retain(|it| !whole.contains(it));
-                words.push(right);
+            let right = v1::Right { word: permission.into(), kind: resource_kind.into(), name };
+            let user = rules.first().map_or("", |it| it.principal.trim_start_matches("User:"));
+            let required = self::to_rules(user, &right);
+            if !required.is_empty() && required.iter().all(|it| remaining.contains(&it)) {
+                remaining.retain(|it| !required.contains(it));
+                permissions.push(right);
             }
         }
     }
-    (words, remaining.into_iter().map(format_rule).collect())
+    (permissions, remaining.into_iter().map(format_rule).collect())
 }
 
 /// Formats an ACL rule in Kafka's terms.
-pub(crate) fn format_rule(right: &RightImage) -> String {
-    let operation = match right.operation {
-        2..=12 => Operation(right.operation).name(),
+pub(crate) fn format_rule(rule: &RightImage) -> String {
+    let operation = match rule.operation {
+        2..=12 => Operation(rule.operation).name(),
         13 => "CREATE_TOKENS",
         14 => "DESCRIBE_TOKENS",
         _ => "an unknown operation",
     };
-    let kind = match right.kind {
+    let kind = match rule.kind {
         TOPIC => "topic",
         GROUP => "group",
         CLUSTER => "cluster",
@@ -274,94 +276,94 @@ pub(crate) fn format_rule(right: &RightImage) -> String {
         _ => "an unknown resource type",
     };
     let (deny, star) =
-        (if right.is_denied { "denied: " } else { "" }, if right.is_prefix { "*" } else { "" });
-    let host = if right.host == ANY { String::new() } else { format!(" from {}", right.host) };
-    format!("{deny}{operation} on {kind} {}{star}{host}", right.name)
+        (if rule.is_denied { "denied: " } else { "" }, if rule.is_prefix { "*" } else { "" });
+    let host = if rule.host == ANY { String::new() } else { format!(" from {}", rule.host) };
+    format!("{deny}{operation} on {kind} {}{star}{host}", rule.name)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn right(word: v1::RightWord, kind: v1::ResourceKind, name: &str) -> v1::Right {
-        v1::Right { word: word.into(), kind: kind.into(), name: name.into() }
+    fn right(permission: v1::RightWord, kind: v1::ResourceKind, name: &str) -> v1::Right {
+        v1::Right { word: permission.into(), kind: kind.into(), name: name.into() }
     }
 
-    fn rights(of: &[(&str, v1::Right)]) -> AclRules {
-        let mut rights = AclRules::default();
-        of.iter().flat_map(|(user, right)| to_rules(user, right)).for_each(|it| rights.add(it));
-        rights
+    fn acls(grants: &[(&str, v1::Right)]) -> AclRules {
+        let mut acls = AclRules::default();
+        grants.iter().flat_map(|(user, right)| to_rules(user, right)).for_each(|it| acls.add(it));
+        acls
     }
 
-    fn may(rights: &AclRules, user: &str, right: Right, resource: Resource<'_>) -> bool {
-        rights
-            .decide(&format!("User:{user}"), "10.0.0.1", right.required_operation(), resource)
+    fn may(acls: &AclRules, user: &str, right: Right, resource: Resource<'_>) -> bool {
+        acls.decide(&format!("User:{user}"), "10.0.0.1", right.required_operation(), resource)
             .is_ok()
     }
 
     #[test]
     fn each_permission_allows_exactly_its_operations() {
-        use v1::{ResourceKind as Kind, RightWord as Word};
-        let rights = rights(&[
-            ("billing", right(Word::Publish, Kind::Topic, "bills")),
-            ("billing", right(Word::Consume, Kind::Topic, "orders.*")),
-            ("ops", right(Word::Admin, Kind::Topic, "bills")),
-            ("ada", right(Word::Admin, Kind::Cluster, "")),
+        use v1::{ResourceKind as Kind, RightWord};
+        let acls = acls(&[
+            ("billing", right(RightWord::Publish, Kind::Topic, "bills")),
+            ("billing", right(RightWord::Consume, Kind::Topic, "orders.*")),
+            ("ops", right(RightWord::Admin, Kind::Topic, "bills")),
+            ("ada", right(RightWord::Admin, Kind::Cluster, "")),
         ]);
         let bills = Resource::Topic("bills");
-        assert!(may(&rights, "billing", Right::Publish, bills));
-        assert!(may(&rights, "billing", Right::See, bills), "publish implies see");
-        assert!(!may(&rights, "billing", Right::Consume, bills));
-        assert!(!may(&rights, "billing", Right::Admin, bills));
-        assert!(may(&rights, "billing", Right::Consume, Resource::Topic("orders.eu")));
-        assert!(!may(&rights, "billing", Right::Consume, Resource::Topic("order")));
-        assert!(!may(&rights, "billing", Right::Consume, Resource::Group("orders.eu")));
-        assert!(may(&rights, "ops", Right::Admin, bills));
-        assert!(!may(&rights, "ops", Right::Publish, bills), "admin does not imply publish");
+        assert!(may(&acls, "billing", Right::Publish, bills));
+        assert!(may(&acls, "billing", Right::See, bills), "publish implies see");
+        assert!(!may(&acls, "billing", Right::Consume, bills));
+        assert!(!may(&acls, "billing", Right::Admin, bills));
+        assert!(may(&acls, "billing", Right::Consume, Resource::Topic("orders.eu")));
+        assert!(!may(&acls, "billing", Right::Consume, Resource::Topic("order")));
+        assert!(!may(&acls, "billing", Right::Consume, Resource::Group("orders.eu")));
+        assert!(may(&acls, "ops", Right::Admin, bills));
+        assert!(!may(&acls, "ops", Right::Publish, bills), "admin does not imply publish");
         for resource in [bills, Resource::Group("g"), Resource::Cluster, Resource::Topic("__audit")]
         {
             for right in [Right::See, Right::Publish, Right::Consume, Right::Admin] {
-                assert!(may(&rights, "ada", right, resource), "{right:?} {resource}");
+                assert!(may(&acls, "ada", right, resource), "{right:?} {resource}");
             }
         }
-        assert!(!may(&rights, "nobody", Right::See, bills));
+        assert!(!may(&acls, "nobody", Right::See, bills));
     }
 
     #[test]
     fn wildcard_excludes_internal_topics_and_deny_wins() {
-        use v1::{ResourceKind as Kind, RightWord as Word};
-        let mut rights = rights(&[("a", right(Word::Consume, Kind::Topic, "*"))]);
-        assert!(may(&rights, "a", Right::Consume, Resource::Topic("orders")));
-        assert!(!may(&rights, "a", Right::Consume, Resource::Topic("__consumer_offsets")));
-        let mut denied = to_rules("a", &right(Word::Consume, Kind::Topic, "orders")).remove(0);
+        use v1::{ResourceKind as Kind, RightWord};
+        let mut acls = acls(&[("a", right(RightWord::Consume, Kind::Topic, "*"))]);
+        assert!(may(&acls, "a", Right::Consume, Resource::Topic("orders")));
+        assert!(!may(&acls, "a", Right::Consume, Resource::Topic("__consumer_offsets")));
+        let mut denied = to_rules("a", &right(RightWord::Consume, Kind::Topic, "orders")).remove(0);
         denied.is_denied = true;
-        rights.add(denied);
-        assert!(!may(&rights, "a", Right::Consume, Resource::Topic("orders")));
-        assert!(may(&rights, "a", Right::Consume, Resource::Topic("bills")));
+        acls.add(denied);
+        assert!(!may(&acls, "a", Right::Consume, Resource::Topic("orders")));
+        assert!(may(&acls, "a", Right::Consume, Resource::Topic("bills")));
     }
 
     #[test]
     fn permissions_round_trip_and_other_rules_become_text() {
-        use v1::{ResourceKind as Kind, RightWord as Word};
+        use v1::{ResourceKind as Kind, RightWord};
         let granted = [
-            right(Word::Admin, Kind::Cluster, ""),
-            right(Word::Publish, Kind::Topic, "bills"),
-            right(Word::Consume, Kind::Topic, "orders.*"),
-            right(Word::See, Kind::Group, "g"),
+            right(RightWord::Admin, Kind::Cluster, ""),
+            right(RightWord::Publish, Kind::Topic, "bills"),
+            right(RightWord::Consume, Kind::Topic, "orders.*"),
+            right(RightWord::See, Kind::Group, "g"),
         ];
-        let mut kept: Vec<RightImage> = granted.iter().flat_map(|it| to_rules("a", it)).collect();
-        let mut odd = kept[0].clone();
-        (odd.kind, odd.name, odd.operation, odd.host) = (TOPIC, "x".into(), 12, "10.0.0.7".into());
-        kept.push(odd);
-        let (words, others) = to_permissions(&kept);
-        assert_eq!(words, granted);
+        let mut stored: Vec<RightImage> = granted.iter().flat_map(|it| to_rules("a", it)).collect();
+        let mut custom = stored[0].clone();
+        (custom.kind, custom.name, custom.operation, custom.host) =
+            (TOPIC, "x".into(), 12, "10.0.0.7".into());
+        stored.push(custom);
+        let (permissions, others) = to_permissions(&stored);
+        assert_eq!(permissions, granted);
         assert_eq!(others, ["IDEMPOTENT_WRITE on topic x from 10.0.0.7"]);
     }
 
     #[test]
     fn permission_must_apply_to_the_resource_type() {
-        use v1::{ResourceKind as Kind, RightWord as Word};
-        assert!(read(&right(Word::Publish, Kind::Group, "g")).is_none());
-        assert!(read(&right(Word::Consume, Kind::Cluster, "")).is_none());
+        use v1::{ResourceKind as Kind, RightWord};
+        assert!(parse_permission(&right(RightWord::Publish, Kind::Group, "g")).is_none());
+        assert!(parse_permission(&right(RightWord::Consume, Kind::Cluster, "")).is_none());
     }
 }

@@ -30,7 +30,7 @@ impl Hash {
     const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
     /// Returns the hash with this output size, which identifies it in stored credentials.
-    pub(crate) fn of_bits(bits: u32) -> Option<Self> {
+    pub(crate) fn from_bits(bits: u32) -> Option<Self> {
         Self::ALL.into_iter().find(|hash| hash.bits() == bits)
     }
 
@@ -110,7 +110,7 @@ fn stored(user: &UserImage, hash: Hash) -> Option<&ScramImage> {
 pub(crate) fn verify_password(user: &UserImage, password: &str) -> bool {
     // Kafka's tools set each mechanism's credential separately. The one set last is the current
     // password.
-    let known = user.scram.last().and_then(|it| Some((Hash::of_bits(it.bits)?, it)));
+    let known = user.scram.last().and_then(|it| Some((Hash::from_bits(it.bits)?, it)));
     let Some((hash, stored)) = known else {
         // Hash anyway, so that this takes as long as for a user with a password.
         std::hint::black_box(Hash::Sha512.salt_password(password, &[0; SALT_BYTES], ITERATIONS));
@@ -154,7 +154,7 @@ pub(crate) struct Scram {
     hash: Hash,
     /// The user name that the client sent.
     pub(crate) user: String,
-    first: String,
+    client_first: String,
     server_first: String,
     nonce: String,
     stored: Option<ScramImage>,
@@ -212,7 +212,10 @@ impl Scram {
         let salt = BASE64_STANDARD.encode(salt);
         let server_first = format!("r={nonce},s={salt},i={iterations}");
         let challenge = server_first.clone();
-        Ok((Self { hash, user, first: first.to_owned(), server_first, nonce, stored }, challenge))
+        Ok((
+            Self { hash, user, client_first: first.to_owned(), server_first, nonce, stored },
+            challenge,
+        ))
     }
 
     /// The credential on which the challenge is based.
@@ -231,13 +234,14 @@ impl Scram {
         let nonce =
             without_proof.split(',').find_map(|it| it.strip_prefix("r=")).ok_or(ScramFailed)?;
         // librdkafka before 2.7 sends its own part of the nonce twice.
-        let own = self.first.split(',').find_map(|it| it.strip_prefix("r=")).unwrap_or_default();
-        if nonce != self.nonce && nonce.strip_prefix(own) != Some(&self.nonce) {
+        let client_nonce =
+            self.client_first.split(',').find_map(|it| it.strip_prefix("r=")).unwrap_or_default();
+        if nonce != self.nonce && nonce.strip_prefix(client_nonce) != Some(&self.nonce) {
             return Err(ScramFailed);
         }
         let proof = BASE64_STANDARD.decode(proof).map_err(|_| ScramFailed)?;
         let stored = self.stored.as_ref().ok_or(ScramFailed)?;
-        let auth_message = format!("{},{},{without_proof}", self.first, self.server_first);
+        let auth_message = format!("{},{},{without_proof}", self.client_first, self.server_first);
         let signature = self.hash.mac(&stored.stored_key, auth_message.as_bytes());
         if proof.len() != signature.as_ref().len() {
             return Err(ScramFailed);
@@ -251,8 +255,8 @@ impl Scram {
         if !bool::from(stored_key.as_ref().ct_eq(&stored.stored_key)) {
             return Err(ScramFailed);
         }
-        let proof = self.hash.mac(&stored.server_key, auth_message.as_bytes());
-        Ok(format!("v={}", BASE64_STANDARD.encode(proof.as_ref())))
+        let server_signature = self.hash.mac(&stored.server_key, auth_message.as_bytes());
+        Ok(format!("v={}", BASE64_STANDARD.encode(server_signature.as_ref())))
     }
 }
 
@@ -265,7 +269,7 @@ mod tests {
     }
 
     /// Computes the client's final message as in RFC 5802.
-    fn proof(hash: Hash, password: &str, first: &str, server: &str, nonce: &str) -> String {
+    fn client_final(hash: Hash, password: &str, first: &str, server: &str, nonce: &str) -> String {
         let part = |name: &str| server.split(',').find_map(|it| it.strip_prefix(name)).unwrap();
         let salt = BASE64_STANDARD.decode(part("s=")).unwrap();
         let salted = hash.salt_password(password, &salt, part("i=").parse().unwrap());
@@ -287,14 +291,14 @@ mod tests {
             let (scram, server) =
                 Scram::begin(hash, &format!("n,,{first}"), |_| Some(&known)).unwrap();
             let nonce = server.split(',').next().unwrap().strip_prefix("r=").unwrap();
-            let right = proof(hash, "pencil", first, &server, nonce);
+            let right = client_final(hash, "pencil", first, &server, nonce);
             assert!(scram.finish(&right).unwrap().starts_with("v="));
             let doubled = format!("abc{nonce}");
-            let doubled = proof(hash, "pencil", first, &server, &doubled);
+            let doubled = client_final(hash, "pencil", first, &server, &doubled);
             assert!(scram.finish(&doubled).is_ok(), "old librdkafka repeats its nonce");
-            let wrong = proof(hash, "pen", first, &server, nonce);
+            let wrong = client_final(hash, "pen", first, &server, nonce);
             assert_eq!(scram.finish(&wrong), Err(ScramFailed));
-            let replayed = proof(hash, "pencil", first, &server, "abcdef");
+            let replayed = client_final(hash, "pencil", first, &server, "abcdef");
             assert_eq!(scram.finish(&replayed), Err(ScramFailed), "another nonce");
         }
     }
@@ -306,7 +310,7 @@ mod tests {
         let salt = |text: &str| text.split(',').nth(1).unwrap().to_owned();
         assert_eq!(salt(&server), salt(&again), "a changing salt would reveal an unknown user");
         let nonce = server.split(',').next().unwrap().strip_prefix("r=").unwrap();
-        let proof = proof(Hash::Sha256, "", "n=nobody,r=abc", &server, nonce);
+        let proof = client_final(Hash::Sha256, "", "n=nobody,r=abc", &server, nonce);
         assert_eq!(scram.finish(&proof), Err(ScramFailed));
     }
 

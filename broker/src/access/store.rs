@@ -22,7 +22,7 @@ use crate::shared_map::SharedMap;
 pub(crate) struct Access {
     state: Option<AuthState>,
     pub(crate) users: Users,
-    pub(crate) rights: AclRules,
+    pub(crate) acls: AclRules,
     quotas: SharedMap<String, Quota>,
 }
 
@@ -43,8 +43,8 @@ impl Access {
         }
         let (own, default) = (self.quotas.get(user), self.quotas.get(DEFAULT_QUOTA_USER));
         own.or(default)?;
-        let limit = |of: fn(&Quota) -> u64| {
-            own.into_iter().chain(default).map(of).find(|limit| *limit > 0).unwrap_or(0)
+        let limit = |field: fn(&Quota) -> u64| {
+            own.into_iter().chain(default).map(field).find(|limit| *limit > 0).unwrap_or(0)
         };
         Some(Quota {
             user: String::new(),
@@ -88,17 +88,17 @@ impl Access {
         }
         for name in &change.removed_users {
             self.users.remove(name);
-            self.rights.remove_all_of(&format!("User:{name}"));
+            self.acls.remove_principal(&format!("User:{name}"));
             self.quotas.remove(name);
         }
         for user in &change.users {
             self.users.insert(user.clone());
         }
-        change.removed_rights.iter().for_each(|right| self.rights.remove(right));
-        change.rights.iter().for_each(|right| self.rights.add(right.clone()));
+        change.removed_rights.iter().for_each(|rule| self.acls.remove(rule));
+        change.rights.iter().for_each(|rule| self.acls.add(rule.clone()));
         for quota in &change.quotas {
-            let without = Quota { user: quota.user.clone(), ..Default::default() };
-            match *quota == without {
+            let unlimited = Quota { user: quota.user.clone(), ..Default::default() };
+            match *quota == unlimited {
                 true => drop(self.quotas.remove(&quota.user)),
                 false => self.quotas.insert(quota.user.clone(), quota.clone()),
             }
@@ -109,20 +109,20 @@ impl Access {
         let image = AccessImage {
             state: self.state.unwrap_or_default().into(),
             users: self.users.values().cloned().collect(),
-            rights: self.rights.iter().cloned().collect(),
+            rights: self.acls.iter().cloned().collect(),
             quotas: self.quotas().cloned().collect(),
         };
         (image != AccessImage::default()).then_some(image)
     }
 
     pub(crate) fn from_image(image: AccessImage) -> Self {
-        let mut rights = AclRules::default();
+        let mut acls = AclRules::default();
         let state = Some(image.state()).filter(|state| *state != AuthState::Unspecified);
-        image.rights.into_iter().for_each(|right| rights.add(right));
+        image.rights.into_iter().for_each(|rule| acls.add(rule));
         let mut users = Users::default();
         image.users.into_iter().for_each(|user| users.insert(user));
         let quotas = image.quotas.into_iter().map(|it| (it.user.clone(), it)).collect();
-        Self { state, users, rights, quotas }
+        Self { state, users, acls, quotas }
     }
 }
 

@@ -140,12 +140,12 @@ pub(crate) struct Token<'a> {
     signature: Vec<u8>,
 }
 
-fn decoded(text: &str) -> Option<Vec<u8>> {
+fn decode_base64(text: &str) -> Option<Vec<u8>> {
     BASE64_URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
 }
 
-fn read<T: DeserializeOwned>(part: &str) -> Option<T> {
-    serde_json::from_slice(&decoded(part)?).ok()
+fn decode_json<T: DeserializeOwned>(part: &str) -> Option<T> {
+    serde_json::from_slice(&decode_base64(part)?).ok()
 }
 
 /// Returns the claim at `path`, where dots separate nested objects. Keys may contain dots
@@ -160,11 +160,11 @@ fn find_claim<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Valu
 
 impl Jwk {
     /// Returns the key, unless it is malformed, unsupported or not meant for signatures.
-    fn usable(self) -> Option<Key> {
+    fn into_key(self) -> Option<Key> {
         if self.purpose.is_some_and(|purpose| purpose != "sig") {
             return None;
         }
-        let bytes = |text: &Option<String>| decoded(text.as_deref()?);
+        let bytes = |text: &Option<String>| decode_base64(text.as_deref()?);
         let point = |length: usize| {
             let (x, y) = (bytes(&self.x)?, bytes(&self.y)?);
             (x.len() == length && y.len() == length).then(|| [&[4], &*x, &*y].concat())
@@ -190,16 +190,20 @@ impl Key {
             return false;
         }
         let (text, signature) = (token.signed.as_bytes(), &token.signature);
-        let by = |how: &'static dyn signature::VerificationAlgorithm, key: &[u8]| {
-            UnparsedPublicKey::new(how, key).verify(text, signature).is_ok()
+        let verify_with = |algorithm: &'static dyn signature::VerificationAlgorithm, key: &[u8]| {
+            UnparsedPublicKey::new(algorithm, key).verify(text, signature).is_ok()
         };
         match (token.algorithm, &self.public) {
             (Algorithm::Rsa(parameters), PublicKey::Rsa { n, e }) => {
                 RsaPublicKeyComponents { n, e }.verify(parameters, text, signature).is_ok()
             }
-            (Algorithm::P256, PublicKey::P256(key)) => by(&signature::ECDSA_P256_SHA256_FIXED, key),
-            (Algorithm::P384, PublicKey::P384(key)) => by(&signature::ECDSA_P384_SHA384_FIXED, key),
-            (Algorithm::Ed25519, PublicKey::Ed25519(key)) => by(&signature::ED25519, key),
+            (Algorithm::P256, PublicKey::P256(key)) => {
+                verify_with(&signature::ECDSA_P256_SHA256_FIXED, key)
+            }
+            (Algorithm::P384, PublicKey::P384(key)) => {
+                verify_with(&signature::ECDSA_P384_SHA384_FIXED, key)
+            }
+            (Algorithm::Ed25519, PublicKey::Ed25519(key)) => verify_with(&signature::ED25519, key),
             _ => false,
         }
     }
@@ -207,7 +211,7 @@ impl Key {
 
 impl KeySet {
     /// Parses a JWKS document. Fails unless it has at least one supported signing key.
-    pub(crate) fn read(document: &[u8]) -> Result<Self, &'static str> {
+    pub(crate) fn parse(document: &[u8]) -> Result<Self, &'static str> {
         #[derive(Deserialize)]
         struct Document {
             keys: Vec<Value>,
@@ -215,7 +219,7 @@ impl KeySet {
         let document: Document =
             serde_json::from_slice(document).map_err(|_| "is not a JSON object with 'keys'")?;
         let jwks = document.keys.into_iter().filter_map(|it| serde_json::from_value(it).ok());
-        let keys: Vec<Key> = jwks.filter_map(Jwk::usable).collect();
+        let keys: Vec<Key> = jwks.filter_map(Jwk::into_key).collect();
         match keys.is_empty() {
             true => Err("contains no supported signing key (RSA, P-256, P-384 or Ed25519)"),
             false => Ok(Self(keys)),
@@ -232,7 +236,12 @@ impl<'a> Token<'a> {
         let decode = || {
             let (signed, signature) = token.rsplit_once('.')?;
             let (header, claims) = signed.split_once('.')?;
-            Some((read::<Header>(header)?, read(claims)?, signed, decoded(signature)?))
+            Some((
+                decode_json::<Header>(header)?,
+                decode_json(claims)?,
+                signed,
+                decode_base64(signature)?,
+            ))
         };
         let (header, claims, signed, signature) = decode().ok_or(TokenError::Malformed)?;
         if header.crit.is_some() {
@@ -374,7 +383,7 @@ mod tests {
         fn keys(&self) -> KeySet {
             let x = text(self.pair.public_key());
             let key = json!({"kty": "OKP", "crv": "Ed25519", "kid": "one", "x": x, "use": "sig"});
-            KeySet::read(json!({ "keys": [{"kty": "oct"}, key] }).to_string().as_bytes()).unwrap()
+            KeySet::parse(json!({ "keys": [{"kty": "oct"}, key] }).to_string().as_bytes()).unwrap()
         }
 
         fn token(&self, header: &Value, claims: &Value) -> String {
@@ -391,8 +400,11 @@ mod tests {
     fn valid_token_yields_its_user_and_expiry() {
         let provider = Provider::new();
         for header in [json!({"alg": "EdDSA", "kid": "one"}), json!({"alg": "EdDSA"})] {
-            let named = provider.check(&header, &claims()).unwrap();
-            assert_eq!(named, Identity { user: "shop".into(), expires_at_ms: 1_800_000_160_000 });
+            let identity = provider.check(&header, &claims()).unwrap();
+            assert_eq!(
+                identity,
+                Identity { user: "shop".into(), expires_at_ms: 1_800_000_160_000 }
+            );
         }
         let unknown = provider.check(&json!({"alg": "EdDSA", "kid": "two"}), &claims());
         assert_eq!(unknown, Err(TokenError::UnknownKey));
@@ -401,7 +413,7 @@ mod tests {
     #[test]
     fn invalid_headers_signatures_and_claims_are_rejected() {
         let provider = Provider::new();
-        let right = json!({"alg": "EdDSA", "kid": "one"});
+        let valid_header = json!({"alg": "EdDSA", "kid": "one"});
         for header in [
             json!({"alg": "none"}),
             json!({"alg": "None", "kid": "one"}),
@@ -412,12 +424,12 @@ mod tests {
         ] {
             assert!(provider.check(&header, &claims()).is_err(), "{header}");
         }
-        let token = provider.token(&right, &claims());
+        let token = provider.token(&valid_header, &claims());
         let (signed, _) = token.rsplit_once('.').unwrap();
         for wrong in [format!("{signed}."), signed.to_owned(), String::new(), "...".to_owned()] {
             assert!(check(&provider.keys(), &wrong, &expected()).is_err(), "{wrong}");
         }
-        let other = Provider::new().token(&right, &claims());
+        let other = Provider::new().token(&valid_header, &claims());
         assert!(check(&provider.keys(), &other, &expected()).is_err(), "signed with another key");
         for (claim, value) in [
             ("iss", json!("https://id.example.net")),
@@ -439,7 +451,7 @@ mod tests {
         ] {
             let mut changed = claims();
             changed[claim] = value;
-            assert!(provider.check(&right, &changed).is_err(), "{changed}");
+            assert!(provider.check(&valid_header, &changed).is_err(), "{changed}");
         }
     }
 
@@ -492,7 +504,7 @@ mod tests {
 
     #[test]
     fn every_rsa_algorithm_is_verified_with_its_own_hash() {
-        let keys = KeySet::read(include_bytes!("../../tests/fixtures/jwt/keys.json")).unwrap();
+        let keys = KeySet::parse(include_bytes!("../../tests/fixtures/jwt/keys.json")).unwrap();
         let tokens: Vec<&str> =
             include_str!("../../tests/fixtures/jwt/tokens.txt").lines().collect();
         assert_eq!(tokens.len(), 6, "RS256 to RS512 and PS256 to PS512, signed by OpenSSL");
@@ -510,18 +522,18 @@ mod tests {
     #[test]
     fn elliptic_curve_keys_are_parsed() {
         let random = SystemRandom::new();
-        let how = &signature::ECDSA_P256_SHA256_FIXED_SIGNING;
-        let document = EcdsaKeyPair::generate_pkcs8(how, &random).unwrap();
-        let pair = EcdsaKeyPair::from_pkcs8(how, document.as_ref(), &random).unwrap();
+        let algorithm = &signature::ECDSA_P256_SHA256_FIXED_SIGNING;
+        let document = EcdsaKeyPair::generate_pkcs8(algorithm, &random).unwrap();
+        let pair = EcdsaKeyPair::from_pkcs8(algorithm, document.as_ref(), &random).unwrap();
         let point = pair.public_key().as_ref();
         let key = json!({"kty": "EC", "crv": "P-256", "alg": "ES256", "x": text(&point[1..33]), "y": text(&point[33..])});
-        let keys = KeySet::read(json!({ "keys": [key] }).to_string().as_bytes()).unwrap();
+        let keys = KeySet::parse(json!({ "keys": [key] }).to_string().as_bytes()).unwrap();
         let signed = format!("{}.{}", text(r#"{"alg":"ES256"}"#), text(claims().to_string()));
         let signature = pair.sign(&random, signed.as_bytes()).unwrap();
         let token = format!("{signed}.{}", text(signature));
         assert_eq!(check(&keys, &token, &expected()).unwrap().user, "shop");
-        for nothing in [r#"{"keys": []}"#, r#"{"keys": [{"kty": "oct", "k": "AA"}]}"#, "[]", ""] {
-            assert!(KeySet::read(nothing.as_bytes()).is_err(), "{nothing}");
+        for unusable in [r#"{"keys": []}"#, r#"{"keys": [{"kty": "oct", "k": "AA"}]}"#, "[]", ""] {
+            assert!(KeySet::parse(unusable.as_bytes()).is_err(), "{unusable}");
         }
     }
 }

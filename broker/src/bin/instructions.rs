@@ -24,7 +24,7 @@ use publishing::{Protocol, publish};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Warm-up operations, which grow buffers and create files before counting starts.
-const WARM: u32 = 20;
+const WARM_UP_OPERATIONS: u32 = 20;
 
 type Run = fn(&Path) -> Outcome<u32>;
 
@@ -32,8 +32,10 @@ type Run = fn(&Path) -> Outcome<u32>;
 /// the number of operations counted.
 const CASES: &[(&str, &str, Run)] = &[
     ("build-100b", "build a batch of 10,000 records of 100 B", build),
-    ("validate-1k", "validate a batch of 1,000 records of 1 KiB", |_| validated(1024, 1_000)),
-    ("validate-100b", "validate a batch of 10,000 records of 100 B", |_| validated(100, 10_000)),
+    ("validate-1k", "validate a batch of 1,000 records of 1 KiB", |_| validate_batch(1024, 1_000)),
+    ("validate-100b", "validate a batch of 10,000 records of 100 B", |_| {
+        validate_batch(100, 10_000)
+    }),
     ("append-1k", "append a batch of 1 KiB to a log, not synced", |dir| append(dir, 1, 200)),
     ("append-64k", "append a batch of 64 KiB to a log, not synced", |dir| append(dir, 64, 100)),
     ("fetch-1k", "read one batch of 1 KiB", |dir| fetch(dir, 1, 200, 1)),
@@ -54,8 +56,8 @@ fn main() -> Outcome<()> {
     let mut arguments = std::env::args().skip(1);
     match (arguments.next().as_deref(), arguments.next()) {
         (Some("--list"), None) => {
-            for (name, what, _) in CASES {
-                println!("{name}\t{what}");
+            for (name, description, _) in CASES {
+                println!("{name}\t{description}");
             }
             Ok(())
         }
@@ -81,7 +83,7 @@ fn measured(times: u32, operation: &mut dyn FnMut() -> Outcome<()>) -> Outcome<(
 }
 
 fn count(times: u32, mut operation: impl FnMut() -> Outcome<()>) -> Outcome<u32> {
-    for _ in 0..WARM {
+    for _ in 0..WARM_UP_OPERATIONS {
         operation()?;
     }
     measured(times, &mut operation)?;
@@ -119,7 +121,7 @@ fn build(_: &Path) -> Outcome<u32> {
     })
 }
 
-fn validated(record_bytes: usize, records: usize) -> Outcome<u32> {
+fn validate_batch(record_bytes: usize, records: usize) -> Outcome<u32> {
     let batch = batch_of(record_bytes, records)?;
     let limits = BatchLimits::default();
     count(5, || {

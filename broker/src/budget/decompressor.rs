@@ -56,7 +56,7 @@ impl BatchKey {
 
 /// An entry of the cache for medium batches.
 #[derive(Clone, Debug)]
-enum Cached {
+enum MediumCacheEntry {
     Parts(Parts),
     /// The batch decompresses to more than [`MEDIUM_BYTES_MAX`].
     Large,
@@ -84,7 +84,7 @@ pub(crate) struct Decompressor {
     restores: FairLimit,
     /// Separate from `large_cache`, so that ordinary traffic does not evict large batches, which
     /// are costly to split again.
-    medium_cache: Mutex<LruCache<BatchKey, Cached>>,
+    medium_cache: Mutex<LruCache<BatchKey, MediumCacheEntry>>,
     /// Holds its parts compressed, so the batches that expand the most take the least memory.
     large_cache: Mutex<LruCache<BatchKey, Parts>>,
     metrics: Arc<Metrics>,
@@ -154,8 +154,8 @@ impl Decompressor {
             return Ok(Some(parts));
         }
         match self.medium_cache.lock().get(&key) {
-            Some(Cached::Parts(parts)) => return Ok(Some(parts)),
-            Some(Cached::Large) => return Ok(None),
+            Some(MediumCacheEntry::Parts(parts)) => return Ok(Some(parts)),
+            Some(MediumCacheEntry::Large) => return Ok(None),
             None => {}
         }
         let is_plain = BatchHeader::read(batch)
@@ -163,7 +163,11 @@ impl Decompressor {
         if is_plain || batch.len() <= SMALL_COMPRESSED_BYTES_MAX {
             match split(batch, SMALL_BYTES_MAX) {
                 Err(BatchError::DecompressedTooLarge { .. }) => {}
-                outcome => return Ok(Some(outcome.map_err(|it| unreadable(key, &it))?.into())),
+                outcome => {
+                    return Ok(Some(
+                        outcome.map_err(|it| unreadable_batch_error(key, &it))?.into(),
+                    ));
+                }
             }
         }
         match self.readers.medium.try_acquire_spare(topic, 1) {
@@ -199,19 +203,19 @@ impl Decompressor {
             None => {
                 let (cached, bytes) = match split(batch, MEDIUM_BYTES_MAX) {
                     Ok(parts) => {
-                        let bytes = self.count(&parts);
-                        (Cached::Parts(parts.into()), bytes)
+                        let bytes = self.record_miss(&parts);
+                        (MediumCacheEntry::Parts(parts.into()), bytes)
                     }
-                    Err(BatchError::DecompressedTooLarge { .. }) => (Cached::Large, 0),
-                    Err(error) => return Err(unreadable(key, &error)),
+                    Err(BatchError::DecompressedTooLarge { .. }) => (MediumCacheEntry::Large, 0),
+                    Err(error) => return Err(unreadable_batch_error(key, &error)),
                 };
                 self.medium_cache.lock().insert(key, cached.clone(), bytes);
                 cached
             }
         };
         Ok(match cached {
-            Cached::Parts(parts) => Some(parts),
-            Cached::Large => None,
+            MediumCacheEntry::Parts(parts) => Some(parts),
+            MediumCacheEntry::Large => None,
         })
     }
 
@@ -220,16 +224,17 @@ impl Decompressor {
         if let Some(parts) = self.large_cache.lock().get(&key) {
             return Ok(parts);
         }
-        let parts = split(batch, DECOMPRESSED_BYTES_MAX).map_err(|it| unreadable(key, &it))?;
+        let parts =
+            split(batch, DECOMPRESSED_BYTES_MAX).map_err(|it| unreadable_batch_error(key, &it))?;
         let parts: Parts = parts.into_iter().map(BatchPart::compressed).collect();
-        let bytes = self.count(&parts);
+        let bytes = self.record_miss(&parts);
         self.large_cache.lock().insert(key, Arc::clone(&parts), bytes);
         Ok(parts)
     }
 
     /// Counts a cache miss, and returns the memory that its parts occupy.
-    fn count(&self, parts: &[BatchPart]) -> usize {
-        self.metrics.batch_split(parts.iter().map(BatchPart::decompressed_bytes).sum());
+    fn record_miss(&self, parts: &[BatchPart]) -> usize {
+        self.metrics.batch_decompressed(parts.iter().map(BatchPart::decompressed_bytes).sum());
         parts.iter().map(BatchPart::memory_bytes).sum()
     }
 }
@@ -238,7 +243,7 @@ fn split(batch: &Bytes, bytes_max: usize) -> Result<Vec<BatchPart>, BatchError> 
     BatchView::parse(batch.clone())?.split(PART_BYTES_MAX, bytes_max)
 }
 
-fn unreadable(key: BatchKey, error: &BatchError) -> BrokerError {
+fn unreadable_batch_error(key: BatchKey, error: &BatchError) -> BrokerError {
     let offset = key.base_offset;
     BrokerError::Internal(format!("stored batch at offset {offset} cannot be read: {error}"))
 }

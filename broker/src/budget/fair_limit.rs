@@ -45,10 +45,10 @@ impl FairLimit {
 
     /// Waits for `units`, or for the topic's whole share if that is less.
     pub(super) async fn acquire(&self, topic: &str, units: u32) -> Permit {
-        const OPEN: &str = "the semaphores are never closed";
+        const NEVER_CLOSED: &str = "the semaphores are never closed";
         let units = units.min(self.topic_max);
-        let _topic = self.share_of(topic).acquire_many_owned(units).await.expect(OPEN);
-        let _node = Arc::clone(&self.node).acquire_many_owned(units).await.expect(OPEN);
+        let _topic = self.share_of(topic).acquire_many_owned(units).await.expect(NEVER_CLOSED);
+        let _node = Arc::clone(&self.node).acquire_many_owned(units).await.expect(NEVER_CLOSED);
         Permit { _topic, _node }
     }
 

@@ -65,7 +65,7 @@ impl MemoryBudget {
     }
 
     /// Whether the caller may hold `bytes` in total. Grows `reservation` if memory is plentiful.
-    pub(crate) fn try_cover(
+    pub(crate) fn try_grow(
         &self,
         topic: &str,
         reservation: &mut Reservation,
@@ -114,16 +114,16 @@ impl Reservation {
 
     /// Wraps `bytes` so that they hold the reservation until their last reference is dropped.
     pub(crate) fn attach(self: Arc<Self>, bytes: Bytes) -> Bytes {
-        Bytes::from_owner(Reserved { bytes, _reservation: self })
+        Bytes::from_owner(ReservedBytes { bytes, _reservation: self })
     }
 }
 
-struct Reserved {
+struct ReservedBytes {
     bytes: Bytes,
     _reservation: Arc<Reservation>,
 }
 
-impl AsRef<[u8]> for Reserved {
+impl AsRef<[u8]> for ReservedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
@@ -142,8 +142,8 @@ mod tests {
         let unsent = held.attach(Bytes::from_static(b"response")).slice(1..);
 
         let mut small = Reservation::default();
-        assert!(budget.try_cover("stalled", &mut small, UNRESERVED_BYTES_MAX));
-        assert!(!budget.try_cover("stalled", &mut small, UNRESERVED_BYTES_MAX + 1));
+        assert!(budget.try_grow("stalled", &mut small, UNRESERVED_BYTES_MAX));
+        assert!(!budget.try_grow("stalled", &mut small, UNRESERVED_BYTES_MAX + 1));
         assert!(budget.reserve("stalled", 1).now_or_never().is_none());
         budget.reserve("other", 1 << 20).await.unwrap();
 

@@ -66,7 +66,7 @@ impl AddressBook {
     /// Records a node's own report of its address. Returns its id and address if the address
     /// changed. Ignores unknown incarnations (data directory ids). Older versions send 0 as
     /// `boot_counter`.
-    pub(super) fn introduce(
+    pub(super) fn record_self_report(
         &self,
         metadata: &Metadata,
         member: &FoundingMember,
@@ -75,13 +75,13 @@ impl AddressBook {
         let known = self.nodes(metadata).into_iter().map(|(_, node)| node);
         let mut known = known.filter(|node| node.incarnation == member.incarnation);
         let node = known.next().filter(|node| [0, node.id].contains(&member.node_id))?;
-        let started = if boot_counter == 0 { node.boot_counter } else { boot_counter };
+        let reported_boots = if boot_counter == 0 { node.boot_counter } else { boot_counter };
         let has_changed = node.internal_address != member.internal_address;
-        if member.internal_address.is_empty() || started < node.boot_counter {
+        if member.internal_address.is_empty() || reported_boots < node.boot_counter {
             return None;
         }
         let image = NodeImage {
-            boot_counter: started,
+            boot_counter: reported_boots,
             internal_address: member.internal_address.clone(),
             listeners: member.listeners.clone(),
             ..node
@@ -120,7 +120,7 @@ impl AddressBook {
     }
 
     /// Drops reports of non-members, once the local metadata has caught up.
-    pub(super) fn caught_up(&self, metadata: &Metadata) {
+    pub(super) fn drop_non_members(&self, metadata: &Metadata) {
         self.reported.lock().retain(|id, _| metadata.nodes.contains_key(id));
         self.changed.notify_one();
     }
@@ -150,7 +150,7 @@ mod tests {
         book.nodes(metadata).into_iter().map(|(_, node)| (node.id, node.internal_address)).collect()
     }
 
-    fn listed(nodes: &[(NodeId, &str)]) -> Vec<(NodeId, String)> {
+    fn owned(nodes: &[(NodeId, &str)]) -> Vec<(NodeId, String)> {
         nodes.iter().map(|(id, address)| (*id, (*address).to_owned())).collect()
     }
 
@@ -159,10 +159,10 @@ mod tests {
         let book = AddressBook::default();
         book.merge_reports(vec![node(4, 14, 1, "h4"), node(5, 15, 1, "h5")], 900);
         let old = metadata(100, &[node(1, 1, 1, "h1"), node(4, 14, 1, "h4")]);
-        assert_eq!(addresses(&book, &old), listed(&[(1, "h1"), (4, "h4"), (5, "h5")]));
+        assert_eq!(addresses(&book, &old), owned(&[(1, "h1"), (4, "h4"), (5, "h5")]));
         // A node that is absent from newer metadata has left.
         let new = metadata(900, &[node(4, 14, 2, "h4-new")]);
-        assert_eq!(addresses(&book, &new), listed(&[(4, "h4-new")]));
+        assert_eq!(addresses(&book, &new), owned(&[(4, "h4-new")]));
     }
 
     #[test]
@@ -170,12 +170,12 @@ mod tests {
         let book = AddressBook::default();
         book.merge_reports(vec![node(4, 14, 1, "h4"), node(5, 15, 1, "h5")], 0);
         let mut known = metadata(900, &[node(4, 14, 3, "h4-new")]);
-        assert_eq!(addresses(&book, &known), listed(&[(4, "h4-new"), (5, "h5")]));
+        assert_eq!(addresses(&book, &known), owned(&[(4, "h4-new"), (5, "h5")]));
         known.removed_nodes.insert(5);
-        assert_eq!(addresses(&book, &known), listed(&[(4, "h4-new")]));
+        assert_eq!(addresses(&book, &known), owned(&[(4, "h4-new")]));
         known.removed_nodes.clear();
-        book.caught_up(&known);
-        assert_eq!(addresses(&book, &known), listed(&[(4, "h4-new")]));
+        book.drop_non_members(&known);
+        assert_eq!(addresses(&book, &known), owned(&[(4, "h4-new")]));
     }
 
     #[test]
@@ -194,16 +194,16 @@ mod tests {
             (member("directory-1", 1, "bad"), 4),
             (member("directory-1", 1, ""), 9),
         ] {
-            assert_eq!(book.introduce(&known, &unknown, boots), None);
+            assert_eq!(book.record_self_report(&known, &unknown, boots), None);
         }
-        assert_eq!(addresses(&book, &known), listed(&[(1, "old"), (2, "h2")]));
+        assert_eq!(addresses(&book, &known), owned(&[(1, "old"), (2, "h2")]));
         let moved = member("directory-1", 0, "new");
-        assert_eq!(book.introduce(&known, &moved, 6), Some((1, "new".to_owned())));
-        assert_eq!(book.introduce(&known, &moved, 6), None, "the address is unchanged");
-        assert_eq!(addresses(&book, &known), listed(&[(1, "new"), (2, "h2")]));
+        assert_eq!(book.record_self_report(&known, &moved, 6), Some((1, "new".to_owned())));
+        assert_eq!(book.record_self_report(&known, &moved, 6), None, "the address is unchanged");
+        assert_eq!(addresses(&book, &known), owned(&[(1, "new"), (2, "h2")]));
         // Once the node registers its next start, the metadata takes precedence again.
         let later = metadata(950, &[node(1, 1, 7, "newest")]);
-        assert_eq!(addresses(&book, &later), listed(&[(1, "newest")]));
+        assert_eq!(addresses(&book, &later), owned(&[(1, "newest")]));
     }
 
     #[test]
@@ -226,10 +226,10 @@ mod tests {
             internal_address: "new".into(),
             ..FoundingMember::default()
         };
-        assert_eq!(book.introduce(&known, &moved, 0), Some((1, "new".to_owned())));
+        assert_eq!(book.record_self_report(&known, &moved, 0), Some((1, "new".to_owned())));
         book.merge_reports(vec![node(1, 1, 5, "old")], 900);
-        assert_eq!(addresses(&book, &known), listed(&[(1, "new")]), "a peer's report is not newer");
+        assert_eq!(addresses(&book, &known), owned(&[(1, "new")]), "a peer's report is not newer");
         let registered = metadata(901, &[node(1, 1, 6, "newest")]);
-        assert_eq!(addresses(&book, &registered), listed(&[(1, "newest")]));
+        assert_eq!(addresses(&book, &registered), owned(&[(1, "newest")]));
     }
 }

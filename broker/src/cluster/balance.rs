@@ -13,7 +13,7 @@ use crate::error::BrokerError;
 /// Delay between leadership transfers, to spread out elections and client redirects.
 const TRANSFER_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of moves that one call starts. A later call continues with the rest.
-const STARTED_MAX: usize = 1_000;
+const MOVES_PER_CALL_MAX: usize = 1_000;
 
 /// A partition reassignment in a rebalance plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl Node {
     pub async fn rebalance(&self, execute: bool) -> Result<(Vec<PlannedMove>, usize), BrokerError> {
         self.shared_member_view()?;
         let metadata = self.metadata();
-        let nodes = self.placeable(&metadata);
+        let nodes = self.eligible_nodes(&metadata);
         let loads = Loads::new(&nodes, &metadata.topics);
         let mut partitions = Vec::new();
         for topic in metadata.topics.values() {
@@ -56,43 +56,45 @@ impl Node {
                         group: partition.group,
                         reassignments: partition.reassignments,
                     };
-                    partitions.push((partition_ref, partition.destined().collect()));
+                    partitions.push((partition_ref, partition.target_nodes().collect()));
                 }
             }
         }
         // Planning is slow with many partitions.
-        let plan = self.off_thread(move || placement::even_out(&nodes, loads, partitions)).await;
+        let plan =
+            self.run_blocking(move || placement::plan_rebalance(&nodes, loads, partitions)).await;
         let mut started = 0;
-        for one in plan.iter().take(if execute { STARTED_MAX } else { 0 }) {
-            let PartitionRef { group, reassignments, .. } = one.partition;
-            started +=
-                usize::from(self.propose_reassignment(group, reassignments, one.to.clone()).await?);
+        for planned in plan.iter().take(if execute { MOVES_PER_CALL_MAX } else { 0 }) {
+            let PartitionRef { group, reassignments, .. } = planned.partition;
+            started += usize::from(
+                self.propose_reassignment(group, reassignments, planned.to.clone()).await?,
+            );
         }
-        let moves = plan.into_iter().map(|one| PlannedMove {
-            topic: one.partition.topic,
-            partition: one.partition.partition,
-            from: one.from,
-            to: one.to,
+        let moves = plan.into_iter().map(|planned| PlannedMove {
+            topic: planned.partition.topic,
+            partition: planned.partition.partition,
+            from: planned.from,
+            to: planned.to,
         });
         Ok((moves.collect(), started))
     }
 
     /// Periodically transfers leadership to the preferred leaders, until the node stops.
     pub(super) async fn leader_balance_loop(self) {
-        let pause = match self.inner.config.leader_balance_ms {
+        let interval = match self.inner.config.leader_balance_ms {
             0 => return,
             ms => Duration::from_millis(ms),
         };
         loop {
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
-                () = tokio::time::sleep(pause) => self.transfer_to_preferred_leaders().await,
+                () = tokio::time::sleep(interval) => self.transfer_to_preferred_leaders().await,
             }
         }
     }
 
     async fn transfer_to_preferred_leaders(&self) {
-        for (group, preferred) in led_elsewhere(&self.metadata(), self.id()) {
+        for (group, preferred) in preferred_elsewhere(&self.metadata(), self.id()) {
             let Some(replica) = self.engine().get(group) else { continue };
             if !replica.is_leader()
                 || !self.is_alive(preferred)
@@ -113,12 +115,13 @@ impl Node {
 
 /// Returns the Raft groups whose preferred leader is another node, with that node. Skips partitions
 /// being reassigned, and draining nodes.
-fn led_elsewhere(metadata: &Metadata, own: NodeId) -> Vec<(GroupId, NodeId)> {
-    let stays = |node| metadata.nodes.get(&node).is_some_and(|node| !node.is_draining);
+fn preferred_elsewhere(metadata: &Metadata, own: NodeId) -> Vec<(GroupId, NodeId)> {
+    let is_active = |node| metadata.nodes.get(&node).is_some_and(|node| !node.is_draining);
     let partitions = metadata.topics.partitions();
-    let settled = partitions.filter(|partition| partition.target.is_empty());
-    let preferred = settled.filter_map(|it| Some((it.group, it.replicas.first()?.1)));
-    preferred.filter(|(_, node)| *node != own && stays(*node)).collect()
+    let not_moving = partitions.filter(|partition| partition.target.is_empty());
+    let preferred =
+        not_moving.filter_map(|partition| Some((partition.group, partition.replicas.first()?.1)));
+    preferred.filter(|(_, node)| *node != own && is_active(*node)).collect()
 }
 
 #[cfg(test)]
@@ -153,7 +156,7 @@ mod tests {
             topics: [topic].into_iter().collect(),
             ..Metadata::default()
         };
-        assert_eq!(led_elsewhere(&metadata, 1), [(2, 2)]);
-        assert_eq!(led_elsewhere(&metadata, 2), [(1, 1)]);
+        assert_eq!(preferred_elsewhere(&metadata, 1), [(2, 2)]);
+        assert_eq!(preferred_elsewhere(&metadata, 2), [(1, 1)]);
     }
 }

@@ -95,9 +95,9 @@ impl Node {
             .map_err(|_| BrokerError::NotReady {
                 why: "the metadata group has no leader; a majority of the nodes must be up".into(),
             })?;
-        let outcome = accepted(outcome, &command)?;
+        let outcome = outcome_to_result(outcome, &command)?;
         self.wait_applied(outcome.applied_index).await?;
-        self.note_confirmed(requested_at);
+        self.record_confirmation(requested_at);
         Ok(outcome)
     }
 
@@ -130,7 +130,7 @@ impl Node {
         command: MetadataCommand,
     ) -> Result<MetadataOutcome, BrokerError> {
         let Some(replica) = self.replica(METADATA_GROUP) else {
-            return Err(BrokerError::NotReady { why: self.inner.membership.waiting() });
+            return Err(BrokerError::NotReady { why: self.inner.membership.waiting_reason() });
         };
         let is_recovery = matches!(command.command, Some(Command::RecoverMetadata(_)));
         if self.has_abandoned_metadata() && !is_recovery {
@@ -171,7 +171,7 @@ impl Node {
         let partitions = partitions.max(1);
         let replication_factor = self.check_new_topic(name, partitions, replication_factor)?;
         let metadata = self.metadata();
-        let nodes = self.placeable(&metadata);
+        let nodes = self.eligible_nodes(&metadata);
         let loads = Loads::new(&nodes, &metadata.topics);
         let placed = placement::place(&nodes, loads, partitions, replication_factor);
         let create = internal::CreateTopic {
@@ -196,17 +196,17 @@ impl Node {
             return Err(BrokerError::TopicExists { topic: name.to_owned() });
         }
         self.check_limits(partitions)?;
-        let staying = self.placeable(&self.metadata()).racks.len();
+        let active = self.eligible_nodes(&self.metadata()).racks.len();
         match usize::try_from(replication_factor).unwrap_or(usize::MAX) {
             0 => {
                 let default = self.inner.config.default_replication_factor;
-                Ok(usize::try_from(default).unwrap_or(1).clamp(1, staying.max(1)))
+                Ok(usize::try_from(default).unwrap_or(1).clamp(1, active.max(1)))
             }
-            requested if requested <= staying => Ok(requested),
+            requested if requested <= active => Ok(requested),
             requested => Err(BrokerError::InvalidArgument {
                 field: Argument::ReplicationFactor.name().into(),
                 why: format!(
-                    "{requested} replicas need at least {requested} nodes; this cluster has {staying} active"
+                    "{requested} replicas need at least {requested} nodes; this cluster has {active} active"
                 ),
             }),
         }
@@ -221,22 +221,23 @@ impl Node {
     ) -> Result<Arc<TopicView>, BrokerError> {
         let view = self.shared_member_view()?;
         let Some(topic) = view.topics.get(name) else { return Err(self.unknown_topic(name)) };
-        let has = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
-        let more = check_partitions(topic, partitions)?;
-        if more == 0 {
+        let current = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
+        let added = check_partitions(topic, partitions)?;
+        if added == 0 {
             return Ok(Arc::clone(topic));
         }
-        self.check_partitions_limit(more)?;
+        self.check_partitions_limit(added)?;
         let metadata = self.metadata();
-        let nodes = self.placeable(&metadata);
-        let has_replicas = topic.partitions.iter().map(|partition| partition.destined().count());
-        let replicas = has_replicas.max().unwrap_or(1).clamp(1, nodes.racks.len());
+        let nodes = self.eligible_nodes(&metadata);
+        let replica_counts =
+            topic.partitions.iter().map(|partition| partition.target_nodes().count());
+        let replicas = replica_counts.max().unwrap_or(1).clamp(1, nodes.racks.len());
         let loads = Loads::new(&nodes, &metadata.topics);
-        let placed = placement::place(&nodes, loads, more, replicas);
+        let placed = placement::place(&nodes, loads, added, replicas);
         let add = internal::AddPartitions {
             name: name.to_owned(),
             id: topic.id.clone(),
-            partitions: has,
+            partitions: current,
             placements: placed.into_iter().map(|nodes| PartitionPlacement { nodes }).collect(),
         };
         self.propose_metadata(command(Command::AddPartitions(add))).await?;
@@ -252,9 +253,9 @@ impl Node {
         self.check_partitions_limit(partitions)
     }
 
-    fn check_partitions_limit(&self, more: u32) -> Result<(), BrokerError> {
+    fn check_partitions_limit(&self, added: u32) -> Result<(), BrokerError> {
         let limit = self.inner.config.partitions_max;
-        let total = self.metadata().topics.partition_count() as u64 + u64::from(more);
+        let total = self.metadata().topics.partition_count() as u64 + u64::from(added);
         if total > u64::from(limit) {
             return Err(CapacityLimit::Partitions.exceeded(limit.to_string()));
         }
@@ -263,30 +264,32 @@ impl Node {
 
     async fn wait_for_leaders(&self, name: &str) -> Result<Arc<TopicView>, BrokerError> {
         let mut view = self.watch_shared_view();
-        let led = view.wait_for(|view| {
+        let all_have_leaders = view.wait_for(|view| {
             view.topics.get(name).is_some_and(|topic| {
                 topic.partitions.iter().all(|p| view.leaders.contains_key(&p.group))
             })
         });
         // The topic exists even if its leaders take longer; clients try again.
-        let _ = tokio::time::timeout(LEADERS_TIMEOUT, led).await;
+        let _ = tokio::time::timeout(LEADERS_TIMEOUT, all_have_leaders).await;
         let topic = self.shared_view().topics.get(name).cloned();
         topic.ok_or_else(|| BrokerError::UnknownTopic { topic: name.to_owned() })
     }
 
     /// Allocates a producer id that is unique in the cluster.
     pub async fn allocate_producer_id(&self) -> Result<i64, BrokerError> {
-        let mut left = self.inner.metadata.producer_ids.lock().await;
+        let mut unused_ids = self.inner.metadata.producer_ids.lock().await;
         // Discard ids leased before a topic deletion or recovery: a new producer with such an id
         // would be mistaken for one whose state was lost.
-        if left.0 >= left.1 || left.0 < self.metadata().log_history.highest_floor() {
+        if unused_ids.0 >= unused_ids.1
+            || unused_ids.0 < self.metadata().log_history.highest_floor()
+        {
             let count = PRODUCER_IDS_PER_LEASE;
             let lease = internal::LeaseProducerIds { node_id: self.id(), count };
             let outcome = self.propose_metadata(command(Command::LeaseProducerIds(lease))).await?;
-            *left = (outcome.first_producer_id, outcome.first_producer_id + i64::from(count));
+            *unused_ids = (outcome.first_producer_id, outcome.first_producer_id + i64::from(count));
         }
-        left.0 += 1;
-        Ok(left.0 - 1)
+        unused_ids.0 += 1;
+        Ok(unused_ids.0 - 1)
     }
 
     /// Whether a producer may have written to a log of `topic` that was since deleted or truncated.
@@ -312,11 +315,11 @@ impl Node {
 
 /// Returns how many partitions to add to reach `requested`. Fails if the topic already has more.
 pub(crate) fn check_partitions(topic: &TopicView, requested: u32) -> Result<u32, BrokerError> {
-    let has = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
-    requested.checked_sub(has).ok_or_else(|| BrokerError::InvalidArgument {
+    let current = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
+    requested.checked_sub(current).ok_or_else(|| BrokerError::InvalidArgument {
         field: Argument::Partitions.name().into(),
         why: format!(
-            "topic '{}' has {has} partitions; the count cannot be reduced, because records would be lost",
+            "topic '{}' has {current} partitions; the count cannot be reduced, because records would be lost",
             topic.name
         ),
     })
@@ -375,7 +378,7 @@ pub(crate) fn command(command: Command) -> MetadataCommand {
 }
 
 /// Converts a rejection by the state machine into a client error.
-fn accepted(
+fn outcome_to_result(
     outcome: MetadataOutcome,
     command: &MetadataCommand,
 ) -> Result<MetadataOutcome, BrokerError> {

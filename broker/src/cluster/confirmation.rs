@@ -27,14 +27,14 @@ impl Node {
     /// Returns a retriable error if this node's users and permissions may be too stale to serve
     /// clients. Call it before reading them.
     pub(crate) fn check_confirmed(&self) -> Result<(), BrokerError> {
-        match self.unconfirmed() {
+        match self.unconfirmed_reason() {
             None => Ok(()),
             Some(why) => Err(BrokerError::NotReady { why }),
         }
     }
 
     /// Returns the reason why [`Self::check_confirmed`] fails, if it does.
-    pub(super) fn unconfirmed(&self) -> Option<String> {
+    pub(super) fn unconfirmed_reason(&self) -> Option<String> {
         let confirmation = &self.inner.confirmation;
         let expires_at = confirmation.expires_at();
         if self.inner.deps.clock.monotonic() < expires_at || !self.may_enforce_access() {
@@ -63,12 +63,12 @@ impl Node {
             // down, or in the part of the log that it has not replayed yet.
             view.nodes.len() == 1 || (has_internal_tls && self.inner.membership.is_member())
         } else {
-            has_internal_tls && view.access.rights.has_administrator()
+            has_internal_tls && view.access.acls.has_administrator()
         }
     }
 
     /// Records that the view holds every change that was acknowledged before `requested_at`.
-    pub(super) fn note_confirmed(&self, requested_at: Duration) {
+    pub(super) fn record_confirmation(&self, requested_at: Duration) {
         if !self.has_abandoned_metadata() {
             self.inner.confirmation.renew(requested_at);
         }
@@ -96,7 +96,7 @@ impl Node {
         if self.shared_view().metadata_index < index {
             self.wait_applied(index).await.ok()?;
         }
-        self.note_confirmed(requested_at);
+        self.record_confirmation(requested_at);
         (!self.has_abandoned_metadata()).then_some(())
     }
 
@@ -105,7 +105,7 @@ impl Node {
         let request = GetMembersRequest { group_ids: vec![METADATA_GROUP], wants_proof: true };
         let (leader, view) = (self.metadata_leader(), self.shared_view());
         let response = if leader == self.id() {
-            self.members_of_led(&request).await
+            self.led_group_members(&request).await
         } else {
             let leader = view.nodes.get(&leader).filter(|node| self.is_alive(node.id))?;
             if self.inner.peers.level(leader.id).max(view.feature_level) < GET_MEMBERS_LEVEL {
@@ -134,7 +134,7 @@ impl Node {
                     continue;
                 }
                 let has_served = !self.inner.confirmation.expires_at().is_zero();
-                if let Some(why) = self.unconfirmed().filter(|_| has_served && !has_warned) {
+                if let Some(why) = self.unconfirmed_reason().filter(|_| has_served && !has_warned) {
                     tracing::warn!("{why}");
                     has_warned = true;
                 }

@@ -11,25 +11,25 @@ use crate::error::BrokerError;
 
 impl Node {
     /// Validates a peer's handshake against the cluster's record of that node.
-    fn admit(&self, hello: &PeerHello) -> Result<(), BrokerError> {
-        let refuse = |why: String| Err(BrokerError::InvalidArgument { field: "hello".into(), why });
+    fn validate_hello(&self, hello: &PeerHello) -> Result<(), BrokerError> {
+        let reject = |why: String| Err(BrokerError::InvalidArgument { field: "hello".into(), why });
         let inner = &self.inner;
         let cluster_id = inner.membership.cluster_id();
         if cluster_id.is_empty() {
-            return Err(BrokerError::NotReady { why: inner.membership.waiting() });
+            return Err(BrokerError::NotReady { why: inner.membership.waiting_reason() });
         }
         if hello.cluster_id != cluster_id {
-            return refuse(format!(
+            return reject(format!(
                 "the peer belongs to cluster {}, but this node belongs to cluster {cluster_id}",
                 hello.cluster_id
             ));
         }
         if hello.to_node_id != self.id() {
-            return refuse(format!("this is node {}, not {}", self.id(), hello.to_node_id));
+            return reject(format!("this is node {}, not {}", self.id(), hello.to_node_id));
         }
         let metadata = self.metadata();
         if metadata.removed_nodes.contains(&hello.node_id) {
-            return refuse(removed_message(hello.node_id));
+            return reject(removed_message(hello.node_id));
         }
         // Reject every peer until there is metadata: stale copies of a data directory cannot be
         // detected without it.
@@ -38,27 +38,27 @@ impl Node {
             false => inner.addresses.nodes(&metadata).remove(&hello.node_id),
         };
         let Some(known) = known else {
-            return refuse(format!("node {} is not in this cluster", hello.node_id));
+            return reject(format!("node {} is not in this cluster", hello.node_id));
         };
-        admit_directory(&known, hello)?;
+        check_incarnation(&known, hello)?;
         if hello.feature_level < metadata.feature_level {
             let (level, cluster) = (hello.feature_level, metadata.feature_level);
-            return refuse(too_old_message(hello.node_id, &hello.version, level, cluster));
+            return reject(too_old_message(hello.node_id, &hello.version, level, cluster));
         }
-        if let Err(seen) = inner.peers.note_start(&known, hello.boot_counter) {
-            return refuse(format!(
+        if let Err(seen) = inner.peers.record_boot_counter(&known, hello.boot_counter) {
+            return reject(format!(
                 "the data directory of node {} is an old copy: its boot counter is {}, but {seen} was already seen",
                 hello.node_id, hello.boot_counter
             ));
         }
         self.learn_fences(&hello.fences);
-        inner.peers.note_level(hello.node_id, hello.feature_level);
+        inner.peers.record_level(hello.node_id, hello.feature_level);
         inner.peers.record_message(hello.node_id);
         Ok(())
     }
 }
 
-fn admit_directory(known: &NodeImage, hello: &PeerHello) -> Result<(), BrokerError> {
+fn check_incarnation(known: &NodeImage, hello: &PeerHello) -> Result<(), BrokerError> {
     if known.incarnation == hello.incarnation {
         return Ok(());
     }
@@ -73,7 +73,7 @@ fn admit_directory(known: &NodeImage, hello: &PeerHello) -> Result<(), BrokerErr
 
 impl PeerEvents for Node {
     fn hello(&self, from: &PeerHello) -> Result<PeerHello, BrokerError> {
-        self.admit(from)?;
+        self.validate_hello(from)?;
         Ok(self.own_hello(from.node_id))
     }
 
@@ -92,9 +92,9 @@ impl PeerEvents for Node {
     }
 
     fn hello_answered(&self, response: &PeerHello) -> Result<(), BrokerError> {
-        self.admit(response)?;
+        self.validate_hello(response)?;
         // A peer that has just connected does not know the current leaders.
-        let leaders = self.inner.leadership.own();
+        let leaders = self.inner.leadership.led_groups();
         if !leaders.is_empty() {
             let batch = PeerBatch { leaders, ..PeerBatch::default() };
             self.inner.deps.streams.send(response.node_id, batch);
@@ -117,6 +117,6 @@ impl PeerEvents for Node {
     }
 
     fn broke(&self, node: NodeId) {
-        self.engine().broke(node);
+        self.engine().connection_lost(node);
     }
 }

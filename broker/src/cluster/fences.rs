@@ -52,11 +52,16 @@ impl FenceSet {
         let allows = |raft_group, from: ReplicaId, to: ReplicaId| {
             from.min(to) >= self.get(raft_group).first_replica_id
         };
-        batch.messages.retain(|it| {
-            it.message.as_ref().is_none_or(|message| allows(it.group_id, message.from, message.to))
+        batch.messages.retain(|envelope| {
+            envelope
+                .message
+                .as_ref()
+                .is_none_or(|message| allows(envelope.group_id, message.from, message.to))
         });
-        batch.appended.retain(|it| allows(it.group_id, it.from_replica, it.to_replica));
-        batch.quiesces.retain(|it| allows(it.group_id, it.from_replica, it.to_replica));
+        batch.appended.retain(|ack| allows(ack.group_id, ack.from_replica, ack.to_replica));
+        batch
+            .quiesces
+            .retain(|quiesce| allows(quiesce.group_id, quiesce.from_replica, quiesce.to_replica));
     }
 }
 
@@ -84,7 +89,7 @@ impl Fences {
         is_member: bool,
     ) -> Result<Self, StorageError> {
         let file = SavedMessage::<SavedFences>::open(disk, data_dir.join(FILE_NAME), MAGIC)?;
-        let saved = file.held().unwrap_or_default();
+        let saved = file.get().unwrap_or_default();
         let mut set = FenceSet::default();
         let version = u64::from(set.merge(&saved.fences));
         Ok(Self {
@@ -147,7 +152,7 @@ impl Fences {
             || (self.version() > 0 && self.removed_replicas.lock().contains(&replica))
     }
 
-    pub(super) fn note_removed(&self, replicas: impl Iterator<Item = ReplicaId>) {
+    pub(super) fn record_removed(&self, replicas: impl Iterator<Item = ReplicaId>) {
         self.removed_replicas.lock().extend(replicas);
     }
 
@@ -235,7 +240,7 @@ mod tests {
         let disk = SimDisk::new(1);
         let fences = open(&disk, false);
         fences.merge(&[fence(METADATA_GROUP, 500, 1_005), fence(7, 20, 1_005)]);
-        fences.note_removed([31].into_iter());
+        fences.record_removed([31].into_iter());
         fences.save().unwrap();
         let fences = open(&disk, true);
         assert!(fences.is_abandoned(499) && !fences.is_abandoned(500));

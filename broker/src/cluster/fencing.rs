@@ -39,7 +39,7 @@ impl Node {
 
     pub(super) async fn save_fences(&self) -> Result<(), StorageError> {
         let node = self.clone();
-        self.off_thread(move || node.inner.fences.save()).await
+        self.run_blocking(move || node.inner.fences.save()).await
     }
 
     /// Whether the metadata applied here predates a recovery of the metadata group.
@@ -52,7 +52,7 @@ impl Node {
     pub(super) async fn check_fences_at_start(&self) {
         // The tail of the metadata log may add nodes that are missing from its checkpoint.
         if let Some(replica) = self.replica(METADATA_GROUP) {
-            let _ = tokio::time::timeout(RESPONSE_TIMEOUT, replica.replayed()).await;
+            let _ = tokio::time::timeout(RESPONSE_TIMEOUT, replica.wait_until_replayed()).await;
         }
         let mut queried = BTreeSet::new();
         loop {
@@ -63,33 +63,33 @@ impl Node {
             if new.is_empty() {
                 break;
             }
-            self.survey(new).await;
+            self.fetch_peer_states(new).await;
         }
         self.inner.fences.set_checked();
     }
 
     /// Queries nodes for their state and adopts their fences. Returns the responses from this
     /// cluster.
-    pub(super) async fn survey(
+    pub(super) async fn fetch_peer_states(
         &self,
         addresses: impl IntoIterator<Item = String>,
     ) -> Vec<GetFoundingStateResponse> {
         let own = &self.inner.config.internal_advertise;
         let others = addresses.into_iter().filter(|address| address != own);
-        let requests: Vec<_> = others.map(|address| self.ask_for_state(address)).collect();
+        let requests: Vec<_> = others.map(|address| self.fetch_peer_state(address)).collect();
         join_all(requests).await.into_iter().flatten().collect()
     }
 
-    async fn ask_for_state(&self, address: String) -> Option<GetFoundingStateResponse> {
+    async fn fetch_peer_state(&self, address: String) -> Option<GetFoundingStateResponse> {
         let response = self.inner.deps.calls.get_founding_state(&address, self.state_request());
         let response = tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()?;
-        self.learn(&response);
+        self.merge_peer_state(&response);
         (response.cluster_id == self.inner.membership.cluster_id()).then_some(response)
     }
 
     /// Spreads fences and polls for them until the node stops.
     pub(super) async fn fence_loop(self) {
-        let work = async { futures::join!(self.spread_fences(), self.poll_silent_nodes()) };
+        let work = async { futures::join!(self.spread_fences(), self.poll_unresponsive_nodes()) };
         tokio::select! {
             _ = work => {}
             () = self.inner.cancel.cancelled() => {}
@@ -126,17 +126,17 @@ impl Node {
         }
     }
 
-    async fn poll_silent_nodes(&self) {
+    async fn poll_unresponsive_nodes(&self) {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
-            let mut silent = self.other_nodes();
-            silent.retain(|node, _| !self.is_alive(*node));
-            self.survey(silent.into_values()).await;
+            let mut unresponsive = self.other_nodes();
+            unresponsive.retain(|node, _| !self.is_alive(*node));
+            self.fetch_peer_states(unresponsive.into_values()).await;
         }
     }
 
     /// Whether the partition replica on this node's disk predates a recovery of its partition.
-    pub(super) fn holds_fenced(&self, raft_group: GroupId) -> bool {
+    pub(super) fn has_fenced_replica(&self, raft_group: GroupId) -> bool {
         let first = self.inner.fences.get(raft_group).first_replica_id;
         first > 0 && matches!(self.engine().replica_of(raft_group), Ok(Some(id)) if id < first)
     }
@@ -148,12 +148,13 @@ impl Node {
             return true;
         }
         let engine = self.engine().clone();
-        let Ok(on_disk) = self.off_thread(move || engine.groups_on_disk()).await else {
+        let Ok(on_disk) = self.run_blocking(move || engine.groups_on_disk()).await else {
             return false;
         };
         let is_abandoned = |raft_group: &GroupId| {
             *raft_group != METADATA_GROUP
-                && (self.holds_fenced(*raft_group) || self.holds_orphan(metadata, *raft_group))
+                && (self.has_fenced_replica(*raft_group)
+                    || self.has_orphaned_replica(metadata, *raft_group))
         };
         let mut is_done = true;
         for raft_group in on_disk.into_iter().filter(is_abandoned) {
@@ -184,7 +185,7 @@ impl Node {
 
     /// Whether this Raft group existed only in metadata that a recovery discarded. Its id will
     /// never be issued again.
-    pub(super) fn holds_orphan(&self, metadata: &Metadata, raft_group: GroupId) -> bool {
+    pub(super) fn has_orphaned_replica(&self, metadata: &Metadata, raft_group: GroupId) -> bool {
         let is_deleted = |topic_id: String| metadata.deleted_topic_ids.contains_key(&topic_id);
         raft_group < metadata.id_floor
             && metadata.topics.partition(raft_group).is_none()

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 const FULL_DISK_HOLD: Duration = Duration::from_secs(5);
 /// Free space at which a full disk is usable again: enough for the largest batch, and for the
 /// largest step by which a segment grows.
-const ROOM_BYTES_MIN: u64 = 8 << 20;
+const FREE_BYTES_MIN: u64 = 8 << 20;
 
 /// Tracks whether space has become available since a write last failed on a full disk.
 ///
@@ -38,12 +38,12 @@ impl FullDisk {
             *state = FullDiskState { failed_writes, failed_at: Some(now) };
         }
         let Some(failed_at) = state.failed_at else { return false };
-        let has_room = now.saturating_sub(failed_at) >= FULL_DISK_HOLD
-            && free_bytes().is_none_or(|free| free >= ROOM_BYTES_MIN);
-        if has_room {
+        let has_space = now.saturating_sub(failed_at) >= FULL_DISK_HOLD
+            && free_bytes().is_none_or(|free| free >= FREE_BYTES_MIN);
+        if has_space {
             state.failed_at = None;
         }
-        !has_room
+        !has_space
     }
 }
 
@@ -51,11 +51,11 @@ impl FullDisk {
 mod tests {
     use super::*;
 
-    const LITTLE: Option<u64> = Some(ROOM_BYTES_MIN - 1);
-    const PLENTY: Option<u64> = Some(ROOM_BYTES_MIN);
+    const LITTLE: Option<u64> = Some(FREE_BYTES_MIN - 1);
+    const PLENTY: Option<u64> = Some(FREE_BYTES_MIN);
 
     #[test]
-    fn disk_is_full_from_a_failed_write_until_it_has_room() {
+    fn disk_is_full_from_a_failed_write_until_space_is_freed() {
         let disk = FullDisk::default();
         assert!(!disk.update(0, Duration::ZERO, || LITTLE), "no write has failed");
         assert!(disk.update(1, Duration::ZERO, || LITTLE));

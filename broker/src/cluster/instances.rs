@@ -10,14 +10,14 @@ use highwater_proto::v1;
 use super::METADATA_GROUP;
 use super::commands::command;
 use super::node::Node;
-use super::registry::{check_key, checked};
+use super::registry::{check_instance_key, validate_instance};
 use crate::error::BrokerError;
 use crate::replica::PartitionHandle;
 
 /// Interval between checks for expired leases.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout for a command that removes expired leases.
-const END_TIMEOUT: Duration = Duration::from_secs(10);
+const EXPIRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Node {
     /// Registers a service instance under a new lease, and returns it as registered.
@@ -26,7 +26,7 @@ impl Node {
         instance: v1::ServiceInstance,
     ) -> Result<v1::ServiceInstance, BrokerError> {
         self.shared_member_view()?;
-        let instance = checked(instance)?;
+        let instance = validate_instance(instance)?;
         let grant = GrantLease { instance: Some(instance.clone()) };
         self.propose_metadata(command(Command::GrantLease(grant))).await?;
         Ok(instance)
@@ -39,14 +39,14 @@ impl Node {
         id: String,
     ) -> Result<(), BrokerError> {
         self.shared_member_view()?;
-        check_key(&service, &id)?;
+        check_instance_key(&service, &id)?;
         let ended = EndedLease { service, id, granted_index: 0 };
         let end = EndLeases { leases: vec![ended] };
         self.propose_metadata(command(Command::EndLeases(end))).await.map(drop)
     }
 
     /// Deregisters an instance, unless its registration has been replaced or removed.
-    pub(crate) async fn end_instance(
+    pub(crate) async fn deregister_if_unchanged(
         &self,
         instance: &v1::ServiceInstance,
     ) -> Result<(), BrokerError> {
@@ -65,7 +65,7 @@ impl Node {
             let leader = Some(self.metadata_leader());
             BrokerError::NotLeader { leader: leader.filter(|node| ![0, self.id()].contains(node)) }
         };
-        let replica = self.settled_metadata_replica().ok_or_else(not_leader)?;
+        let replica = self.active_metadata_leader().ok_or_else(not_leader)?;
         let registry = self.metadata().registry.clone();
         let unknown =
             || BrokerError::UnknownInstance { service: service.to_owned(), id: id.to_owned() };
@@ -80,8 +80,8 @@ impl Node {
 
     /// Returns the local metadata replica if it is the leader and has applied the entries of
     /// earlier terms.
-    pub(super) fn settled_metadata_replica(&self) -> Option<PartitionHandle> {
-        self.engine().get(METADATA_GROUP).filter(PartitionHandle::is_settled)
+    pub(super) fn active_metadata_leader(&self) -> Option<PartitionHandle> {
+        self.engine().get(METADATA_GROUP).filter(PartitionHandle::is_established_leader)
     }
 
     /// Expires leases that were not renewed, whenever this node is the metadata leader.
@@ -91,17 +91,17 @@ impl Node {
                 () = self.inner.cancel.cancelled() => return,
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
-            let Some(replica) = self.settled_metadata_replica() else { continue };
+            let Some(replica) = self.active_metadata_leader() else { continue };
             let registry = self.metadata().registry.clone();
             let clock = self.inner.deps.clock.monotonic();
-            let over =
+            let expired_leases =
                 self.inner.metadata.leases.lock().expired(replica.leader_epoch(), clock, &registry);
-            if over.is_empty() {
+            if expired_leases.is_empty() {
                 continue;
             }
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
-                ended = tokio::time::timeout(END_TIMEOUT, self.end_leases(over)) => {
+                ended = tokio::time::timeout(EXPIRY_TIMEOUT, self.end_leases(expired_leases)) => {
                     if let Ok(Err(error)) = ended {
                         tracing::debug!(%error, "cannot remove expired leases; retrying");
                     }

@@ -25,7 +25,7 @@ impl JoinRecord {
 
     /// Returns the cluster's nodes at the time of the join, and the metadata index of that list.
     pub(super) fn nodes(&self) -> (Vec<NodeImage>, u64) {
-        let joined = self.0.held().unwrap_or_default();
+        let joined = self.0.get().unwrap_or_default();
         (joined.nodes, joined.metadata_index)
     }
 
@@ -37,7 +37,7 @@ impl JoinRecord {
     /// Returns the initial metadata replica of a joined node. It has no Raft members, so that it
     /// needs a snapshot, but lists the cluster's nodes, so that their streams are accepted.
     pub(super) fn metadata_replica(&self) -> Option<NewReplica> {
-        let joined = self.0.held()?;
+        let joined = self.0.get()?;
         let image = MetadataImage {
             cluster_id: joined.cluster_id,
             feature_level: joined.feature_level,

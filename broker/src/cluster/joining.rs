@@ -25,7 +25,7 @@ impl Node {
     /// Sends a join request to each member in turn, and becomes a member. The error is
     /// human-readable, and the caller should retry.
     pub(super) async fn join(&self, members: &[String], cluster_id: &str) -> Result<(), String> {
-        let own = self.inner.membership.founder.own.clone();
+        let own = self.inner.membership.bootstrapper.own.clone();
         let requested = own.node_id;
         let request = JoinClusterRequest { node: Some(own), replaces_metadata_replica_id: 0 };
         let mut errors: Vec<String> = Vec::new();
@@ -37,7 +37,7 @@ impl Node {
                         && joined.node_id != 0
                         && (requested == 0 || requested == joined.node_id);
                     return match is_usable {
-                        true => self.joined(joined).await,
+                        true => self.complete_join(joined).await,
                         false => {
                             Err(format!("{member} accepted the join, but its response is invalid"))
                         }
@@ -59,24 +59,24 @@ impl Node {
         ))
     }
 
-    async fn joined(&self, joined: JoinClusterResponse) -> Result<(), String> {
+    async fn complete_join(&self, joined: JoinClusterResponse) -> Result<(), String> {
         let node = self.clone();
-        let done = self.off_thread(move || node.become_joined(joined)).await;
+        let done = self.run_blocking(move || node.persist_join(joined)).await;
         done.map_err(|error| format!("the cluster accepted the join, but {error}"))
     }
 
-    fn become_joined(&self, joined: JoinClusterResponse) -> Result<(), StorageError> {
+    fn persist_join(&self, joined: JoinClusterResponse) -> Result<(), StorageError> {
         let (cluster_id, node_id) = (joined.cluster_id.clone(), joined.node_id);
         self.inner.membership.joined.save(joined)?;
-        self.enter(&cluster_id, node_id)?;
+        self.set_member(&cluster_id, node_id)?;
         tracing::info!(cluster = cluster_id, node = node_id, "joined the cluster");
-        self.open_metadata().map_err(|error| self.unusable_metadata(error))
+        self.open_metadata().map_err(|error| self.metadata_open_error(error))
     }
 
     /// Makes this node a member, before its first replica is created. Returns false if it already
     /// is one.
-    pub(super) fn enter(&self, cluster_id: &str, id: NodeId) -> Result<bool, StorageError> {
-        self.inner.membership.enter(cluster_id, id, || {
+    pub(super) fn set_member(&self, cluster_id: &str, id: NodeId) -> Result<bool, StorageError> {
+        self.inner.membership.set_member(cluster_id, id, || {
             self.engine().set_node(id);
             self.inner.leadership.set_own(id);
         })
@@ -129,8 +129,8 @@ impl Node {
             if self.is_alive(self.metadata_leader()) {
                 continue;
             }
-            if let Some(outcome) = self.refused_by_leader(&self.node_started_command()).await {
-                return self.fail_refused(&outcome).await;
+            if let Some(outcome) = self.fetch_leader_rejection(&self.node_started_command()).await {
+                return self.fail_rejected(&outcome).await;
             }
         }
     }

@@ -8,19 +8,19 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{GroupId, NodeId};
-use crate::locks::{Ordered, Rank};
+use crate::locks::{Rank, RankedLock};
 use crate::shared_map::SharedMap;
 
 /// The leader and term of each Raft group.
 pub(crate) type Leaders = SharedMap<GroupId, (NodeId, u64)>;
 
 #[derive(Debug, Default)]
-struct Known {
+struct LeadershipState {
     /// Groups with a known leader.
     leaders: Leaders,
     /// The latest term of each group without a known leader.
     leaderless: BTreeMap<GroupId, u64>,
-    /// Elections won by this node since the last call of [`Leadership::take_won`].
+    /// Elections won by this node since the last call of [`Leadership::take_won_elections`].
     won: Vec<LeaderStatus>,
 }
 
@@ -28,7 +28,7 @@ struct Known {
 #[derive(Debug)]
 pub(crate) struct Leadership {
     own: AtomicU64,
-    known: Ordered<Mutex<Known>>,
+    state: RankedLock<Mutex<LeadershipState>>,
     /// Notified on every change.
     pub(crate) changed: Notify,
 }
@@ -37,7 +37,7 @@ impl Leadership {
     pub(crate) fn new(own: NodeId) -> Self {
         Self {
             own: AtomicU64::new(own),
-            known: Ordered::new(Rank::Leaf, Mutex::default()),
+            state: RankedLock::new(Rank::Leaf, Mutex::default()),
             changed: Notify::new(),
         }
     }
@@ -53,52 +53,52 @@ impl Leadership {
 
     /// Records a leader reported by a local replica or by the leader itself. Ignores older terms.
     pub(crate) fn learn(&self, group: GroupId, leader: NodeId, term: u64) {
-        let mut known = self.known.lock();
-        let before = known.leaders.get(&group).copied();
-        let before = before.or_else(|| Some((0, *known.leaderless.get(&group)?)));
-        let (led_by, in_term) = before.unwrap_or_default();
-        let is_update = term > in_term || (term == in_term && led_by != leader);
+        let mut state = self.state.lock();
+        let before = state.leaders.get(&group).copied();
+        let before = before.or_else(|| Some((0, *state.leaderless.get(&group)?)));
+        let (known_leader, known_term) = before.unwrap_or_default();
+        let is_update = term > known_term || (term == known_term && known_leader != leader);
         // Within a term, keep a known leader even if one replica does not know it yet.
-        if !is_update || (term == in_term && leader == 0 && !self.is_own(led_by)) {
+        if !is_update || (term == known_term && leader == 0 && !self.is_own(known_leader)) {
             return;
         }
         if leader == 0 {
-            known.leaders.remove(&group);
-            known.leaderless.insert(group, term);
+            state.leaders.remove(&group);
+            state.leaderless.insert(group, term);
         } else {
-            known.leaderless.remove(&group);
-            known.leaders.insert(group, (leader, term));
+            state.leaderless.remove(&group);
+            state.leaders.insert(group, (leader, term));
         }
         if self.is_own(leader) {
-            known.won.push(LeaderStatus { group_id: group, term });
+            state.won.push(LeaderStatus { group_id: group, term });
         }
-        drop(known);
+        drop(state);
         self.changed.notify_one();
     }
 
     /// Forgets a group whose replica left this node, because the entry may go stale.
     pub(crate) fn forget(&self, group: GroupId) {
-        let mut known = self.known.lock();
-        known.leaders.remove(&group);
-        known.leaderless.remove(&group);
-        drop(known);
+        let mut state = self.state.lock();
+        state.leaders.remove(&group);
+        state.leaderless.remove(&group);
+        drop(state);
         self.changed.notify_one();
     }
 
     /// Returns the groups with a known leader.
     pub(crate) fn leaders(&self) -> Leaders {
-        self.known.lock().leaders.clone()
+        self.state.lock().leaders.clone()
     }
 
     /// Returns the groups that this node leads.
-    pub(crate) fn own(&self) -> Vec<LeaderStatus> {
-        let known = self.known.lock();
-        let own = known.leaders.iter().filter(|(_, (leader, _))| self.is_own(*leader));
+    pub(crate) fn led_groups(&self) -> Vec<LeaderStatus> {
+        let state = self.state.lock();
+        let own = state.leaders.iter().filter(|(_, (leader, _))| self.is_own(*leader));
         own.map(|(group, (_, term))| LeaderStatus { group_id: *group, term: *term }).collect()
     }
 
-    pub(crate) fn take_won(&self) -> Vec<LeaderStatus> {
-        std::mem::take(&mut self.known.lock().won)
+    pub(crate) fn take_won_elections(&self) -> Vec<LeaderStatus> {
+        std::mem::take(&mut self.state.lock().won)
     }
 }
 
@@ -115,7 +115,7 @@ mod tests {
         leadership.learn(7, 0, 6);
         assert!(!leadership.leaders().contains_key(&7));
         leadership.learn(7, 1, 6);
-        assert_eq!(leadership.own(), [LeaderStatus { group_id: 7, term: 6 }]);
-        assert_eq!(leadership.take_won().len(), 1);
+        assert_eq!(leadership.led_groups(), [LeaderStatus { group_id: 7, term: 6 }]);
+        assert_eq!(leadership.take_won_elections().len(), 1);
     }
 }

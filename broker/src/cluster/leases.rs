@@ -12,7 +12,7 @@ use super::registry::{Lease, Registry};
 
 /// Maximum advance of lease time between two polls or renewals. A stalled node cannot receive
 /// renewals, so a stall must not expire leases.
-const AGED_MAX: Duration = Duration::from_millis(500);
+const TIME_STEP_MAX: Duration = Duration::from_millis(500);
 
 /// Lease deadlines, on the metadata leader.
 #[derive(Debug, Default)]
@@ -23,31 +23,31 @@ pub(super) struct Leases {
     now: Duration,
     clock: Duration,
     /// Deadlines in lease time, by the index at which the lease was granted.
-    ends: HashMap<u64, Duration>,
+    deadlines: HashMap<u64, Duration>,
 }
 
 impl Leases {
     /// Advances lease time. A new epoch clears the deadlines, because another leader may have
     /// received renewals in between.
     fn advance(&mut self, epoch: u64, clock: Duration) {
-        let aged = clock.saturating_sub(self.clock);
-        self.now += aged.min(AGED_MAX);
+        let elapsed = clock.saturating_sub(self.clock);
+        self.now += elapsed.min(TIME_STEP_MAX);
         self.clock = clock;
         if epoch != self.epoch {
             self.epoch = epoch;
-            self.ends.clear();
+            self.deadlines.clear();
         }
     }
 
     /// Restarts a lease at its full duration. Returns false if it has expired.
     pub(super) fn renew(&mut self, epoch: u64, clock: Duration, lease: &Lease) -> bool {
         self.advance(epoch, clock);
-        let end = self.ends.get(&lease.granted_index);
-        let is_over = end.is_some_and(|end| *end <= self.now);
-        if !is_over {
-            self.ends.insert(lease.granted_index, self.now + duration_of(lease));
+        let deadline = self.deadlines.get(&lease.granted_index);
+        let is_expired = deadline.is_some_and(|deadline| *deadline <= self.now);
+        if !is_expired {
+            self.deadlines.insert(lease.granted_index, self.now + lease_duration(lease));
         }
-        !is_over
+        !is_expired
     }
 
     /// Returns the expired leases, and starts the timers of new ones.
@@ -58,25 +58,25 @@ impl Leases {
         registry: &Registry,
     ) -> Vec<EndedLease> {
         self.advance(epoch, clock);
-        let (mut ends, mut over) = (HashMap::new(), Vec::new());
+        let (mut deadlines, mut expired) = (HashMap::new(), Vec::new());
         for lease in registry.leases() {
-            let known = self.ends.get(&lease.granted_index).copied();
-            let end = known.unwrap_or_else(|| self.now + duration_of(lease));
-            ends.insert(lease.granted_index, end);
-            if end <= self.now {
-                over.push(EndedLease {
+            let known = self.deadlines.get(&lease.granted_index).copied();
+            let deadline = known.unwrap_or_else(|| self.now + lease_duration(lease));
+            deadlines.insert(lease.granted_index, deadline);
+            if deadline <= self.now {
+                expired.push(EndedLease {
                     service: lease.instance.service.clone(),
                     id: lease.instance.id.clone(),
                     granted_index: lease.granted_index,
                 });
             }
         }
-        self.ends = ends;
-        over
+        self.deadlines = deadlines;
+        expired
     }
 }
 
-fn duration_of(lease: &Lease) -> Duration {
+fn lease_duration(lease: &Lease) -> Duration {
     Duration::from_millis(lease.instance.lease_ms.into())
 }
 

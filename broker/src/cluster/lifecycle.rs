@@ -19,15 +19,15 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::addresses::AddressBook;
+use super::bootstrap::{self, BootstrapOutcome, Bootstrapper};
 use super::confirmation_state::{Confirmation, ConfirmationPolicy};
 use super::fences::Fences;
-use super::founding::{self, BootstrapOutcome, Founder};
 use super::full_disk::FullDisk;
 use super::joined::JoinRecord;
 use super::leadership::Leadership;
 use super::local_replicas::LocalReplicas;
 use super::membership::Membership;
-use super::metadata::{Metadata, MetadataMachine, OLD_COPY, too_old_message};
+use super::metadata::{Metadata, MetadataMachine, STALE_DIRECTORY_REASON, too_old_message};
 use super::metadata_client::MetadataClient;
 use super::node::{Inner, Node};
 use super::options::{NodeConfig, NodeDeps, StartError};
@@ -52,9 +52,9 @@ const CONCURRENT_REQUESTS_MAX: usize = 16;
 /// Interval between checks that leadership has been transferred during shutdown.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-struct ToPeers(Arc<dyn PeerStreams>);
+struct PeerStreamSender(Arc<dyn PeerStreams>);
 
-impl PeerSender for ToPeers {
+impl PeerSender for PeerStreamSender {
     fn send(&self, node: u64, batch: PeerBatch) -> bool {
         self.0.send(node, batch)
     }
@@ -97,7 +97,7 @@ impl Node {
             }
             outcome => outcome,
         };
-        let identity = identity.map_err(|error| error.into_start(&failed))?;
+        let identity = identity.map_err(|error| error.into_start_error(&failed))?;
         let id = identity.node_id;
         let own = FoundingMember {
             node_id: id,
@@ -110,8 +110,8 @@ impl Node {
         };
         let joined = JoinRecord::open(Arc::clone(&deps.disk), &config.data_dir).map_err(failed)?;
         let promises = config.data_dir.join("founding");
-        let promises = SavedMessage::open(Arc::clone(&deps.disk), promises, founding::MAGIC);
-        let founder = Founder {
+        let promises = SavedMessage::open(Arc::clone(&deps.disk), promises, bootstrap::MAGIC);
+        let bootstrapper = Bootstrapper {
             calls: Arc::clone(&deps.calls),
             promises: promises.map_err(failed)?,
             seeds: config.seeds.clone(),
@@ -129,7 +129,7 @@ impl Node {
                 .map_err(failed)?;
         let directory = (Arc::clone(&deps.disk), config.data_dir.clone(), lock);
         let inner = Inner {
-            membership: Membership::new(directory, identity, founder, joined),
+            membership: Membership::new(directory, identity, bootstrapper, joined),
             metadata: MetadataClient::default(),
             confirmation: Confirmation::new(confirmation),
             replicas: LocalReplicas::new(engine, Arc::clone(&deps.clock)),
@@ -150,11 +150,11 @@ impl Node {
         };
         let node = Node { inner: Arc::new(inner), authorization: None };
         if is_member {
-            node.open_addresses();
+            node.seed_address_book();
             node.open_metadata_or_repair().map_err(failed)?;
             node.open_all().map_err(failed)?;
         } else if node.inner.config.seeds.is_empty() {
-            node.found_alone().map_err(failed)?;
+            node.bootstrap_single_node().map_err(failed)?;
         }
         node.start_tasks(transfers, is_member);
         Ok(node)
@@ -175,26 +175,27 @@ impl Node {
         tasks.spawn(self.clone().move_loop());
         tasks.spawn(self.clone().membership_controller_loop());
         tasks.spawn(self.clone().lease_loop());
-        tasks.spawn(self.clone().forget_loop());
+        tasks.spawn(self.clone().tombstone_expiry_loop());
         tasks.spawn(self.clone().leader_balance_loop());
     }
 
     /// Fills the address book with the nodes known at bootstrap or join. These are the only
     /// addresses available until the metadata is loaded.
-    fn open_addresses(&self) {
+    fn seed_address_book(&self) {
         let cluster_id = self.inner.membership.cluster_id();
-        let founding = self.inner.membership.founder.promises.held();
+        let founding = self.inner.membership.bootstrapper.promises.get();
         if let Some(founding) = founding.filter(|founding| founding.cluster_id == cluster_id) {
-            let founders = Metadata::founded(&founding).nodes.into_iter().map(|(_, node)| node);
-            self.inner.addresses.merge_reports(founders.collect(), 0);
+            let initial_nodes =
+                Metadata::bootstrapped(&founding).nodes.into_iter().map(|(_, node)| node);
+            self.inner.addresses.merge_reports(initial_nodes.collect(), 0);
         }
         let (nodes, index) = self.inner.membership.joined.nodes();
         self.inner.addresses.merge_reports(nodes, index);
     }
 
     /// Bootstraps a single-node cluster, for a node without seeds.
-    fn found_alone(&self) -> Result<(), StorageError> {
-        let own = self.inner.membership.founder.own.clone();
+    fn bootstrap_single_node(&self) -> Result<(), StorageError> {
+        let own = self.inner.membership.bootstrapper.own.clone();
         let founding = Founding {
             cluster_id: uuid::Uuid::new_v4().to_string(),
             members: vec![own],
@@ -208,30 +209,30 @@ impl Node {
     /// Makes this node a bootstrap member. Persists the promise, the identity and the metadata
     /// replica in that order, so that it can resume after a crash at any point.
     fn become_member(&self, founding: &Founding) -> Result<(), StorageError> {
-        let Some(own) = self.inner.membership.founder.own_member_in(founding) else {
+        let Some(own) = self.inner.membership.bootstrapper.own_member_in(founding) else {
             let path = self.inner.config.data_dir.join("founding");
             let id = self.id();
             let detail =
                 format!("node {id} has promised to bootstrap the cluster under a different id");
             return Err(StorageError::Corrupt { path, index: 0, detail });
         };
-        self.inner.membership.founder.promises.save(founding.clone())?;
-        if !self.enter(&founding.cluster_id, own.node_id)? {
+        self.inner.membership.bootstrapper.promises.save(founding.clone())?;
+        if !self.set_member(&founding.cluster_id, own.node_id)? {
             return Ok(());
         }
         tracing::info!(cluster = founding.cluster_id, node = self.id(), "bootstrapped the cluster");
-        self.open_metadata().map_err(|error| self.unusable_metadata(error))
+        self.open_metadata().map_err(|error| self.metadata_open_error(error))
     }
 
     /// Opens the metadata replica. A corrupt one is left for repair if other nodes have a copy.
     fn open_metadata_or_repair(&self) -> Result<(), StorageError> {
         let opened = match self.is_replaced(METADATA_GROUP) {
             // The node stopped before the replacement was installed.
-            true => Err(replaced_metadata(&self.inner.config.data_dir)),
+            true => Err(superseded_metadata_error(&self.inner.config.data_dir)),
             false => self.open_metadata(),
         };
         let Err(error) = opened else { return Ok(()) };
-        let founding = self.inner.membership.founder.promises.held().unwrap_or_default();
+        let founding = self.inner.membership.bootstrapper.promises.get().unwrap_or_default();
         let has_others =
             founding.members.len() > 1 || !self.inner.membership.joined.nodes().0.is_empty();
         match &error {
@@ -239,11 +240,11 @@ impl Node {
                 self.inner.replicas.mark_failed(METADATA_GROUP, &error);
                 Ok(())
             }
-            _ => Err(self.unusable_metadata(error)),
+            _ => Err(self.metadata_open_error(error)),
         }
     }
 
-    pub(super) fn unusable_metadata(&self, error: ReplicaError) -> StorageError {
+    pub(super) fn metadata_open_error(&self, error: ReplicaError) -> StorageError {
         match error {
             ReplicaError::Storage(error) => error,
             error => StorageError::Corrupt {
@@ -287,10 +288,10 @@ impl Node {
             }
             return self.engine().create(new, Some(machine)).map(drop);
         }
-        let Some(founding) = self.inner.membership.founder.promises.held() else {
+        let Some(founding) = self.inner.membership.bootstrapper.promises.get() else {
             return Err(corrupt("the node is a member, but its bootstrap record is missing").into());
         };
-        let (voters, learners) = Metadata::metadata_members(&founding);
+        let (voters, learners) = Metadata::initial_metadata_members(&founding);
         let mut members = voters.iter().chain(&learners);
         let Some((replica, _)) = members.find(|(_, node)| **node == self.id()) else {
             return Err(corrupt("the node is not among the initial members").into());
@@ -304,7 +305,7 @@ impl Node {
             is_founding: true,
             voters: voters.clone(),
             learners: learners.clone(),
-            image: Metadata::founded(&founding).to_image().encode_to_vec().into(),
+            image: Metadata::bootstrapped(&founding).to_image().encode_to_vec().into(),
             settings: PartitionSettings::default(),
         };
         self.engine().create(new, Some(machine)).map(drop)
@@ -317,7 +318,7 @@ impl Node {
                 self.check_fences_at_start().await;
             }
             while !self.inner.membership.is_member() {
-                self.founding_round().await;
+                self.bootstrap_round().await;
                 tokio::time::sleep(BOOTSTRAP_INTERVAL).await;
             }
             self.register().await;
@@ -329,25 +330,27 @@ impl Node {
         }
     }
 
-    async fn founding_round(&self) {
+    async fn bootstrap_round(&self) {
         let new_cluster_id = uuid::Uuid::new_v4().to_string();
-        match self.inner.membership.founder.round(new_cluster_id).await {
-            BootstrapOutcome::Waiting(why) => self.inner.membership.note_waiting(why),
+        match self.inner.membership.bootstrapper.round(new_cluster_id).await {
+            BootstrapOutcome::Waiting(why) => self.inner.membership.set_waiting_reason(why),
             BootstrapOutcome::Exists { members, cluster_id } => {
                 if let Err(why) = self.join(&members, &cluster_id).await {
-                    self.inner.membership.note_waiting(why);
+                    self.inner.membership.set_waiting_reason(why);
                 }
             }
-            BootstrapOutcome::Founded(founding) => {
-                match self.become_member_off_thread(founding.clone()).await {
-                    Ok(()) => self.inner.membership.founder.confirm(&founding.cluster_id).await,
+            BootstrapOutcome::Bootstrapped(founding) => {
+                match self.become_member_async(founding.clone()).await {
+                    Ok(()) => {
+                        self.inner.membership.bootstrapper.confirm(&founding.cluster_id).await
+                    }
                     Err(error) => self.fail(format!("the cluster cannot be bootstrapped: {error}")),
                 }
             }
         }
     }
 
-    async fn become_member_off_thread(&self, founding: Founding) -> Result<(), BrokerError> {
+    async fn become_member_async(&self, founding: Founding) -> Result<(), BrokerError> {
         let node = self.clone();
         let done = self.inner.deps.tasks.run_blocking(move || node.become_member(&founding));
         match done.await {
@@ -374,7 +377,7 @@ impl Node {
             .inner
             .deps
             .tasks
-            .run_blocking(move || node.inner.membership.founder.promise(founding));
+            .run_blocking(move || node.inner.membership.bootstrapper.promise(founding));
         done.await.map_err(|error| BrokerError::Internal(error.to_string()))?
     }
 
@@ -383,9 +386,9 @@ impl Node {
         &self,
         request: ConfirmFoundingRequest,
     ) -> Result<(), BrokerError> {
-        match self.inner.membership.founder.promises.held() {
+        match self.inner.membership.bootstrapper.promises.get() {
             Some(promise) if promise.cluster_id == request.cluster_id => {
-                self.become_member_off_thread(promise).await
+                self.become_member_async(promise).await
             }
             _ => Err(BrokerError::InvalidArgument {
                 field: "cluster_id".into(),
@@ -403,23 +406,24 @@ impl Node {
                     self.inner.membership.set_registered(true);
                     // Missing replicas may be created from now on.
                     self.inner.replicas.reopened.notify_one();
-                    // `caught_up` wakes the view's watchers, for which the view is now
+                    // `drop_non_members` wakes the view's watchers, for which the view is now
                     // authoritative.
                     let metadata = self.metadata();
-                    self.inner.addresses.caught_up(&metadata);
+                    self.inner.addresses.drop_non_members(&metadata);
                     return;
                 }
                 Err(error) => {
                     tracing::debug!(%error, "not registered yet");
-                    if let Some(outcome) = self.refused_by_leader(&command).await {
-                        return self.fail_refused(&outcome).await;
+                    if let Some(outcome) = self.fetch_leader_rejection(&command).await {
+                        return self.fail_rejected(&outcome).await;
                     }
                     if let BrokerError::InvalidArgument { .. } = error {
-                        return self
-                            .fail_directory(&format!("the cluster rejected this node: {error}"));
+                        return self.fail_data_dir_mismatch(&format!(
+                            "the cluster rejected this node: {error}"
+                        ));
                     }
-                    if let Some(why) = self.foreign_directory(&self.search(0).await) {
-                        return self.fail_directory(&why);
+                    if let Some(why) = self.foreign_directory_error(&self.search(0).await) {
+                        return self.fail_data_dir_mismatch(&why);
                     }
                     tokio::time::sleep(BOOTSTRAP_INTERVAL).await;
                 }
@@ -444,7 +448,7 @@ impl Node {
 
     /// Sends `command` to every other node, and returns the leader's rejection, if any. The leader
     /// is unknown here while other nodes reject this node's streams.
-    pub(super) async fn refused_by_leader(
+    pub(super) async fn fetch_leader_rejection(
         &self,
         command: &MetadataCommand,
     ) -> Option<MetadataOutcome> {
@@ -463,20 +467,23 @@ impl Node {
     }
 
     /// Fails the node because the metadata group rejected this start.
-    pub(super) async fn fail_refused(&self, outcome: &MetadataOutcome) {
-        if outcome.reason == OLD_COPY {
-            self.forget_starts().await;
+    pub(super) async fn fail_rejected(&self, outcome: &MetadataOutcome) {
+        if outcome.reason == STALE_DIRECTORY_REASON {
+            self.reset_boot_counter().await;
         }
-        self.fail_directory(&format!("the cluster rejected this node: {}", outcome.message));
+        self.fail_data_dir_mismatch(&format!(
+            "the cluster rejected this node: {}",
+            outcome.message
+        ));
     }
 
     /// Resets the boot counter on disk. Rejected starts increment it too, so if a supervisor keeps
     /// restarting a stale copy of the data directory, its counter would eventually reach the
     /// original's. The node would then vote despite its missing data.
-    async fn forget_starts(&self) {
+    async fn reset_boot_counter(&self) {
         let node = self.clone();
         let stored =
-            self.inner.deps.tasks.run_blocking(move || node.inner.membership.forget_starts());
+            self.inner.deps.tasks.run_blocking(move || node.inner.membership.reset_boot_counter());
         let why = match stored.await {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error.to_string(),
@@ -486,7 +493,7 @@ impl Node {
     }
 
     /// Fails the node because its data directory does not match the cluster.
-    pub(super) fn fail_directory(&self, why: &str) {
+    pub(super) fn fail_data_dir_mismatch(&self, why: &str) {
         self.inner.misconfigured.store(true, Ordering::Release);
         self.fail(format!("node.data_dir: {why}"));
     }
@@ -498,9 +505,9 @@ impl Node {
             metadata.mark_unchanged();
             self.refresh_view();
             self.check_own_level();
-            let leaders = self.inner.leadership.take_won();
+            let leaders = self.inner.leadership.take_won_elections();
             if !leaders.is_empty() {
-                self.to_all_peers(&PeerBatch { leaders, ..PeerBatch::default() });
+                self.broadcast(&PeerBatch { leaders, ..PeerBatch::default() });
             }
             tokio::select! {
                 changed = metadata.changed() => if changed.is_err() { return },
@@ -558,7 +565,7 @@ impl Node {
         }
     }
 
-    fn to_all_peers(&self, batch: &PeerBatch) {
+    fn broadcast(&self, batch: &PeerBatch) {
         for node in self.shared_view().nodes.keys().filter(|node| **node != self.id()) {
             self.inner.deps.streams.send(*node, batch.clone());
         }
@@ -568,31 +575,31 @@ impl Node {
     /// none.
     async fn ping_loop(self) {
         let config = &self.inner.config;
-        let pause = Duration::from_millis(config.tick_ms) * config.heartbeat_ticks;
+        let interval = Duration::from_millis(config.tick_ms) * config.heartbeat_ticks;
         // Tolerate a busy worker thread, but not one that stalls for half an election timeout.
         let stalled_pings_max = config.election_ticks / config.heartbeat_ticks / 2;
         let (mut ticks, mut stalled_pings) = (self.engine().ticks(), 0);
-        let mut since_leaders = Duration::ZERO;
+        let mut since_announcement = Duration::ZERO;
         loop {
             tokio::select! {
-                () = tokio::time::sleep(pause) => {}
+                () = tokio::time::sleep(interval) => {}
                 () = self.inner.cancel.cancelled() => return,
             }
             self.check_disk_full();
             // Report liveness only while the worker threads make progress.
             let ticks_before = std::mem::replace(&mut ticks, self.engine().ticks());
-            let moves = ticks.iter().zip(&ticks_before).all(|(now, before)| now != before);
-            stalled_pings = if moves { 0 } else { stalled_pings + 1 };
+            let has_progressed = ticks.iter().zip(&ticks_before).all(|(now, before)| now != before);
+            stalled_pings = if has_progressed { 0 } else { stalled_pings + 1 };
             let is_alive = stalled_pings <= stalled_pings_max;
             let boots = self.inner.membership.identity().boot_counter;
             let beat = if is_alive { boots } else { 0 };
-            since_leaders += pause;
+            since_announcement += interval;
             let mut leaders = Vec::new();
-            if since_leaders >= ANNOUNCE_INTERVAL {
-                since_leaders = Duration::ZERO;
-                leaders = self.inner.leadership.own();
+            if since_announcement >= ANNOUNCE_INTERVAL {
+                since_announcement = Duration::ZERO;
+                leaders = self.inner.leadership.led_groups();
             }
-            self.to_all_peers(&PeerBatch { leaders, beat, ..PeerBatch::default() });
+            self.broadcast(&PeerBatch { leaders, beat, ..PeerBatch::default() });
         }
     }
 
@@ -640,16 +647,16 @@ impl Node {
     /// Transfers leadership of every group that has a replica on another node.
     async fn hand_over_leaderships(&self) {
         loop {
-            let mut left = 0;
+            let mut remaining = 0;
             for (_, replica) in self.engine().all() {
-                let elsewhere = replica.has_peers() && self.shared_view().nodes.len() > 1;
-                if replica.is_leader() && elsewhere {
-                    left += 1;
+                let has_remote_replica = replica.has_peers() && self.shared_view().nodes.len() > 1;
+                if replica.is_leader() && has_remote_replica {
+                    remaining += 1;
                     // An error means that no follower can take over yet. Retry until the deadline.
                     let _ = replica.transfer_leadership(0).await;
                 }
             }
-            if left == 0 {
+            if remaining == 0 {
                 return;
             }
             tokio::time::sleep(STOP_POLL_INTERVAL).await;
@@ -657,7 +664,7 @@ impl Node {
     }
 }
 
-fn replaced_metadata(data_dir: &Path) -> ReplicaError {
+fn superseded_metadata_error(data_dir: &Path) -> ReplicaError {
     let detail = "this replica of the metadata group has been superseded by a newer one".to_owned();
     let path = data_dir.join("groups").join(METADATA_GROUP.to_string());
     StorageError::Corrupt { path, index: 0, detail }.into()
@@ -700,7 +707,7 @@ fn engine_config(
         reserve: Arc::clone(reserve),
         clock: Arc::clone(&deps.clock),
         metrics: Arc::clone(&deps.metrics),
-        outbox: Arc::new(ToPeers(Arc::clone(&deps.streams))),
+        outbox: Arc::new(PeerStreamSender(Arc::clone(&deps.streams))),
         fatal: Arc::new(move |why| {
             tracing::error!(%why, "fatal fault");
             fault.send_if_modified(|fault| {
@@ -721,7 +728,7 @@ enum IdentityError {
 }
 
 impl IdentityError {
-    fn into_start(self, failed: &impl Fn(StorageError) -> StartError) -> StartError {
+    fn into_start_error(self, failed: &impl Fn(StorageError) -> StartError) -> StartError {
         match self {
             Self::Storage(error) => failed(error),
             Self::Config(why) => StartError::Config { key: "node.id", why },

@@ -17,7 +17,7 @@ use super::metadata::Metadata;
 use super::out_of_service::OutOfService;
 use super::{GroupId, NodeId};
 use crate::env::Clock;
-use crate::locks::{Ordered, Rank};
+use crate::locks::{Rank, RankedLock};
 use crate::replica::{Engine, ReplicaError};
 
 /// Minimum interval between replacements of a replica, so that a failing disk is not refilled
@@ -33,11 +33,11 @@ pub(super) struct LocalReplicas {
     pub(super) reopened: Notify,
     clock: Arc<dyn Clock>,
     /// Replicas that are on disk but unusable, with the reason.
-    out: Ordered<Mutex<LiteMap<GroupId, OutOfService>>>,
+    out_of_service: RankedLock<Mutex<LiteMap<GroupId, OutOfService>>>,
     /// Groups whose directories are locked by a repair.
     repairing: Mutex<BTreeSet<GroupId>>,
     /// Monotonic time at which each unrepairable replica was last replaced.
-    replaced: Mutex<LiteMap<GroupId, Duration>>,
+    replaced_at: Mutex<LiteMap<GroupId, Duration>>,
     /// The metadata index up to which the data of deleted topics has been removed from disk.
     clean_index: AtomicU64,
 }
@@ -48,26 +48,26 @@ impl LocalReplicas {
             engine,
             reopened: Notify::new(),
             clock,
-            out: Ordered::new(Rank::OutOfService, Mutex::default()),
+            out_of_service: RankedLock::new(Rank::OutOfService, Mutex::default()),
             repairing: Mutex::default(),
-            replaced: Mutex::default(),
+            replaced_at: Mutex::default(),
             clean_index: AtomicU64::new(0),
         }
     }
 
     /// Whether a replica is known to be out of service.
     pub(super) fn is_out_of_service(&self, group: GroupId) -> bool {
-        self.out.lock().contains_key(&group)
+        self.out_of_service.lock().contains_key(&group)
     }
 
     /// Returns all replicas that are out of service.
     pub(super) fn out_of_service(&self) -> LiteMap<GroupId, OutOfService> {
-        self.out.lock().clone()
+        self.out_of_service.lock().clone()
     }
 
     /// Marks a replica as out of service.
-    pub(super) fn mark_out_of_service(&self, group: GroupId, out: OutOfService) {
-        self.out.lock().insert(group, out);
+    pub(super) fn mark_out_of_service(&self, group: GroupId, state: OutOfService) {
+        self.out_of_service.lock().insert(group, state);
     }
 
     /// Logs a failure to open or create a replica, and marks it as out of service.
@@ -78,13 +78,13 @@ impl LocalReplicas {
 
     /// Clears the mark of a replica that is back in service or removed.
     pub(super) fn clear_out_of_service(&self, group: GroupId) {
-        self.out.lock().remove(&group);
+        self.out_of_service.lock().remove(&group);
     }
 
     /// Returns the groups whose local replicas are corrupt.
     pub(super) fn damaged(&self) -> Vec<GroupId> {
-        let out = self.out.lock();
-        let closed = out.iter().filter(|(_, out)| out.quarantine.is_damage).map(|(g, _)| *g);
+        let marked = self.out_of_service.lock();
+        let closed = marked.iter().filter(|(_, state)| state.quarantine.is_damage).map(|(g, _)| *g);
         let open = self.engine.quarantined().into_iter();
         let open = open.filter(|(_, quarantine)| quarantine.is_damage);
         closed.chain(open.map(|(group, _)| group)).collect()
@@ -92,21 +92,24 @@ impl LocalReplicas {
 
     /// Returns each unusable replica with the reason and its repair status.
     pub(super) fn unusable(&self) -> Vec<(GroupId, String, String)> {
-        let out = self.out.lock();
-        let closed =
-            out.iter().map(|(group, out)| (*group, out.quarantine.why.clone(), out.repair.clone()));
+        let marked = self.out_of_service.lock();
+        let closed = marked
+            .iter()
+            .map(|(group, state)| (*group, state.quarantine.why.clone(), state.repair.clone()));
         let open = self.engine.quarantined().into_iter();
-        let open = open.filter(|(group, _)| !out.contains_key(group));
-        closed.chain(open.map(|(group, it)| (group, it.why, String::new()))).collect()
+        let open = open.filter(|(group, _)| !marked.contains_key(group));
+        closed
+            .chain(open.map(|(group, quarantine)| (group, quarantine.why, String::new())))
+            .collect()
     }
 
     /// Records and logs the human-readable status of a repair.
-    pub(super) fn note_repair(&self, group: GroupId, repair: String) {
-        if let Some(out) = self.out.lock().get_mut(&group)
-            && out.repair != repair
+    pub(super) fn set_repair_status(&self, group: GroupId, repair: String) {
+        if let Some(state) = self.out_of_service.lock().get_mut(&group)
+            && state.repair != repair
         {
             tracing::info!(group, %repair, "repair status of a damaged replica changed");
-            out.repair = repair;
+            state.repair = repair;
         }
     }
 
@@ -125,7 +128,7 @@ impl LocalReplicas {
 
     /// Fails with a human-readable reason if the replica was replaced too recently.
     pub(super) fn check_replacement_interval(&self, group: GroupId) -> Result<(), String> {
-        let last = self.replaced.lock().get(&group).copied();
+        let last = self.replaced_at.lock().get(&group).copied();
         let now = self.clock.monotonic();
         match last.is_some_and(|last| now.saturating_sub(last) < REPLACEMENT_INTERVAL_MIN) {
             true => Err(format!(
@@ -137,9 +140,9 @@ impl LocalReplicas {
     }
 
     /// Records that a replica was just replaced.
-    pub(super) fn note_replaced(&self, group: GroupId) {
+    pub(super) fn record_replacement(&self, group: GroupId) {
         let now = self.clock.monotonic();
-        self.replaced.lock().insert(group, now);
+        self.replaced_at.lock().insert(group, now);
     }
 
     /// Returns the metadata index up to which the data of deleted topics has been removed from
@@ -148,7 +151,7 @@ impl LocalReplicas {
         self.clean_index.load(Ordering::Acquire)
     }
 
-    pub(super) fn note_clean(&self, index: u64) {
+    pub(super) fn set_clean_index(&self, index: u64) {
         self.clean_index.store(index, Ordering::Release);
     }
 
@@ -160,13 +163,13 @@ impl LocalReplicas {
         own: NodeId,
         fences: &Fences,
     ) -> (usize, usize) {
-        let out = self.out.lock();
-        let is_open = self.engine.serves();
+        let marked = self.out_of_service.lock();
+        let is_open = self.engine.in_service_predicate();
         let mut counts = (0, 0);
         for partition in metadata.topics.partitions() {
             let here = partition.replicas.iter().find(|(_, node)| *node == own);
             if here.is_some_and(|(replica, _)| !fences.is_retired(partition.group, *replica)) {
-                let is_known = is_open(partition.group) || out.contains_key(&partition.group);
+                let is_known = is_open(partition.group) || marked.contains_key(&partition.group);
                 counts = (counts.0 + usize::from(is_known), counts.1 + 1);
             }
         }

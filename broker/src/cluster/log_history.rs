@@ -26,7 +26,7 @@ pub(crate) struct LogHistory {
     /// Producer id floors by topic name: the next producer id at the last deletion or recovery.
     /// Producers with lower ids may have lost their state.
     floors: BTreeMap<String, i64>,
-    floor_of_all: i64,
+    global_floor: i64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,13 +38,13 @@ struct Recovery {
 impl LogHistory {
     /// Whether a partition of `topic` may have lost the state of this producer.
     pub(super) fn may_have_lost(&self, topic: &str, producer_id: i64) -> bool {
-        producer_id < self.floor_of_all
+        producer_id < self.global_floor
             || self.floors.get(topic).is_some_and(|floor| producer_id < *floor)
     }
 
     /// Returns the lowest producer id from which no producer has lost its state in any topic.
     pub(super) fn highest_floor(&self) -> i64 {
-        self.floors.values().copied().fold(self.floor_of_all, i64::max)
+        self.floors.values().copied().fold(self.global_floor, i64::max)
     }
 
     /// Returns the leader epoch of a partition's last recovery; 0 if it had none.
@@ -57,7 +57,9 @@ impl LogHistory {
     /// partition.
     pub(crate) fn truncated_since(&self, raft_group: GroupId, recovery_epoch: u64) -> Option<u64> {
         let all = self.recoveries.get(&raft_group)?.iter();
-        all.filter(|it| it.leader_epoch > recovery_epoch).map(|it| it.end_offset).min()
+        all.filter(|recovery| recovery.leader_epoch > recovery_epoch)
+            .map(|recovery| recovery.end_offset)
+            .min()
     }
 
     /// Whether both histories contain the same recoveries.
@@ -67,7 +69,7 @@ impl LogHistory {
 
     /// Starts the history of an upgraded cluster, where any topic may have been deleted before.
     pub(super) fn begin(&mut self, next_producer_id: i64) {
-        self.floor_of_all = next_producer_id;
+        self.global_floor = next_producer_id;
     }
 
     pub(super) fn topic_deleted(
@@ -91,7 +93,9 @@ impl LogHistory {
         let RecordRecovery { group_id, leader_epoch, end_offset } = *record;
         let all = self.recoveries.entry(group_id).or_default();
         // Ignore a retried command.
-        if all.iter().any(|it| it.leader_epoch >= leader_epoch && it.end_offset <= end_offset) {
+        if all.iter().any(|recovery| {
+            recovery.leader_epoch >= leader_epoch && recovery.end_offset <= end_offset
+        }) {
             return;
         }
         // Two operators may recover concurrently from different copies, and choose the same epoch.
@@ -108,7 +112,7 @@ impl LogHistory {
         self.floors.insert(topic.to_owned(), floor);
         if self.floors.len() > FLOORS_MAX {
             let lowest = self.floors.values().copied().min().unwrap_or(floor);
-            self.floor_of_all = self.floor_of_all.max(lowest);
+            self.global_floor = self.global_floor.max(lowest);
             self.floors.retain(|_, floor| *floor > lowest);
         }
     }
@@ -125,7 +129,7 @@ impl LogHistory {
         (*self != Self::default()).then(|| LogHistoryImage {
             recoveries: recoveries.collect(),
             producer_id_floors: self.floors.clone(),
-            producer_id_floor: self.floor_of_all,
+            producer_id_floor: self.global_floor,
         })
     }
 
@@ -134,7 +138,7 @@ impl LogHistory {
         for RecordRecovery { group_id, leader_epoch, end_offset } in image.recoveries {
             recoveries.entry(group_id).or_default().push(Recovery { leader_epoch, end_offset });
         }
-        Self { recoveries, floors: image.producer_id_floors, floor_of_all: image.producer_id_floor }
+        Self { recoveries, floors: image.producer_id_floors, global_floor: image.producer_id_floor }
     }
 }
 

@@ -22,31 +22,37 @@ use crate::replica::{Members, PartitionHandle};
 pub(super) const GET_MEMBERS_LEVEL: u32 = 4;
 
 /// Timeout for a node to catch up with the metadata.
-const CATCH_UP_MAX: Duration = Duration::from_secs(2);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of partitions listed as depending on a node. The rest are only counted.
-const NEEDS_LISTED_MAX: usize = 10;
+const BLOCKERS_LISTED_MAX: usize = 10;
 
 /// The Raft group memberships reported by leaders.
 pub(super) struct MemberReports {
-    /// Members by Raft group. A group is missing if it has no leader, or its leader is in `silent`.
+    /// Members by Raft group. A group is missing if it has no leader, or its leader is in
+    /// `unresponsive`.
     pub(super) groups: HashMap<GroupId, GroupMembers>,
     /// Nodes that are considered alive but did not respond.
-    pub(super) silent: Vec<NodeId>,
+    pub(super) unresponsive: Vec<NodeId>,
 }
 
 /// Whether a replica is lost or about to be replaced.
-fn is_given_up(metadata: &Metadata, group: GroupId, replica: ReplicaId, node: NodeId) -> bool {
+fn is_lost_or_superseded(
+    metadata: &Metadata,
+    group: GroupId,
+    replica: ReplicaId,
+    node: NodeId,
+) -> bool {
     let assigned = match group {
         METADATA_GROUP => metadata.nodes.get(&node).map(|known| known.metadata_replica_id),
         _ => metadata.topics.partition(group).and_then(|partition| partition.assigned_to(node)),
     };
-    is_given_up_for(metadata, assigned, replica, node)
+    is_lost_or_superseded_by(metadata, assigned, replica, node)
 }
 
 /// Whether a replica is lost, or superseded by the newer replica `assigned` to its node, regardless
 /// of its data.
-fn is_given_up_for(
+fn is_lost_or_superseded_by(
     metadata: &Metadata,
     assigned: Option<ReplicaId>,
     replica: ReplicaId,
@@ -59,12 +65,12 @@ fn is_given_up_for(
 impl Node {
     /// Handles `NodeService.GetMembers`: reports the members of the requested Raft groups that this
     /// node leads, and the node's own health.
-    pub async fn members_of_led(&self, request: &GetMembersRequest) -> GetMembersResponse {
+    pub async fn led_group_members(&self, request: &GetMembersRequest) -> GetMembersResponse {
         let led = request.group_ids.iter().filter_map(|group| {
             let replica = self.replica(*group).filter(PartitionHandle::is_leader)?;
             Some(async move {
                 if request.wants_proof {
-                    replica.proved_status().await.ok()?;
+                    replica.confirmed_status().await.ok()?;
                 }
                 Some(replica)
             })
@@ -79,25 +85,31 @@ impl Node {
         }
     }
 
+    /// The former name of [`Node::led_group_members`].
+    #[deprecated(note = "renamed to `led_group_members`")]
+    pub async fn members_of_led(&self, request: &GetMembersRequest) -> GetMembersResponse {
+        self.led_group_members(request).await
+    }
+
     /// Builds a leader's report on its group's members.
     fn member_report(&self, leader: &PartitionHandle, metadata: &Metadata) -> GroupMembers {
         let (members, group) = (leader.members(), leader.group());
-        let holds_all = completeness_check(leader);
+        let has_all_entries = completeness_check(leader);
         let member = |(&replica, &node): (&u64, &u64)| GroupMember {
             replica_id: replica,
             node_id: node,
             is_voter: members.voters.contains(&replica),
             is_outgoing: members.outgoing.contains(&replica),
-            is_complete: holds_all(replica)
+            is_complete: has_all_entries(replica)
                 && self.is_alive(node)
-                && !is_given_up(metadata, group, replica, node),
+                && !is_lost_or_superseded(metadata, group, replica, node),
         };
         GroupMembers { group_id: group, members: members.nodes.iter().map(member).collect() }
     }
 
     /// Returns, for each of `leaders`, the nodes with a voter that is neither lost nor superseded.
     /// With `complete`, only voters known to hold every committed entry are included.
-    pub(crate) fn standing_voters(
+    pub(crate) fn usable_voter_nodes(
         &self,
         leaders: &[PartitionHandle],
         complete: bool,
@@ -105,11 +117,11 @@ impl Node {
         let metadata = self.metadata();
         let voters_of = |leader: &PartitionHandle| {
             let (members, group) = (leader.members(), leader.group());
-            let holds_all = completeness_check(leader);
+            let has_all_entries = completeness_check(leader);
             let is_usable = |id: &u64, node: &u64| {
                 members.voters.contains(id)
-                    && !is_given_up(&metadata, group, *id, *node)
-                    && (!complete || holds_all(*id))
+                    && !is_lost_or_superseded(&metadata, group, *id, *node)
+                    && (!complete || has_all_entries(*id))
             };
             let usable = members.nodes.iter().filter(|(id, node)| is_usable(id, node));
             usable.map(|(_, node)| *node).collect()
@@ -128,7 +140,7 @@ impl Node {
         let report = self.fetch_members_at_index(group, metadata.applied_index).await?;
         let is_removed = |member: &GroupMember| {
             nodes.contains(&member.node_id)
-                || is_given_up(&metadata, group, member.replica_id, member.node_id)
+                || is_lost_or_superseded(&metadata, group, member.replica_id, member.node_id)
         };
         quorum_shortfall(&report, is_removed).map_or(Ok(()), Err)
     }
@@ -140,27 +152,28 @@ impl Node {
         let (report, index) = self.fetch_members(METADATA_GROUP).await?;
         let mut seen = self.inner.metadata.applied.subscribe();
         let applied = seen.wait_for(|metadata| metadata.applied_index >= index);
-        let applied = tokio::time::timeout(CATCH_UP_MAX, applied).await.map(|seen| seen.is_ok());
+        let applied =
+            tokio::time::timeout(CATCH_UP_TIMEOUT, applied).await.map(|seen| seen.is_ok());
         if applied != Ok(true) {
             return Err("this node has not caught up with the cluster's metadata".to_owned());
         }
         self.refresh_view();
         let metadata = self.metadata();
         let target = metadata.metadata_target().voters;
-        let is_level = |(replica, node): &(&ReplicaId, &NodeId)| {
-            !is_given_up(&metadata, METADATA_GROUP, **replica, **node)
+        let is_in_sync = |(replica, node): &(&ReplicaId, &NodeId)| {
+            !is_lost_or_superseded(&metadata, METADATA_GROUP, **replica, **node)
                 && report.members.iter().any(|member| {
                     member.replica_id == **replica && member.is_voter && member.is_complete
                 })
         };
         let behind: Vec<NodeId> =
-            target.iter().filter(|voter| !is_level(voter)).map(|(_, node)| *node).collect();
+            target.iter().filter(|voter| !is_in_sync(voter)).map(|(_, node)| *node).collect();
         Ok((!behind.is_empty()).then(|| {
             format!(
                 "the metadata group has {} of {} replicas in sync: node {} is catching up",
                 target.len() - behind.len(),
                 target.len(),
-                list(&behind)
+                format_list(&behind)
             )
         }))
     }
@@ -173,23 +186,36 @@ impl Node {
     }
 
     /// Returns the nodes whose replicas of a partition are lost or superseded.
-    pub fn given_up_on(&self, partition: &PartitionView) -> Vec<NodeId> {
+    pub fn nodes_with_lost_replicas(&self, partition: &PartitionView) -> Vec<NodeId> {
         let metadata = self.metadata();
         let lost = partition.replicas.iter();
         let lost = lost.filter(|(id, node)| {
-            is_given_up_for(&metadata, partition.assigned_to(*node), *id, *node)
+            is_lost_or_superseded_by(&metadata, partition.assigned_to(*node), *id, *node)
         });
         lost.map(|(_, node)| *node).collect()
     }
 
-    /// Describes the Raft groups that would lack a quorum without `node`. Empty if the node can be
-    /// stopped safely.
-    pub async fn needs_of(&self, node: NodeId) -> Vec<String> {
-        self.needs_of_naming(node, str::to_owned).await
+    /// The former name of [`Node::nodes_with_lost_replicas`].
+    #[deprecated(note = "renamed to `nodes_with_lost_replicas`")]
+    pub fn given_up_on(&self, partition: &PartitionView) -> Vec<NodeId> {
+        self.nodes_with_lost_replicas(partition)
     }
 
-    /// Returns the result of [`Node::needs_of`], with each topic name mapped through `name`.
-    pub(crate) async fn needs_of_naming(
+    /// Describes the Raft groups that would lack a quorum without `node`. Empty if the node can be
+    /// stopped safely.
+    pub async fn shutdown_blockers(&self, node: NodeId) -> Vec<String> {
+        self.shutdown_blockers_with_names(node, str::to_owned).await
+    }
+
+    /// The former name of [`Node::shutdown_blockers`].
+    #[deprecated(note = "renamed to `shutdown_blockers`")]
+    pub async fn needs_of(&self, node: NodeId) -> Vec<String> {
+        self.shutdown_blockers(node).await
+    }
+
+    /// Returns the result of [`Node::shutdown_blockers`], with each topic name mapped through
+    /// `name`.
+    pub(crate) async fn shutdown_blockers_with_names(
         &self,
         node: NodeId,
         name: impl Fn(&str) -> String,
@@ -214,18 +240,18 @@ impl Node {
                 member.node_id == node
                     || nodes.unreachable.contains(&member.node_id)
                     || nodes.stopping.contains(&member.node_id)
-                    || is_given_up(&metadata, *group, member.replica_id, member.node_id)
+                    || is_lost_or_superseded(&metadata, *group, member.replica_id, member.node_id)
             };
             quorum_shortfall(report, is_removed)
                 .map(|why| format!("{name} needs node {node}: {why}"))
         };
-        let mut needs: Vec<String> = names.iter().filter_map(why).collect();
-        if needs.len() > NEEDS_LISTED_MAX {
-            let more = needs.len() - NEEDS_LISTED_MAX;
-            needs.truncate(NEEDS_LISTED_MAX);
-            needs.push(format!("and {more} more partitions"));
+        let mut blockers: Vec<String> = names.iter().filter_map(why).collect();
+        if blockers.len() > BLOCKERS_LISTED_MAX {
+            let more = blockers.len() - BLOCKERS_LISTED_MAX;
+            blockers.truncate(BLOCKERS_LISTED_MAX);
+            blockers.push(format!("and {more} more partitions"));
         }
-        needs
+        blockers
     }
 
     /// Fetches the members of `groups` from every live node that leads any of them.
@@ -243,12 +269,14 @@ impl Node {
             };
             (node.id, response)
         });
-        let (own, responses) = futures::join!(self.members_of_led(request), join_all(requests));
-        let mut reports = MemberReports { groups: HashMap::new(), silent: Vec::new() };
+        let (own, responses) = futures::join!(self.led_group_members(request), join_all(requests));
+        let mut reports = MemberReports { groups: HashMap::new(), unresponsive: Vec::new() };
         for (node, response) in responses.into_iter().chain([(self.id(), Ok(own.groups))]) {
             match response {
-                Ok(led) => reports.groups.extend(led.into_iter().map(|it| (it.group_id, it))),
-                Err(_) => reports.silent.push(node),
+                Ok(led) => {
+                    reports.groups.extend(led.into_iter().map(|group| (group.group_id, group)))
+                }
+                Err(_) => reports.unresponsive.push(node),
             }
         }
         reports
@@ -261,7 +289,7 @@ impl Node {
         group: GroupId,
         index: u64,
     ) -> Result<GroupMembers, String> {
-        let give_up_at = self.inner.deps.clock.monotonic() + CATCH_UP_MAX;
+        let give_up_at = self.inner.deps.clock.monotonic() + CATCH_UP_TIMEOUT;
         loop {
             let (report, known) = self.fetch_members(group).await?;
             // Older versions report no metadata index.
@@ -286,8 +314,8 @@ impl Node {
             _ => view.leaders.get(&group).map_or(0, |(node, _)| *node),
         };
         if leader == self.id() {
-            let report = self.members_of_led(&request).await;
-            return first(report).ok_or_else(no_leader);
+            let report = self.led_group_members(&request).await;
+            return single_group_report(report).ok_or_else(no_leader);
         }
         let leader = view.nodes.get(&leader).filter(|node| self.is_alive(node.id));
         let address = &leader.ok_or_else(no_leader)?.internal_address;
@@ -297,7 +325,7 @@ impl Node {
             return Ok((members.ok_or_else(no_leader)?, 0));
         }
         let report = self.inner.deps.calls.get_members(address, request).await;
-        first(report.map_err(|error| error.to_string())?).ok_or_else(no_leader)
+        single_group_report(report.map_err(|error| error.to_string())?).ok_or_else(no_leader)
     }
 
     /// Derives members from the metadata and the in-sync set, for a leader that may not support
@@ -340,7 +368,7 @@ fn completeness_check(leader: &PartitionHandle) -> impl Fn(ReplicaId) -> bool {
 }
 
 /// Extracts the result of a request for a single group.
-fn first(report: GetMembersResponse) -> Option<(GroupMembers, u64)> {
+fn single_group_report(report: GetMembersResponse) -> Option<(GroupMembers, u64)> {
     report.groups.into_iter().next().map(|group| (group, report.metadata_index))
 }
 
@@ -363,13 +391,14 @@ pub(super) fn quorum_shortfall(
         outgoing: ids(|member| member.is_outgoing),
         ..Members::default()
     };
-    let left = report.members.iter().filter(|member| member.is_complete && !is_removed(member));
-    let left: BTreeMap<ReplicaId, NodeId> =
-        left.map(|member| (member.replica_id, member.node_id)).collect();
-    if members.has_complete_majority(|id| left.contains_key(&id)) {
+    let remaining =
+        report.members.iter().filter(|member| member.is_complete && !is_removed(member));
+    let remaining: BTreeMap<ReplicaId, NodeId> =
+        remaining.map(|member| (member.replica_id, member.node_id)).collect();
+    if members.has_complete_majority(|id| remaining.contains_key(&id)) {
         return None;
     }
-    let voting = left.iter().filter(|(id, _)| members.voters.contains(id));
+    let voting = remaining.iter().filter(|(id, _)| members.voters.contains(id));
     let nodes: Vec<NodeId> = voting.map(|(_, node)| *node).collect();
     let needed = match members.voters.len() / 2 + 1 {
         1 => "one is needed".to_owned(),
@@ -380,13 +409,13 @@ pub(super) fn quorum_shortfall(
         nodes => format!(
             "{} other replicas (on node {}) are in sync, and {needed}",
             nodes.len(),
-            list(nodes)
+            format_list(nodes)
         ),
     })
 }
 
 /// Formats node ids as a comma-separated list.
-pub(super) fn list(nodes: &[NodeId]) -> String {
+pub(super) fn format_list(nodes: &[NodeId]) -> String {
     let ids: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     ids.join(", ")
 }
@@ -412,10 +441,10 @@ mod tests {
 
     #[test]
     fn quorum_survives_losing_one_of_three_in_sync_replicas() {
-        let whole =
+        let in_sync =
             group(&[(1, true, false, true), (2, true, false, true), (3, true, false, true)]);
-        assert_eq!(without(&whole, &[1]), None);
-        let why = without(&whole, &[1, 2]).unwrap();
+        assert_eq!(without(&in_sync, &[1]), None);
+        let why = without(&in_sync, &[1, 2]).unwrap();
         assert_eq!(why, "1 other replicas (on node 3) are in sync, and 2 are needed");
         let behind =
             group(&[(1, true, false, false), (2, true, false, true), (3, true, false, true)]);

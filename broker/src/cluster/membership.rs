@@ -1,7 +1,7 @@
 //! This node's cluster membership: its identity, its bootstrap and join records, and the lock on
 //! its data directory.
 //!
-//! `founding`, `joining` and `search` do the communication with other nodes.
+//! `bootstrap`, `joining` and `search` do the communication with other nodes.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,12 +12,12 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::NodeId;
-use super::founding::Founder;
+use super::bootstrap::Bootstrapper;
 use super::joined::JoinRecord;
 
 /// This node's identity and membership state.
 pub(super) struct Membership {
-    pub(super) founder: Founder,
+    pub(super) bootstrapper: Bootstrapper,
     pub(super) joined: JoinRecord,
     disk: Arc<dyn Disk>,
     data_dir: PathBuf,
@@ -25,7 +25,7 @@ pub(super) struct Membership {
     id: AtomicU64,
     identity: Mutex<Identity>,
     /// Why the node does not belong to a cluster yet.
-    waiting: Mutex<String>,
+    waiting_reason: Mutex<String>,
     /// Outcome of the last search for the other nodes; empty while the metadata leader is
     /// reachable.
     unreachable_reason: Mutex<String>,
@@ -41,17 +41,17 @@ impl Membership {
     pub(super) fn new(
         (disk, data_dir, lock): (Arc<dyn Disk>, PathBuf, DirLock),
         identity: Identity,
-        founder: Founder,
+        bootstrapper: Bootstrapper,
         joined: JoinRecord,
     ) -> Self {
         Self {
-            founder,
+            bootstrapper,
             joined,
             disk,
             data_dir,
             id: AtomicU64::new(identity.node_id),
             identity: Mutex::new(identity),
-            waiting: Mutex::new("starting".into()),
+            waiting_reason: Mutex::new("starting".into()),
             unreachable_reason: Mutex::default(),
             is_registered: AtomicBool::new(false),
             unregistered: Notify::new(),
@@ -78,11 +78,11 @@ impl Membership {
 
     /// Makes the node a member: persists the identity, sets the node id, and only then publishes
     /// the cluster id. Returns false and does nothing if it is already a member.
-    pub(super) fn enter(
+    pub(super) fn set_member(
         &self,
         cluster_id: &str,
         node_id: NodeId,
-        take_id: impl FnOnce(),
+        publish_id: impl FnOnce(),
     ) -> Result<bool, StorageError> {
         let mut identity = self.identity.lock();
         if !identity.cluster_id.is_empty() {
@@ -92,27 +92,27 @@ impl Membership {
             Identity { cluster_id: cluster_id.to_owned(), node_id, ..Identity::clone(&identity) };
         member.store(&*self.disk, &self.data_dir)?;
         self.id.store(node_id, Ordering::Release);
-        take_id();
+        publish_id();
         *identity = member;
         Ok(true)
     }
 
     /// Resets the boot counter on disk to 0.
-    pub(super) fn forget_starts(&self) -> Result<(), StorageError> {
-        let forgotten = Identity { boot_counter: 0, ..self.identity() };
-        forgotten.store(&*self.disk, &self.data_dir)
+    pub(super) fn reset_boot_counter(&self) -> Result<(), StorageError> {
+        let reset = Identity { boot_counter: 0, ..self.identity() };
+        reset.store(&*self.disk, &self.data_dir)
     }
 
     /// Returns the human-readable reason why the node is not a member yet.
-    pub(super) fn waiting(&self) -> String {
-        self.waiting.lock().clone()
+    pub(super) fn waiting_reason(&self) -> String {
+        self.waiting_reason.lock().clone()
     }
 
-    pub(super) fn note_waiting(&self, why: String) {
-        let mut waiting = self.waiting.lock();
-        if *waiting != why {
+    pub(super) fn set_waiting_reason(&self, why: String) {
+        let mut waiting_reason = self.waiting_reason.lock();
+        if *waiting_reason != why {
             tracing::info!("{why}");
-            *waiting = why;
+            *waiting_reason = why;
         }
     }
 

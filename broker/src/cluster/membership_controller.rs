@@ -13,7 +13,7 @@ use highwater_proto::internal::{
     AdmitNode, DrainNode, GetFoundingStateRequest, NodeImage, RetireNode,
 };
 
-use self::plan::{Action, Facts, leaving_nodes, plan};
+use self::plan::{Action, PlanInput, draining_nodes, plan};
 use super::commands::command;
 use super::metadata::{Metadata, MetadataTarget};
 use super::node::Node;
@@ -25,10 +25,10 @@ use crate::replica::PartitionHandle;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Time without a metadata leader after which a node checks whether it missed a recovery.
-const LEADERLESS_MAX: Duration = Duration::from_secs(5);
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum wait for an unresponsive node to be considered dead. Longer than failure detection
 /// takes.
-const SILENCE_MAX: Duration = Duration::from_secs(5);
+const FAILURE_DETECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for one change of the metadata group's members.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -46,7 +46,7 @@ impl Node {
                 last_led = now;
             }
             // Also check when leaderless, because a recovery by an older version creates no fence.
-            let is_leaderless = now.saturating_sub(last_led) > LEADERLESS_MAX;
+            let is_leaderless = now.saturating_sub(last_led) > LEADERLESS_TIMEOUT;
             if is_leaderless || self.has_abandoned_metadata() {
                 last_led = now;
                 tokio::select! {
@@ -77,10 +77,10 @@ impl Node {
             true => (*node, self.inner.deps.feature_level),
             false => (*node, self.inner.peers.level(*node)),
         };
-        let actions = plan(Facts {
+        let actions = plan(PlanInput {
             metadata: &metadata,
             levels: metadata.nodes.keys().map(level).collect(),
-            placeable: self.placeable(&metadata),
+            eligible_nodes: self.eligible_nodes(&metadata),
             followers: replica.members().nodes.values().copied().collect(),
             next_step: replica.step_towards(&voters, &learners),
         });
@@ -123,9 +123,9 @@ impl Node {
     }
 
     /// Returns the nodes on which replicas may be placed.
-    pub(super) fn placeable(&self, metadata: &Metadata) -> placement::Nodes {
-        let racks = metadata.staying_nodes().map(|node| (node.id, node.rack.clone()));
-        let alive = metadata.staying_nodes().map(|node| node.id);
+    pub(super) fn eligible_nodes(&self, metadata: &Metadata) -> placement::Nodes {
+        let racks = metadata.active_nodes().map(|node| (node.id, node.rack.clone()));
+        let alive = metadata.active_nodes().map(|node| node.id);
         placement::Nodes {
             racks: racks.collect(),
             alive: alive.filter(|node| self.is_alive(*node)).collect(),
@@ -138,7 +138,7 @@ impl Node {
         self.shared_member_view()?;
         let known = self.metadata().nodes.get(&node_id).cloned();
         if let Some(known) = known.filter(|known| !known.is_draining)
-            && self.lives_with_its_data(&known).await
+            && self.is_running_with_data(&known).await
         {
             return Err(BrokerError::InvalidArgument {
                 field: "node_id".into(),
@@ -154,17 +154,17 @@ impl Node {
 
     /// Whether a node is running with its registered data directory. Waits for failure detection if
     /// it does not respond.
-    async fn lives_with_its_data(&self, known: &NodeImage) -> bool {
+    async fn is_running_with_data(&self, known: &NodeImage) -> bool {
         if known.id == self.id() {
             return true;
         }
         let request = GetFoundingStateRequest::default();
         let response = self.inner.deps.calls.get_founding_state(&known.internal_address, request);
-        if let Some(there) = response.await.ok().and_then(|response| response.member) {
-            return there.incarnation == known.incarnation;
+        if let Some(responder) = response.await.ok().and_then(|response| response.member) {
+            return responder.incarnation == known.incarnation;
         }
         let clock = &self.inner.deps.clock;
-        let until = clock.monotonic() + SILENCE_MAX;
+        let until = clock.monotonic() + FAILURE_DETECTION_TIMEOUT;
         while self.is_alive(known.id) && clock.monotonic() < until {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -175,31 +175,31 @@ impl Node {
     /// moved.
     pub async fn remove_node(&self, node_id: NodeId) -> Result<(), BrokerError> {
         self.shared_member_view()?;
-        check_room(&self.metadata(), node_id)?;
+        check_enough_nodes_remain(&self.metadata(), node_id)?;
         let drain = DrainNode { node_id };
         self.propose_metadata(command(Command::DrainNode(drain))).await.map(drop)
     }
 
     /// Returns human-readable descriptions of the operations in progress.
     pub fn in_progress(&self) -> Vec<String> {
-        self.in_progress_naming(str::to_owned)
+        self.in_progress_with_names(str::to_owned)
     }
 
     /// Returns the result of [`Node::in_progress`], with each topic name mapped through `name`.
-    pub(crate) fn in_progress_naming(&self, name: impl Fn(&str) -> String) -> Vec<String> {
+    pub(crate) fn in_progress_with_names(&self, name: impl Fn(&str) -> String) -> Vec<String> {
         let metadata = self.metadata();
         let mut lines = Vec::new();
-        for node in leaving_nodes(&metadata) {
-            lines.push(self.draining_line(&metadata, node));
+        for node in draining_nodes(&metadata) {
+            lines.push(self.describe_drain(&metadata, node));
         }
-        lines.extend(self.metadata_members_line(&metadata));
+        lines.extend(self.describe_metadata_member_change(&metadata));
         for node in metadata.nodes.values().filter(|node| node.awaits_directory) {
             lines.push(format!("node {} may rejoin with an empty data directory", node.id));
         }
         for topic in metadata.topics.values() {
             for (number, partition) in topic.partitions.iter().enumerate() {
                 if !partition.target.is_empty() {
-                    lines.push(moving_line(&name(&topic.name), number, partition));
+                    lines.push(describe_move(&name(&topic.name), number, partition));
                 }
             }
         }
@@ -207,7 +207,7 @@ impl Node {
     }
 
     /// Describes a pending change of the metadata group's members, if any.
-    fn metadata_members_line(&self, metadata: &Metadata) -> Option<String> {
+    fn describe_metadata_member_change(&self, metadata: &Metadata) -> Option<String> {
         let members = self.engine().get(METADATA_GROUP)?.members();
         let target = metadata.metadata_target();
         let is_reached = members.outgoing.is_empty()
@@ -226,26 +226,24 @@ impl Node {
         }
     }
 
-    fn draining_line(&self, metadata: &Metadata, node: NodeId) -> String {
-        let nodes = self.placeable(metadata);
+    fn describe_drain(&self, metadata: &Metadata, node: NodeId) -> String {
+        let nodes = self.eligible_nodes(metadata);
         let mut loads = Loads::new(&nodes, &metadata.topics);
         let partitions = metadata.topics.partitions();
         let left: Vec<_> = partitions.filter(|p| p.assigned_to(node).is_some()).collect();
         let stuck = left.iter().filter(|partition| {
-            let holders: Vec<NodeId> = partition.destined().collect();
+            let holders: Vec<NodeId> = partition.target_nodes().collect();
             placement::replace_ineligible(&nodes, &mut loads, &holders).is_none()
         });
         let stuck = stuck.count();
-        let is_draining = format!("node {node} is draining");
+        let prefix = format!("node {node} is draining");
         match (left.len(), stuck) {
             (0, _) => {
-                format!(
-                    "{is_draining}: it holds no more partitions and is leaving the metadata group"
-                )
+                format!("{prefix}: it holds no more partitions and is leaving the metadata group")
             }
-            (left, 0) => format!("{is_draining}: {left} replicas still have to move"),
+            (left, 0) => format!("{prefix}: {left} replicas still have to move"),
             (left, stuck) => format!(
-                "{is_draining}: {left} replicas still have to move, and no live node can take {stuck} of them; let another node join"
+                "{prefix}: {left} replicas still have to move, and no live node can take {stuck} of them; let another node join"
             ),
         }
     }
@@ -253,16 +251,17 @@ impl Node {
 
 /// Checks that enough nodes would remain for the replication factor of every partition on
 /// `node_id`.
-fn check_room(metadata: &Metadata, node_id: NodeId) -> Result<(), BrokerError> {
-    let would_stay = metadata.staying_nodes().filter(|node| node.id != node_id).count();
+fn check_enough_nodes_remain(metadata: &Metadata, node_id: NodeId) -> Result<(), BrokerError> {
+    let remaining_nodes = metadata.active_nodes().filter(|node| node.id != node_id).count();
     for topic in metadata.topics.values() {
         let affected = topic.partitions.iter().filter(|p| p.assigned_to(node_id).is_some());
-        let replicas = affected.map(|partition| partition.destined().count()).max().unwrap_or(0);
-        if replicas > would_stay {
+        let replicas =
+            affected.map(|partition| partition.target_nodes().count()).max().unwrap_or(0);
+        if replicas > remaining_nodes {
             return Err(BrokerError::InvalidArgument {
                 field: "node_id".into(),
                 why: format!(
-                    "topic '{}' has {replicas} replicas per partition, but removing node {node_id} would leave {would_stay} nodes; \
+                    "topic '{}' has {replicas} replicas per partition, but removing node {node_id} would leave {remaining_nodes} nodes; \
                      let another node join first",
                     topic.name
                 ),
@@ -272,26 +271,26 @@ fn check_room(metadata: &Metadata, node_id: NodeId) -> Result<(), BrokerError> {
     Ok(())
 }
 
-fn moving_line(topic: &str, number: usize, partition: &PartitionView) -> String {
-    let list = |nodes: &[(u64, NodeId)]| {
+fn describe_move(topic: &str, number: usize, partition: &PartitionView) -> String {
+    let format_list = |nodes: &[(u64, NodeId)]| {
         let ids: Vec<String> = nodes.iter().map(|(_, node)| node.to_string()).collect();
         ids.join(", ")
     };
-    let (from, to) = (list(&partition.replicas), list(&partition.target));
+    let (from, to) = (format_list(&partition.replicas), format_list(&partition.target));
     let is_new = |(id, _): &&(u64, NodeId)| !partition.replicas.iter().any(|(old, _)| old == id);
     let new: Vec<(u64, NodeId)> = partition.target.iter().filter(is_new).copied().collect();
-    let was_there = |node: &NodeId| partition.replicas.iter().any(|(_, on)| on == node);
+    let had_replica = |node: &NodeId| partition.replicas.iter().any(|(_, on)| on == node);
     match new.as_slice() {
         [] => format!("{topic}/{number} is moving from nodes {from} to nodes {to}"),
-        all if all.iter().all(|(_, node)| was_there(node)) => {
+        all if all.iter().all(|(_, node)| had_replica(node)) => {
             format!(
                 "{topic}/{number} gets a new replica in place of its old one on node {}",
-                list(all)
+                format_list(all)
             )
         }
         _ => format!(
             "{topic}/{number} is moving from nodes {from} to nodes {to}: node {} gets a new replica",
-            list(&new)
+            format_list(&new)
         ),
     }
 }

@@ -33,7 +33,9 @@ use crate::replica::StateMachine;
 use crate::shared_map::SharedMap;
 
 pub(crate) use checks::CHECKED_COMMANDS_LEVEL;
-pub(crate) use nodes::{MetadataTarget, OLD_COPY, removed_message, too_old_message, was_removed};
+pub(crate) use nodes::{
+    MetadataTarget, STALE_DIRECTORY_REASON, removed_message, too_old_message, was_removed,
+};
 pub(crate) use recovery::RECOVERY_LEVEL;
 pub(crate) use requests::REQUEST_EXPIRED;
 use requests::Requests;
@@ -54,7 +56,7 @@ pub(crate) struct Metadata {
     pub(crate) removed_addresses: BTreeMap<NodeId, String>,
     pub(crate) topics: Topics,
     /// Tombstones, kept until every node has removed the data and `CreateTopic` can no longer be
-    /// retried (see `forgetting`).
+    /// retried (see `tombstones`).
     pub(crate) deleted_topic_ids: SharedMap<String, ()>,
     pub(crate) next_group_id: GroupId,
     pub(crate) next_replica_id: ReplicaId,
@@ -74,7 +76,7 @@ pub(crate) struct Metadata {
 
 impl Metadata {
     /// Returns the initial state of a cluster, which is identical on every seed.
-    pub(crate) fn founded(founding: &Founding) -> Self {
+    pub(crate) fn bootstrapped(founding: &Founding) -> Self {
         let mut state = Self {
             cluster_id: founding.cluster_id.clone(),
             feature_level: founding.feature_level,
@@ -92,10 +94,10 @@ impl Metadata {
     }
 
     /// Returns the initial voters and learners of the metadata group, with their nodes.
-    pub(crate) fn metadata_members(
+    pub(crate) fn initial_metadata_members(
         founding: &Founding,
     ) -> (BTreeMap<ReplicaId, NodeId>, BTreeMap<ReplicaId, NodeId>) {
-        let MetadataTarget { voters, learners } = Self::founded(founding).metadata_target();
+        let MetadataTarget { voters, learners } = Self::bootstrapped(founding).metadata_target();
         (voters, learners)
     }
 
@@ -132,7 +134,7 @@ impl Metadata {
                 }
                 MetadataOutcome::default()
             }
-            None => refused("INVALID_ARGUMENT", "this version does not support the command"),
+            None => rejected("INVALID_ARGUMENT", "this version does not support the command"),
         }
     }
 
@@ -152,14 +154,14 @@ impl Metadata {
             if topic.id == create.id {
                 return MetadataOutcome::default();
             }
-            return refused("TOPIC_EXISTS", &format!("topic '{}' already exists", create.name));
+            return rejected("TOPIC_EXISTS", &format!("topic '{}' already exists", create.name));
         }
-        if let Some(refusal) = self.over_limit(limits, 1, create.placements.len()) {
-            return refusal;
+        if let Some(rejection) = self.over_limit(limits, 1, create.placements.len()) {
+            return rejection;
         }
         let partitions = match self.new_partitions(&create.placements) {
             Ok(partitions) => partitions,
-            Err(refusal) => return refusal,
+            Err(rejection) => return rejection,
         };
         let topic = TopicView {
             name: create.name.clone(),
@@ -178,7 +180,7 @@ impl Metadata {
         let mut placed = placements.iter().flat_map(|placement| &placement.nodes);
         if let Some(node) = placed.find(|node| !self.nodes.contains_key(node)) {
             let message = format!("node {node} is not in the cluster");
-            return Err(refused("INVALID_ARGUMENT", &message));
+            return Err(rejected("INVALID_ARGUMENT", &message));
         }
         let mut partitions = Vec::with_capacity(placements.len());
         for placement in placements {
@@ -202,26 +204,28 @@ impl Metadata {
         let Some(topic) = self.topics.get(&add.name).filter(|topic| topic.id == add.id) else {
             return unknown_topic(&add.name);
         };
-        let has = topic.partitions.len();
-        let had = usize::try_from(add.partitions).unwrap_or(usize::MAX);
-        if had.checked_add(add.placements.len()) == Some(has) {
+        let current_count = topic.partitions.len();
+        let expected_count = usize::try_from(add.partitions).unwrap_or(usize::MAX);
+        if expected_count.checked_add(add.placements.len()) == Some(current_count) {
             // The topic already has the requested count, so this is a retry.
             return MetadataOutcome::default();
         }
-        if had != has {
-            let message =
-                format!("topic '{}' has {has} partitions now; refresh and retry", add.name);
-            return refused("STALE_PARTITIONS", &message);
+        if expected_count != current_count {
+            let message = format!(
+                "topic '{}' has {current_count} partitions now; refresh and retry",
+                add.name
+            );
+            return rejected("STALE_PARTITIONS", &message);
         }
-        if let Some(refusal) = self.over_limit(limits, 0, add.placements.len()) {
-            return refusal;
+        if let Some(rejection) = self.over_limit(limits, 0, add.placements.len()) {
+            return rejection;
         }
         match self.new_partitions(&add.placements) {
             Ok(partitions) => {
                 self.topics.add_partitions(&add.name, partitions);
                 MetadataOutcome::default()
             }
-            Err(refusal) => refusal,
+            Err(rejection) => rejection,
         }
     }
 
@@ -231,7 +235,7 @@ impl Metadata {
         let has_id = self.feature_level >= CHECKED_COMMANDS_LEVEL && !update.id.is_empty();
         if has_id && self.topics.get(&update.name).is_some_and(|topic| topic.id != update.id) {
             let message = format!("topic '{}' was deleted and created again", update.name);
-            return refused("UNKNOWN_TOPIC", &message);
+            return rejected("UNKNOWN_TOPIC", &message);
         }
         let Some(config) = self.topics.config_mut(&update.name) else {
             return unknown_topic(&update.name);
@@ -278,13 +282,13 @@ impl Metadata {
         let nodes = &reassign.node_ids;
         let distinct: BTreeSet<NodeId> = nodes.iter().copied().collect();
         if nodes.is_empty() || distinct.len() != nodes.len() {
-            return refused(
+            return rejected(
                 "INVALID_ARGUMENT",
                 "a partition needs at least one node, and no node may be listed twice",
             );
         }
         if let Some(node) = nodes.iter().find(|node| !self.nodes.contains_key(node)) {
-            return refused("INVALID_ARGUMENT", &format!("node {node} is not in the cluster"));
+            return rejected("INVALID_ARGUMENT", &format!("node {node} is not in the cluster"));
         }
         let mut next_replica_id = self.next_replica_id;
         let Some(mut partition) = self.topics.partition(reassign.group_id).cloned() else {
@@ -292,14 +296,14 @@ impl Metadata {
         };
         if reassign.reassignments.checked_add(1) == Some(partition.reassignments)
             && reassign.replace_node_ids.is_empty()
-            && partition.destined().eq(nodes.iter().copied())
+            && partition.target_nodes().eq(nodes.iter().copied())
         {
             // A retry, or another request for the same target. The state does not show whether a
             // replica was replaced, so a retried replacement is rejected as stale.
             return MetadataOutcome::default();
         }
         if partition.reassignments != reassign.reassignments {
-            return refused(
+            return rejected(
                 "STALE_REASSIGNMENT",
                 "the partition was reassigned concurrently; refresh and retry",
             );
@@ -321,8 +325,8 @@ impl Metadata {
         if partition.joined_from == 0 {
             partition.joined_from = first_new;
         }
-        let given_up = std::mem::replace(&mut partition.target, target);
-        partition.leaving.extend(given_up);
+        let previous_target = std::mem::replace(&mut partition.target, target);
+        partition.leaving.extend(previous_target);
         let PartitionView { replicas, target, leaving, .. } = &mut partition;
         leaving.retain(|(id, _)| !replicas.iter().chain(&*target).any(|(other, _)| other == id));
         self.next_replica_id = next_replica_id;
@@ -335,7 +339,7 @@ impl Metadata {
             return unknown_group(finish.group_id);
         };
         if partition.reassignments != finish.reassignments {
-            return refused("STALE_REASSIGNMENT", "the partition's target has changed");
+            return rejected("STALE_REASSIGNMENT", "the partition's target has changed");
         }
         if partition.target.is_empty() {
             // A retry.
@@ -345,32 +349,33 @@ impl Metadata {
             std::mem::replace(&mut partition.replicas, std::mem::take(&mut partition.target));
         let leaving = std::mem::take(&mut partition.leaving);
         let is_kept = |id: &ReplicaId| partition.replicas.iter().any(|(kept, _)| kept == id);
-        let gone = before.into_iter().chain(leaving).map(|(id, _)| id).filter(|id| !is_kept(id));
-        partition.removed.extend(gone);
+        let removed_ids =
+            before.into_iter().chain(leaving).map(|(id, _)| id).filter(|id| !is_kept(id));
+        partition.removed.extend(removed_ids);
         self.topics.replace_partition(partition);
         MetadataOutcome::default()
     }
 
     fn grant_lease(&mut self, index: u64, grant: &internal::GrantLease) -> MetadataOutcome {
         let Some(instance) = &grant.instance else {
-            return refused("INVALID_ARGUMENT", "the lease does not specify an instance");
+            return rejected("INVALID_ARGUMENT", "the lease does not specify an instance");
         };
         match Arc::make_mut(&mut self.registry).grant(instance, index) {
             Ok(()) => MetadataOutcome::default(),
-            Err(limit) => refused("REGISTRY_FULL", &limit),
+            Err(limit) => rejected("REGISTRY_FULL", &limit),
         }
     }
 
     fn end_leases(&mut self, end: &internal::EndLeases) -> MetadataOutcome {
         let registry = Arc::make_mut(&mut self.registry);
-        end.leases.iter().for_each(|lease| registry.end(lease));
+        end.leases.iter().for_each(|lease| registry.remove_lease(lease));
         MetadataOutcome::default()
     }
 
     fn change_access(&mut self, change: &internal::ChangeAccess) -> MetadataOutcome {
         match Arc::make_mut(&mut self.access).change(change) {
             Ok(()) => MetadataOutcome::default(),
-            Err(user) => refused("USER_EXISTS", &format!("user '{user}' already exists")),
+            Err(user) => rejected("USER_EXISTS", &format!("user '{user}' already exists")),
         }
     }
 
@@ -466,10 +471,10 @@ fn partition_view(image: &PartitionImage) -> PartitionView {
 }
 
 fn unknown_group(group: GroupId) -> MetadataOutcome {
-    refused("INVALID_ARGUMENT", &format!("Raft group {group} does not belong to any partition"))
+    rejected("INVALID_ARGUMENT", &format!("Raft group {group} does not belong to any partition"))
 }
 
-fn refused(reason: &str, message: &str) -> MetadataOutcome {
+fn rejected(reason: &str, message: &str) -> MetadataOutcome {
     MetadataOutcome {
         reason: reason.to_owned(),
         message: message.to_owned(),
@@ -478,7 +483,7 @@ fn refused(reason: &str, message: &str) -> MetadataOutcome {
 }
 
 fn unknown_topic(name: &str) -> MetadataOutcome {
-    refused("UNKNOWN_TOPIC", &format!("topic '{name}' does not exist"))
+    rejected("UNKNOWN_TOPIC", &format!("topic '{name}' does not exist"))
 }
 
 /// The state machine that the engine drives: applies commands and publishes each state.
@@ -501,7 +506,7 @@ impl StateMachine for MetadataMachine {
     fn apply(&mut self, index: u64, command: &Bytes) -> Bytes {
         let mut outcome = match MetadataCommand::decode(command.clone()) {
             Ok(command) => self.state.apply_checked(index, &command),
-            Err(error) => refused("INVALID_ARGUMENT", &format!("undecodable command: {error}")),
+            Err(error) => rejected("INVALID_ARGUMENT", &format!("undecodable command: {error}")),
         };
         self.state.applied_index = self.state.id_floor + index;
         outcome.applied_index = self.state.applied_index;
@@ -547,7 +552,7 @@ mod tests {
 
     pub(super) fn machine() -> MetadataMachine {
         let mut machine = MetadataMachine::new(watch::Sender::new(Arc::default()));
-        let image = Metadata::founded(&founding()).to_image().encode_to_vec();
+        let image = Metadata::bootstrapped(&founding()).to_image().encode_to_vec();
         machine.restore(5, &image.into()).unwrap();
         machine
     }
@@ -571,8 +576,8 @@ mod tests {
     }
 
     #[test]
-    fn five_founders_are_voters_and_the_rest_are_learners() {
-        let (voters, learners) = Metadata::metadata_members(&founding());
+    fn five_initial_nodes_are_voters_and_the_rest_are_learners() {
+        let (voters, learners) = Metadata::initial_metadata_members(&founding());
         assert_eq!(voters.values().copied().collect::<Vec<_>>(), [1, 2, 3, 4, 5]);
         assert_eq!(learners.values().copied().collect::<Vec<_>>(), [6, 7]);
     }
@@ -648,9 +653,9 @@ mod tests {
     fn reassignment_keeps_existing_replica_ids_and_allocates_new_ones() {
         let mut machine = machine();
         apply(&mut machine, 6, create("a", "id-1", &[1, 2, 3]));
-        let founded = machine.state.topics["a"].partitions[0].clone();
-        let [first, second, third] = [0, 1, 2].map(|at| founded.replicas[at].0);
-        assert!(founded.is_founding(third));
+        let initial = machine.state.topics["a"].partitions[0].clone();
+        let [first, second, third] = [0, 1, 2].map(|at| initial.replicas[at].0);
+        assert!(initial.is_founding(third));
         assert_eq!(apply(&mut machine, 7, reassign(&[4, 1, 2], &[], 0)).reason, "");
         let moving = machine.state.topics["a"].partitions[0].clone();
         assert_eq!(moving.target, [(third + 1, 4), (first, 1), (second, 2)]);

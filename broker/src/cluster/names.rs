@@ -7,7 +7,8 @@ use crate::error::{Argument, BrokerError};
 const TOPIC_NAME_BYTES_MAX: usize = 249;
 
 /// The error for a name with an illegal character.
-pub(super) const LEGAL: &str = "only letters, digits, '.', '_' and '-' are allowed";
+pub(super) const ILLEGAL_CHARACTER_MESSAGE: &str =
+    "only letters, digits, '.', '_' and '-' are allowed";
 
 /// Whether a byte is allowed in the name of a topic, service or instance.
 pub(super) fn is_legal(byte: u8) -> bool {
@@ -23,7 +24,7 @@ pub(crate) fn check_topic_name(name: &str) -> Result<(), BrokerError> {
     } else if name == "." || name == ".." {
         "'.' and '..' are not valid topic names".to_owned()
     } else if !name.bytes().all(is_legal) {
-        LEGAL.to_owned()
+        ILLEGAL_CHARACTER_MESSAGE.to_owned()
     } else {
         return Ok(());
     };

@@ -106,11 +106,11 @@ impl Node {
     pub(crate) fn shared_member_view(&self) -> Result<Arc<SharedView>, BrokerError> {
         let view = self.shared_view();
         if view.cluster_id.is_empty() {
-            return Err(BrokerError::NotReady { why: self.inner.membership.waiting() });
+            return Err(BrokerError::NotReady { why: self.inner.membership.waiting_reason() });
         }
         match self.is_caught_up() {
             true => Ok(view),
-            false => Err(self.behind()),
+            false => Err(self.catching_up_error()),
         }
     }
 
@@ -120,7 +120,7 @@ impl Node {
         self.inner.membership.is_registered() && !self.has_abandoned_metadata()
     }
 
-    fn behind(&self) -> BrokerError {
+    fn catching_up_error(&self) -> BrokerError {
         let mut why = "the node is still catching up with the cluster's metadata".to_owned();
         let unreachable_reason = self.inner.membership.unreachable_reason();
         if !unreachable_reason.is_empty() {
@@ -133,7 +133,7 @@ impl Node {
     /// leader. Otherwise its view may be stale, so it returns `NotReady`.
     fn if_authoritative(&self, error: BrokerError) -> BrokerError {
         match (self.is_caught_up(), self.metadata_leader()) {
-            (false, _) => self.behind(),
+            (false, _) => self.catching_up_error(),
             (true, 0) => BrokerError::NotReady {
                 why: format!(
                     "{error}, as far as this node knows; the metadata group has no leader to confirm it"
@@ -174,7 +174,7 @@ impl Node {
         }
         let cluster_id = self.inner.membership.cluster_id();
         if cluster_id.is_empty() {
-            check(false, "cluster", self.inner.membership.waiting());
+            check(false, "cluster", self.inner.membership.waiting_reason());
             return ReadyState { ready, checks };
         }
         check(true, "cluster", format!("member of {cluster_id} as node {}", self.id()));
@@ -189,7 +189,7 @@ impl Node {
             detail = format!("{detail}; {unreachable_reason}");
         }
         check(registered, "registration", detail);
-        if let Some(why) = self.unconfirmed() {
+        if let Some(why) = self.unconfirmed_reason() {
             check(false, "permissions", why);
         }
         if self.has_abandoned_metadata() {
@@ -241,7 +241,7 @@ impl Node {
         topic_id: &str,
         partition: u32,
     ) -> Result<(Arc<TopicView>, PartitionHandle), BrokerError> {
-        self.find(topic, topic_id, partition, PartitionHandle::is_leader)
+        self.find_replica(topic, topic_id, partition, PartitionHandle::is_leader)
     }
 
     /// Returns the partition's local replica, leader or not. Fails like [`Node::route`].
@@ -251,10 +251,10 @@ impl Node {
         topic_id: &str,
         partition: u32,
     ) -> Result<(Arc<TopicView>, PartitionHandle), BrokerError> {
-        self.find(topic, topic_id, partition, |_| true)
+        self.find_replica(topic, topic_id, partition, |_| true)
     }
 
-    fn find(
+    fn find_replica(
         &self,
         topic: &str,
         topic_id: &str,
@@ -269,19 +269,21 @@ impl Node {
                 found: found.id.clone(),
             }));
         }
-        let slot = usize::try_from(partition).ok().and_then(|slot| found.partitions.get(slot));
-        let Some(slot) = slot else {
+        let partition_view =
+            usize::try_from(partition).ok().and_then(|at| found.partitions.get(at));
+        let Some(partition_view) = partition_view else {
             return Err(self.if_authoritative(BrokerError::UnknownPartition {
                 topic: topic.to_owned(),
                 partition,
                 partitions: u32::try_from(found.partitions.len()).unwrap_or(u32::MAX),
             }));
         };
-        let is_current =
-            |it: &PartitionHandle| !self.inner.fences.is_fenced(slot.group, it.replica_id());
-        match self.engine().get(slot.group).filter(is_current) {
+        let is_current = |replica: &PartitionHandle| {
+            !self.inner.fences.is_fenced(partition_view.group, replica.replica_id())
+        };
+        match self.engine().get(partition_view.group).filter(is_current) {
             Some(replica) if accepts(&replica) => Ok((found, replica)),
-            _ => Err(BrokerError::NotLeader { leader: self.leader_of(slot.group) }),
+            _ => Err(BrokerError::NotLeader { leader: self.leader_of(partition_view.group) }),
         }
     }
 
@@ -309,7 +311,7 @@ impl Node {
     /// Returns the disk space, if known, and whether it is so low that publishing is rejected.
     pub(crate) fn disk(&self) -> (Option<DiskSpace>, bool) {
         let Inner { deps, config, .. } = &*self.inner;
-        (deps.disk.space(&config.data_dir).ok().flatten(), self.engine().lacks_room())
+        (deps.disk.space(&config.data_dir).ok().flatten(), self.engine().is_disk_full())
     }
 
     /// Whether a message from `node` arrived within twice the minimum election timeout. Always true
@@ -333,7 +335,7 @@ impl Node {
         &self,
         request: &internal::GetFoundingStateRequest,
     ) -> internal::GetFoundingStateResponse {
-        let founder = &self.inner.membership.founder;
+        let bootstrapper = &self.inner.membership.bootstrapper;
         let Identity { cluster_id, boot_counter, .. } = self.inner.membership.identity();
         if !cluster_id.is_empty() && request.cluster_id == cluster_id {
             self.record_member_address(request.member.as_ref(), request.boot_counter);
@@ -342,14 +344,18 @@ impl Node {
         let nodes = self.inner.addresses.nodes(&metadata).into_iter().map(|(_, node)| node);
         internal::GetFoundingStateResponse {
             cluster_id,
-            seeds: founder.seeds.clone(),
+            seeds: bootstrapper.seeds.clone(),
             member: Some(self.own_member()),
-            promised_cluster_id: founder.promises.held().map(|f| f.cluster_id).unwrap_or_default(),
+            promised_cluster_id: bootstrapper
+                .promises
+                .get()
+                .map(|f| f.cluster_id)
+                .unwrap_or_default(),
             feature_level: self.inner.deps.feature_level,
             nodes: nodes.collect(),
             metadata_index: metadata.applied_index,
             boot_counter,
-            founders: founder.founders(),
+            founders: bootstrapper.seed_incarnations(),
             clean_index: self.inner.replicas.clean_index(),
             fences: self.inner.fences.all(),
         }
@@ -357,7 +363,10 @@ impl Node {
 
     /// Describes this node as a current or prospective member.
     pub(super) fn own_member(&self) -> internal::FoundingMember {
-        internal::FoundingMember { node_id: self.id(), ..self.inner.membership.founder.own.clone() }
+        internal::FoundingMember {
+            node_id: self.id(),
+            ..self.inner.membership.bootstrapper.own.clone()
+        }
     }
 
     /// Whether the fault from [`Node::fatal_fault`] is a configuration error, for which the process

@@ -32,7 +32,7 @@ impl Node {
         let now = self.inner.deps.clock.monotonic();
         let free_bytes = || self.disk().0.map(|space| space.free_bytes);
         self.inner.full_disk.update(self.inner.reserve.requests(), now, free_bytes)
-            || self.engine().lacks_room()
+            || self.engine().is_disk_full()
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
@@ -51,7 +51,7 @@ impl Node {
             (is_starting, "it is not ready yet: it is catching up with the other nodes"),
         ];
         let problems = checks.into_iter().filter(|(applies, _)| *applies);
-        problems.map(|(_, text)| text.into()).chain(self.unconfirmed()).collect()
+        problems.map(|(_, text)| text.into()).chain(self.unconfirmed_reason()).collect()
     }
 
     /// Returns the problems of each node that responds.
@@ -63,7 +63,7 @@ impl Node {
     pub(crate) async fn node_reports(&self) -> NodeReports {
         let view = self.shared_view();
         let requests = view.nodes.values().map(|node| async move {
-            let response = self.ask_about_itself(node.id, &node.internal_address);
+            let response = self.fetch_node_health(node.id, &node.internal_address);
             (node.id, tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok().flatten())
         });
         let mut reports = NodeReports::default();
@@ -71,7 +71,9 @@ impl Node {
             match response {
                 Some(response) => {
                     reports.stopping.extend(response.is_stopping.then_some(node));
-                    reports.problems.extend(response.problems.into_iter().map(|it| (node, it)));
+                    reports
+                        .problems
+                        .extend(response.problems.into_iter().map(|problem| (node, problem)));
                 }
                 None => reports.unreachable.push(node),
             }
@@ -79,10 +81,10 @@ impl Node {
         reports
     }
 
-    async fn ask_about_itself(&self, node: NodeId, address: &str) -> Option<GetMembersResponse> {
+    async fn fetch_node_health(&self, node: NodeId, address: &str) -> Option<GetMembersResponse> {
         let (calls, request) = (&self.inner.deps.calls, GetMembersRequest::default());
         if node == self.id() {
-            Some(self.members_of_led(&request).await)
+            Some(self.led_group_members(&request).await)
         } else if !self.is_alive(node) {
             None
         } else if self.inner.peers.level(node) < GET_MEMBERS_LEVEL {

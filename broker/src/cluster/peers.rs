@@ -17,7 +17,7 @@ pub(super) struct Peers {
     /// Monotonic time of each peer's last message.
     last_seen: Mutex<LiteMap<NodeId, Duration>>,
     /// Each peer's incarnation, and its highest boot counter seen by this process.
-    starts: Mutex<HashMap<NodeId, (String, u64)>>,
+    boot_counters: Mutex<HashMap<NodeId, (String, u64)>>,
     /// The feature level in each peer's last handshake.
     levels: Mutex<HashMap<NodeId, u32>>,
 }
@@ -27,7 +27,7 @@ impl Peers {
         Self {
             clock,
             last_seen: Mutex::default(),
-            starts: Mutex::default(),
+            boot_counters: Mutex::default(),
             levels: Mutex::default(),
         }
     }
@@ -46,9 +46,13 @@ impl Peers {
 
     /// Records a node's boot counter. A lower one than before means a stale copy of the data
     /// directory, and fails with the highest counter seen.
-    pub(super) fn note_start(&self, known: &NodeImage, boot_counter: u64) -> Result<(), u64> {
-        let mut starts = self.starts.lock();
-        let (directory, seen) = starts.entry(known.id).or_default();
+    pub(super) fn record_boot_counter(
+        &self,
+        known: &NodeImage,
+        boot_counter: u64,
+    ) -> Result<(), u64> {
+        let mut boot_counters = self.boot_counters.lock();
+        let (directory, seen) = boot_counters.entry(known.id).or_default();
         if *directory != known.incarnation {
             // A new data directory replaced a lost one, so its boot counter restarts at 1.
             directory.clone_from(&known.incarnation);
@@ -63,7 +67,7 @@ impl Peers {
     }
 
     /// Records the feature level that a node reported.
-    pub(super) fn note_level(&self, node: NodeId, feature_level: u32) {
+    pub(super) fn record_level(&self, node: NodeId, feature_level: u32) {
         self.levels.lock().insert(node, feature_level);
     }
 
@@ -87,11 +91,23 @@ mod tests {
             boot_counter,
             ..NodeImage::default()
         };
-        assert_eq!(peers.note_start(&node("a", 3), 5), Ok(()));
-        assert_eq!(peers.note_start(&node("a", 3), 4), Err(5), "below the counter seen locally");
-        assert_eq!(peers.note_start(&node("a", 7), 6), Err(7), "below the counter in the metadata");
-        assert_eq!(peers.note_start(&node("b", 1), 1), Ok(()));
-        assert_eq!(peers.note_start(&node("b", 1), 1), Ok(()), "a reconnect repeats the counter");
+        assert_eq!(peers.record_boot_counter(&node("a", 3), 5), Ok(()));
+        assert_eq!(
+            peers.record_boot_counter(&node("a", 3), 4),
+            Err(5),
+            "below the counter seen locally"
+        );
+        assert_eq!(
+            peers.record_boot_counter(&node("a", 7), 6),
+            Err(7),
+            "below the counter in the metadata"
+        );
+        assert_eq!(peers.record_boot_counter(&node("b", 1), 1), Ok(()));
+        assert_eq!(
+            peers.record_boot_counter(&node("b", 1), 1),
+            Ok(()),
+            "a reconnect repeats the counter"
+        );
     }
 
     #[test]
@@ -100,7 +116,7 @@ mod tests {
         assert!(!peers.was_seen_within(2, Duration::MAX));
         assert_eq!(peers.level(2), 0);
         peers.record_message(2);
-        peers.note_level(2, 3);
+        peers.record_level(2, 3);
         assert!(
             peers.was_seen_within(2, Duration::MAX) && !peers.was_seen_within(3, Duration::MAX)
         );

@@ -14,7 +14,7 @@ mod even;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use even::even_out;
+pub(crate) use even::plan_rebalance;
 
 /// The nodes on which replicas may be placed.
 #[derive(Clone, Debug, Default)]
@@ -40,8 +40,8 @@ impl Loads {
     /// Computes the loads as they will be once all reassignments in progress have finished.
     pub(crate) fn new(nodes: &Nodes, topics: &Topics) -> Self {
         let load = |id: &NodeId| {
-            let share = topics.counts_of(*id);
-            (*id, Load { leaders: share.preferred, replicas: share.destined })
+            let counts = topics.partition_counts(*id);
+            (*id, Load { leaders: counts.preferred, replicas: counts.target_replicas })
         };
         Self(nodes.racks.keys().map(load).collect())
     }
@@ -53,11 +53,11 @@ impl Loads {
         }
     }
 
-    fn of(&self, node: NodeId) -> Load {
+    fn get(&self, node: NodeId) -> Load {
         self.0.get(&node).copied().unwrap_or_default()
     }
 
-    fn change(&mut self, node: NodeId, replicas: isize, leaders: isize) {
+    fn adjust(&mut self, node: NodeId, replicas: isize, leaders: isize) {
         if let Some(load) = self.0.get_mut(&node) {
             load.replicas = load.replicas.saturating_add_signed(replicas);
             load.leaders = load.leaders.saturating_add_signed(leaders);
@@ -67,7 +67,7 @@ impl Loads {
 
 impl Nodes {
     /// Counts the `others` in the same rack as `node`. A node without a rack shares none.
-    fn rack_mates(&self, node: NodeId, others: &[NodeId]) -> usize {
+    fn count_in_same_rack(&self, node: NodeId, others: &[NodeId]) -> usize {
         let rack = self.racks.get(&node).filter(|rack| !rack.is_empty());
         let Some(rack) = rack else { return 0 };
         others.iter().filter(|other| **other != node && self.racks.get(other) == Some(rack)).count()
@@ -87,21 +87,21 @@ pub(crate) fn place(
             let mut free: Vec<NodeId> = nodes.racks.keys().copied().collect();
             // Rotate the tie-breaking order per partition, to spread followers over pairs of nodes
             // too.
-            let turn = usize::try_from(number).unwrap_or(0);
+            let rotation = usize::try_from(number).unwrap_or(0);
             let len = free.len().max(1);
-            free.rotate_left(turn % len);
+            free.rotate_left(rotation % len);
             let mut chosen: Vec<NodeId> = Vec::new();
             while chosen.len() < replication_factor {
                 let best = (0..free.len()).min_by_key(|at| {
-                    let (id, load) = (free[*at], loads.of(free[*at]));
+                    let (id, load) = (free[*at], loads.get(free[*at]));
                     let is_dead = !nodes.alive.contains(&id);
-                    (is_dead, nodes.rack_mates(id, &chosen), load.replicas, load.leaders)
+                    (is_dead, nodes.count_in_same_rack(id, &chosen), load.replicas, load.leaders)
                 });
                 let Some(best) = best else { break };
                 chosen.push(free.remove(best));
             }
             let leader = (0..chosen.len()).min_by_key(|at| {
-                (!nodes.alive.contains(&chosen[*at]), loads.of(chosen[*at]).leaders)
+                (!nodes.alive.contains(&chosen[*at]), loads.get(chosen[*at]).leaders)
             });
             if let Some(leader) = leader {
                 chosen.swap(0, leader);
@@ -112,26 +112,26 @@ pub(crate) fn place(
             chosen
         })
         .collect();
-    even_leaders(&mut placed, &mut loads, &nodes.alive);
+    balance_leaders(&mut placed, &mut loads, &nodes.alive);
     placed
 }
 
 /// Evens out preferred leaders among the chosen replicas, correcting the greedy first pass.
 /// Terminates because every swap reduces the imbalance.
-fn even_leaders(placed: &mut [Vec<NodeId>], loads: &mut Loads, alive: &BTreeSet<NodeId>) {
-    let mut has_moved = true;
-    while has_moved {
-        has_moved = false;
+fn balance_leaders(placed: &mut [Vec<NodeId>], loads: &mut Loads, alive: &BTreeSet<NodeId>) {
+    let mut has_swapped = true;
+    while has_swapped {
+        has_swapped = false;
         for nodes in placed.iter_mut() {
             let mut candidates = (1..nodes.len()).filter(|at| alive.contains(&nodes[*at]));
-            let leads = |id: NodeId| loads.of(id).leaders;
+            let leads = |id: NodeId| loads.get(id).leaders;
             let Some(at) = candidates.find(|at| leads(nodes[*at]) + 1 < leads(nodes[0])) else {
                 continue;
             };
             nodes.swap(0, at);
-            loads.change(nodes[0], 0, 1);
-            loads.change(nodes[at], 0, -1);
-            has_moved = true;
+            loads.adjust(nodes[0], 0, 1);
+            loads.adjust(nodes[at], 0, -1);
+            has_swapped = true;
         }
     }
 }
@@ -152,8 +152,8 @@ pub(crate) fn replace_ineligible(
         let others: Vec<NodeId> = placed.iter().copied().filter(|id| *id != leaving).collect();
         let free = nodes.racks.keys().filter(|id| !placed.contains(id) && nodes.alive.contains(id));
         let successor = free.copied().min_by_key(|id| {
-            let load = loads.of(*id);
-            (nodes.rack_mates(*id, &others), load.replicas, load.leaders)
+            let load = loads.get(*id);
+            (nodes.count_in_same_rack(*id, &others), load.replicas, load.leaders)
         })?;
         loads.count(successor, at == 0);
         placed[at] = successor;

@@ -63,13 +63,14 @@ impl Node {
             };
             let response = self.inner.deps.calls.read_compacted(&address, request).await;
             let data = response.map_err(|error| error.to_string())?.data;
-            let took = self.blocking(move || receiver.take(&data).map(|()| receiver)).await?;
-            receiver = took.map_err(|error| error.to_string())?;
+            let written =
+                self.write_blocking(move || receiver.take(&data).map(|()| receiver)).await?;
+            receiver = written.map_err(|error| error.to_string())?;
         }
-        self.blocking(|| receiver.finish()).await?.map_err(|error| error.to_string())
+        self.write_blocking(|| receiver.finish()).await?.map_err(|error| error.to_string())
     }
 
-    async fn blocking<T: Send + 'static>(
+    async fn write_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, String> {
@@ -90,7 +91,8 @@ impl Node {
             .ok_or_else(|| not_ready(format!("no replica of group {group} is in service here")))?;
         let bytes_max = request.bytes_max.min(CHUNK_BYTES);
         let data = handle.read_compacted(request.file, request.from, bytes_max)?;
-        let gone = || not_ready(format!("file {} of group {group} was replaced", request.file));
-        Ok(ReadCompactedResponse { data: data.ok_or_else(gone)? })
+        let replaced_error =
+            || not_ready(format!("file {} of group {group} was replaced", request.file));
+        Ok(ReadCompactedResponse { data: data.ok_or_else(replaced_error)? })
     }
 }

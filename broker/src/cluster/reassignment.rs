@@ -13,7 +13,7 @@ use highwater_proto::internal::{FinishReassignment, ReassignPartition};
 use tokio::sync::Semaphore;
 
 use super::commands::command;
-use super::majority::list;
+use super::majority::format_list;
 use super::node::Node;
 use super::{GroupId, NodeId, ReplicaId};
 use crate::error::BrokerError;
@@ -35,7 +35,7 @@ impl Node {
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
                 () = tokio::time::sleep(POLL_INTERVAL) => {
-                    for group in self.reassigned_here() {
+                    for group in self.led_groups_being_reassigned() {
                         if in_progress.insert(group) {
                             moves.push(self.move_while_leading(group, &slots));
                         }
@@ -49,7 +49,7 @@ impl Node {
     }
 
     /// Returns the groups that this node leads and that are being reassigned.
-    fn reassigned_here(&self) -> Vec<GroupId> {
+    fn led_groups_being_reassigned(&self) -> Vec<GroupId> {
         let metadata = self.metadata();
         let leads = |group: &GroupId| self.engine().get(*group).is_some_and(|r| r.is_leader());
         metadata.topics.moving().filter(leads).collect()
@@ -87,14 +87,14 @@ impl Node {
         let step = replica.step_towards(&target, &BTreeMap::new());
         let members = replica.members();
         let is_up = |id| members.nodes.get(&id).is_some_and(|on| self.is_alive(*on));
-        match next(step, is_up) {
+        match next_action(step, is_up) {
             MoveAction::Wait => {}
             MoveAction::Yield => return Ok(false),
-            MoveAction::Take(step) => self.execute_step(group, &replica, step).await?,
+            MoveAction::Execute(step) => self.execute_step(group, &replica, step).await?,
             MoveAction::Finish => {
                 // A deposed leader could see an earlier, identical target as reached, and finishing
                 // would then delete current members. Only a commit proves leadership.
-                replica.confirm_leadership().await?;
+                replica.commit_barrier().await?;
                 if replica.step_towards(&target, &BTreeMap::new()) != Step::Done {
                     return Ok(true);
                 }
@@ -179,7 +179,7 @@ impl Node {
                 why: format!(
                     "{topic}/{partition} still needs its replica on node {}: {why}. Nothing was changed; 'cluster health --wait' \
                      returns once the other replicas have caught up",
-                    list(&replace)
+                    format_list(&replace)
                 ),
             });
         }
@@ -218,24 +218,24 @@ impl Node {
         replace: &[NodeId],
     ) -> Result<(), BrokerError> {
         let view = self.shared_view();
-        let refuse =
+        let reject =
             |why: String| Err(BrokerError::InvalidArgument { field: "node_ids".into(), why });
         let is_dead = |node: &NodeId| view.nodes.contains_key(node) && !self.is_alive(*node);
         let is_new = |node: &&NodeId| !holders.contains(node) || replace.contains(node);
         let dead: Vec<NodeId> = nodes.iter().filter(is_new).copied().filter(is_dead).collect();
         if !dead.is_empty() {
-            return refuse(format!(
+            return reject(format!(
                 "node {} is unreachable, and a new replica there would never be ready; start it first, or choose another node",
-                list(&dead)
+                format_list(&dead)
             ));
         }
         let alive = nodes.iter().filter(|node| !is_dead(node)).count();
         if alive <= nodes.len() / 2 {
             let dead: Vec<NodeId> = nodes.iter().copied().filter(is_dead).collect();
-            return refuse(format!(
+            return reject(format!(
                 "node {} is unreachable: {alive} of {} replicas would be alive, which is not a majority, and nothing could be published; \
                  choose other nodes",
-                list(&dead),
+                format_list(&dead),
                 nodes.len()
             ));
         }
@@ -264,7 +264,7 @@ impl Node {
 #[derive(Debug, PartialEq)]
 enum MoveAction {
     /// Execute this step.
-    Take(Step),
+    Execute(Step),
     /// Wait for the new replicas to catch up.
     Wait,
     /// Free the concurrency slot until a dead node returns.
@@ -273,12 +273,12 @@ enum MoveAction {
     Finish,
 }
 
-fn next(step: Step, is_up: impl Fn(ReplicaId) -> bool) -> MoveAction {
+fn next_action(step: Step, is_up: impl Fn(ReplicaId) -> bool) -> MoveAction {
     match step {
         Step::Wait(behind) if behind.iter().all(|id| is_up(*id)) => MoveAction::Wait,
         Step::Wait(_) => MoveAction::Yield,
         Step::Done => MoveAction::Finish,
-        step @ (Step::Change(_) | Step::Transfer(_)) => MoveAction::Take(step),
+        step @ (Step::Change(_) | Step::Transfer(_)) => MoveAction::Execute(step),
     }
 }
 
@@ -289,9 +289,9 @@ mod tests {
     #[test]
     fn move_waiting_for_dead_node_frees_its_slot() {
         let is_up = |id| id != 3;
-        assert_eq!(next(Step::Wait(vec![1, 2]), is_up), MoveAction::Wait);
-        assert_eq!(next(Step::Wait(vec![2, 3]), is_up), MoveAction::Yield);
-        assert_eq!(next(Step::Transfer(2), is_up), MoveAction::Take(Step::Transfer(2)));
-        assert_eq!(next(Step::Done, is_up), MoveAction::Finish);
+        assert_eq!(next_action(Step::Wait(vec![1, 2]), is_up), MoveAction::Wait);
+        assert_eq!(next_action(Step::Wait(vec![2, 3]), is_up), MoveAction::Yield);
+        assert_eq!(next_action(Step::Transfer(2), is_up), MoveAction::Execute(Step::Transfer(2)));
+        assert_eq!(next_action(Step::Done, is_up), MoveAction::Finish);
     }
 }

@@ -29,7 +29,7 @@ struct LastPass {
     /// assigned replica was left out of service, or the check for a removed replica failed.
     complete_at: Option<u64>,
     /// Some data that should be deleted is still on disk.
-    is_unfinished: bool,
+    has_pending_deletions: bool,
     /// The metadata's id floor when the replicas abandoned by a recovery were last all set aside.
     set_aside_at: Option<u64>,
 }
@@ -38,8 +38,8 @@ impl LastPass {
     /// Returns the topics to reconcile: only the changed ones, if the last pass was complete and no
     /// replica has left service since.
     fn topics_to_reconcile(&self, metadata: &Metadata, taken_out: u64) -> Vec<Arc<TopicView>> {
-        let is_in_order = self.complete_at == Some(taken_out) && !self.is_unfinished;
-        match self.metadata.as_ref().filter(|_| is_in_order) {
+        let was_complete = self.complete_at == Some(taken_out) && !self.has_pending_deletions;
+        match self.metadata.as_ref().filter(|_| was_complete) {
             Some(before) => metadata.topics.changed_since(&before.topics),
             None => metadata.topics.values().cloned().collect(),
         }
@@ -49,7 +49,7 @@ impl LastPass {
     fn has_deletions(&self, metadata: &Metadata) -> bool {
         let Some(before) = &self.metadata else { return true };
         let ids = metadata.deleted_topic_ids.difference(&before.deleted_topic_ids, |(), ()| true);
-        self.is_unfinished || !ids.is_empty()
+        self.has_pending_deletions || !ids.is_empty()
     }
 }
 
@@ -79,25 +79,25 @@ impl Node {
         {
             last.set_aside_at = Some(metadata.id_floor);
         }
-        let taken_out = self.engine().taken_out();
+        let taken_out = self.engine().removal_count();
         let topics = Arc::new(last.topics_to_reconcile(&metadata, taken_out));
         let has_deletions = last.has_deletions(&metadata);
         let before = last.metadata.replace(Arc::clone(&metadata));
-        let is_clear = self.clear_superseded(&topics).await;
-        let (node, to_serve) = (self.clone(), Arc::clone(&topics));
-        let serve = move || node.serve_all(&to_serve, before.as_deref());
+        let all_removed = self.remove_superseded_replicas(&topics).await;
+        let (node, to_open) = (self.clone(), Arc::clone(&topics));
+        let open = move || node.open_assigned_replicas(&to_open, before.as_deref());
         // Opening files blocks.
-        match self.inner.deps.tasks.run_blocking(serve).await {
+        match self.inner.deps.tasks.run_blocking(open).await {
             Ok(is_complete) => last.complete_at = is_complete.then_some(taken_out),
             Err(_) => {
                 tracing::error!("reconciling replicas failed; please report this bug");
                 last.metadata = None;
             }
         }
-        last.is_unfinished = false;
-        let mut to_delete = self.removed_here(&metadata, &topics, last);
+        last.has_pending_deletions = false;
+        let mut to_delete = self.removed_local_replicas(&metadata, &topics, last);
         if has_deletions {
-            to_delete.extend(self.deleted_here(&metadata, last));
+            to_delete.extend(self.local_groups_of_deleted_topics(&metadata, last));
         }
         for group in to_delete {
             tracing::info!(group, "deleting the data of a deleted topic or a removed replica");
@@ -105,21 +105,21 @@ impl Node {
             self.inner.replicas.clear_out_of_service(group);
             if let Err(error) = self.engine().remove(group).await {
                 tracing::warn!(group, %error, "cannot remove data; retrying at the next metadata change");
-                last.is_unfinished = true;
+                last.has_pending_deletions = true;
             }
             self.inner.replicas.clear_out_of_service(group);
             // The removal raised `taken_out`. It was intended, so it must not trigger a full pass.
             last.complete_at = last.complete_at.map(|taken_out| taken_out + 1);
         }
-        if !last.is_unfinished {
-            self.inner.replicas.note_clean(metadata.applied_index);
+        if !last.has_pending_deletions {
+            self.inner.replicas.set_clean_index(metadata.applied_index);
         }
-        is_clear && last.set_aside_at == Some(metadata.id_floor)
+        all_removed && last.set_aside_at == Some(metadata.id_floor)
     }
 
     /// Puts this node's replicas of `topics` into service, and returns whether all of them are.
     /// `before` is the previous pass's metadata. Blocks.
-    fn serve_all(&self, topics: &[Arc<TopicView>], before: Option<&Metadata>) -> bool {
+    fn open_assigned_replicas(&self, topics: &[Arc<TopicView>], before: Option<&Metadata>) -> bool {
         let mut missing = Vec::new();
         for topic in topics {
             let earlier = before.and_then(|before| before.topics.get(&topic.name));
@@ -131,7 +131,7 @@ impl Node {
                 }
                 // Skip the common case: in service and unchanged.
                 if !is_same || self.engine().get(partition.group).is_none() {
-                    missing.extend(self.serve(topic, number, partition, &settings));
+                    missing.extend(self.open_assigned_replica(topic, number, partition, &settings));
                 }
             }
         }
@@ -144,14 +144,16 @@ impl Node {
         topics.iter().flat_map(|topic| &topic.partitions).all(|partition| {
             let Some(assigned) = partition.assigned_to(self.id()) else { return true };
             // A superseded replica does not count.
-            self.engine().get(partition.group).is_some_and(|it| it.replica_id() >= assigned)
+            self.engine()
+                .get(partition.group)
+                .is_some_and(|replica| replica.replica_id() >= assigned)
                 || self.inner.fences.is_retired(partition.group, assigned)
         })
     }
 
     /// Moves aside local replicas that newer ones supersede. Returns whether none is left.
-    async fn clear_superseded(&self, topics: &[Arc<TopicView>]) -> bool {
-        let mut is_clear = true;
+    async fn remove_superseded_replicas(&self, topics: &[Arc<TopicView>]) -> bool {
+        let mut all_removed = true;
         // Only a partition that has been reassigned can have a superseded replica.
         let partitions = topics.iter().flat_map(|topic| &topic.partitions);
         for partition in partitions.filter(|partition| partition.joined_from != 0) {
@@ -161,18 +163,18 @@ impl Node {
                 continue;
             }
             let engine = self.engine().clone();
-            if self.off_thread(move || engine.is_superseded(group, assigned)).await {
-                is_clear &= self.clear(partition).await;
+            if self.run_blocking(move || engine.is_superseded(group, assigned)).await {
+                all_removed &= self.remove_superseded_replica(partition).await;
             } else if self.engine().get(group).is_none() && self.engine().lacks_directory(group) {
                 // The directory is gone, so the old replica's failure does not apply to the new
                 // one.
                 self.inner.replicas.clear_out_of_service(group);
             }
         }
-        is_clear
+        all_removed
     }
 
-    async fn clear(&self, partition: &PartitionView) -> bool {
+    async fn remove_superseded_replica(&self, partition: &PartitionView) -> bool {
         let group = partition.group;
         while self.inner.replicas.is_repairing(group) {
             tokio::time::sleep(REPAIR_POLL_INTERVAL).await;
@@ -180,10 +182,10 @@ impl Node {
         // The directory may hold the assigned replica by now.
         let Some(assigned) = partition.assigned_to(self.id()) else { return true };
         let engine = self.engine().clone();
-        if !self.off_thread(move || engine.is_superseded(group, assigned)).await {
+        if !self.run_blocking(move || engine.is_superseded(group, assigned)).await {
             return true;
         }
-        if self.holds_fenced(group) {
+        if self.has_fenced_replica(group) {
             // A fenced replica must not be deleted. The next pass sets it aside.
             return false;
         }
@@ -216,7 +218,7 @@ impl Node {
 
     /// Opens and configures a partition's local replica. Returns the replica to create if it is
     /// missing.
-    fn serve(
+    fn open_assigned_replica(
         &self,
         topic: &TopicView,
         number: u32,
@@ -280,7 +282,7 @@ impl Node {
 
     /// Puts a replica back into service.
     pub(super) fn reopen(&self, group: GroupId) -> Result<(), ReplicaError> {
-        let opened = self.open_again(group);
+        let opened = self.open_or_create(group);
         // Failed attempts can be frequent, and change nothing that needs reconciling.
         if opened.is_ok() {
             self.inner.replicas.reopened.notify_one();
@@ -288,7 +290,7 @@ impl Node {
         opened
     }
 
-    fn open_again(&self, group: GroupId) -> Result<(), ReplicaError> {
+    fn open_or_create(&self, group: GroupId) -> Result<(), ReplicaError> {
         if group == METADATA_GROUP {
             return self.open_metadata();
         }
@@ -309,13 +311,13 @@ impl Node {
     pub(super) fn open_all(&self) -> Result<(), highwater_storage::StorageError> {
         let groups = self.engine().groups_on_disk()?;
         open_files::check(groups.len());
-        let settled = self.engine().settle()?;
+        let synced_tree = self.engine().sync_replica_dirs()?;
         for group in groups {
             if group == METADATA_GROUP {
                 continue;
             }
             // The real settings arrive with the metadata. The defaults delete nothing.
-            match self.engine().open_settled(group, PartitionSettings::default(), &settled) {
+            match self.engine().open_synced(group, PartitionSettings::default(), &synced_tree) {
                 Ok(_) => {}
                 Err(error) => self.inner.replicas.mark_failed(group, &error),
             }
@@ -324,9 +326,13 @@ impl Node {
     }
 
     /// Returns the groups that have local data and whose topics were deleted.
-    fn deleted_here(&self, metadata: &Metadata, last: &mut LastPass) -> Vec<GroupId> {
+    fn local_groups_of_deleted_topics(
+        &self,
+        metadata: &Metadata,
+        last: &mut LastPass,
+    ) -> Vec<GroupId> {
         let on_disk = self.engine().groups_on_disk();
-        last.is_unfinished |= on_disk.is_err();
+        last.has_pending_deletions |= on_disk.is_err();
         let on_disk = on_disk.unwrap_or_default();
         let unknown_groups = on_disk
             .into_iter()
@@ -337,7 +343,7 @@ impl Node {
                 // acknowledged anything.
                 Ok(topic_id) => may_delete(metadata, None, topic_id.as_deref(), None),
                 Err(_) => {
-                    last.is_unfinished = true;
+                    last.has_pending_deletions = true;
                     false
                 }
             })
@@ -345,14 +351,14 @@ impl Node {
     }
 
     /// Returns the groups of `topics` whose local replica was removed by a committed change.
-    fn removed_here(
+    fn removed_local_replicas(
         &self,
         metadata: &Metadata,
         topics: &[Arc<TopicView>],
         last: &mut LastPass,
     ) -> Vec<GroupId> {
         let partitions = topics.iter().flat_map(|topic| &topic.partitions);
-        let touched = partitions.filter(|partition| !partition.removed.is_empty());
+        let with_removals = partitions.filter(|partition| !partition.removed.is_empty());
         let is_removed =
             |partition: &&PartitionView| match self.engine().replica_of(partition.group) {
                 Ok(here) => may_delete(metadata, Some(partition), None, here),
@@ -362,9 +368,9 @@ impl Node {
                     false
                 }
             };
-        let removed = touched.filter(is_removed).map(|partition| partition.group);
+        let removed = with_removals.filter(is_removed).map(|partition| partition.group);
         // Keep fenced replicas: they may hold acknowledged events that the recovery discarded.
-        removed.filter(|group| !self.holds_fenced(*group)).collect()
+        removed.filter(|group| !self.has_fenced_replica(*group)).collect()
     }
 }
 
@@ -413,11 +419,11 @@ mod tests {
         let mut now = Metadata::clone(&before);
         now.topics.config_mut("altered").unwrap().insert("retention.ms".into(), "1".into());
         now.topics.insert(topic("new", 3));
-        let visited = |complete_at, is_unfinished| {
+        let visited = |complete_at, has_pending_deletions| {
             let last = LastPass {
                 metadata: Some(Arc::clone(&before)),
                 complete_at,
-                is_unfinished,
+                has_pending_deletions,
                 set_aside_at: None,
             };
             let topics = last.topics_to_reconcile(&now, 5);
@@ -443,7 +449,7 @@ mod tests {
             last.has_deletions(&deleted(&["b"])),
             "one tombstone expired and another was added"
         );
-        assert!(LastPass { is_unfinished: true, ..last }.has_deletions(&deleted(&["a"])));
+        assert!(LastPass { has_pending_deletions: true, ..last }.has_deletions(&deleted(&["a"])));
     }
 
     #[test]
@@ -455,12 +461,12 @@ mod tests {
         assert!(may_delete(None, Some("gone"), None));
         assert!(!may_delete(None, Some("unknown"), None));
         assert!(!may_delete(None, None, Some(7)));
-        let there = PartitionView { removed: vec![7], ..PartitionView::default() };
-        assert!(may_delete(Some(&there), None, Some(7)));
+        let partition = PartitionView { removed: vec![7], ..PartitionView::default() };
+        assert!(may_delete(Some(&partition), None, Some(7)));
         assert!(
-            !may_delete(Some(&there), Some("gone"), Some(8)),
+            !may_delete(Some(&partition), Some("gone"), Some(8)),
             "it is a member, or was never one"
         );
-        assert!(!may_delete(Some(&there), None, None));
+        assert!(!may_delete(Some(&partition), None, None));
     }
 }

@@ -14,7 +14,7 @@ use highwater_proto::internal::{Fence, GetCopiesRequest, ReassignPartition, Reco
 use highwater_proto::v1;
 
 use super::commands::command;
-use super::majority::list;
+use super::majority::format_list;
 use super::node::Node;
 use super::out_of_service::OutOfService;
 use super::view::PartitionView;
@@ -42,7 +42,7 @@ impl Node {
         partition: u32,
         from: NodeId,
     ) -> Result<v1::RecoverResponse, BrokerError> {
-        let lost = self.find_lost(topic, partition)?;
+        let lost = self.resolve_lost_group(topic, partition)?;
         let found = self.find_copies(&lost).await;
         if from == 0 {
             return Ok(found);
@@ -50,7 +50,9 @@ impl Node {
         let chosen =
             found.copies.iter().find(|copy| copy.node_id == from && copy.damage.is_empty());
         let Some(chosen) = chosen else {
-            return Err(refuse(format!("node {from} has no readable copy of the group's log")));
+            return Err(recovery_error(format!(
+                "node {from} has no readable copy of the group's log"
+            )));
         };
         self.check_is_lost(&lost, &found.copies).await?;
         let replica_id = match &lost.partition {
@@ -83,7 +85,7 @@ impl Node {
         Ok(found)
     }
 
-    fn find_lost(&self, topic: &str, partition: u32) -> Result<LostGroup, BrokerError> {
+    fn resolve_lost_group(&self, topic: &str, partition: u32) -> Result<LostGroup, BrokerError> {
         if topic.is_empty() {
             let holders = self.other_nodes().into_keys().chain([self.id()]).collect();
             return Ok(LostGroup { group: METADATA_GROUP, holders, partition: None });
@@ -140,7 +142,7 @@ impl Node {
     /// Handles `NodeService.GetCopies`: lists this node's copies of a Raft group's log.
     pub async fn copies_here(&self, group: GroupId) -> Vec<v1::ReplicaCopy> {
         let engine = self.engine().clone();
-        let copies = self.off_thread(move || engine.copies(group)).await;
+        let copies = self.run_blocking(move || engine.copies(group)).await;
         let copies = copies.unwrap_or_else(|error| {
             tracing::warn!(group, %error, "cannot list the copies of a replica");
             Vec::new()
@@ -167,14 +169,14 @@ impl Node {
         copies: &[v1::ReplicaCopy],
     ) -> Result<(), BrokerError> {
         if self.check_quorum_without(lost.group, &[]).await.is_ok() {
-            return Err(refuse(
+            return Err(recovery_error(
                 "the group has a leader and a majority of its replicas: nothing is lost".into(),
             ));
         }
-        let (voters, given_up): (Vec<NodeId>, _) = match &lost.partition {
+        let (voters, lost_nodes): (Vec<NodeId>, _) = match &lost.partition {
             Some(partition) => (
                 partition.replicas.iter().map(|(_, node)| *node).collect(),
-                self.given_up_on(partition),
+                self.nodes_with_lost_replicas(partition),
             ),
             None => {
                 let metadata = self.metadata();
@@ -183,7 +185,7 @@ impl Node {
         };
         // Ignore empty copies, which were just created, and fenced ones from before a recovery.
         let recovered_at = self.inner.fences.get(lost.group).leader_epoch;
-        let holds = |node: &NodeId| {
+        let has_valid_copy = |node: &NodeId| {
             copies.iter().any(|copy| {
                 copy.node_id == *node
                     && copy.last_index > 0
@@ -192,12 +194,12 @@ impl Node {
                     && !copy.is_set_aside
             })
         };
-        let is_usable = |node: &NodeId| holds(node) && !given_up.contains(node);
+        let is_usable = |node: &NodeId| has_valid_copy(node) && !lost_nodes.contains(node);
         let usable: Vec<NodeId> = voters.iter().copied().filter(is_usable).collect();
         if usable.len() > voters.len() / 2 {
-            return Err(refuse(format!(
+            return Err(recovery_error(format!(
                 "a majority of the group's replicas is available (on node {}) and will elect a leader; 'cluster health' shows what it is waiting for",
-                list(&usable)
+                format_list(&usable)
             )));
         }
         Ok(())
@@ -213,8 +215,8 @@ impl Node {
     ) -> Result<ReplicaId, BrokerError> {
         let group = partition.group;
         let metadata = self.metadata();
-        let alive = self.placeable(&metadata).alive;
-        let holders = partition.destined().chain(alive.iter().copied());
+        let alive = self.eligible_nodes(&metadata).alive;
+        let holders = partition.target_nodes().chain(alive.iter().copied());
         let mut nodes = vec![from];
         for node in holders.filter(|node| alive.contains(node)) {
             if nodes.len() < partition.replicas.len().max(1) && !nodes.contains(&node) {
@@ -260,7 +262,7 @@ impl Node {
             _ => request.replica_id,
         };
         if self.inner.fences.is_fenced(group, first_replica_id) {
-            return Err(refuse("a later recovery of the partition has begun".into()));
+            return Err(recovery_error("a later recovery of the partition has begun".into()));
         }
         let fence = Fence { group_id: group, first_replica_id, leader_epoch: request.leader_epoch };
         // Lock out the reconciler and repairs.
@@ -271,7 +273,7 @@ impl Node {
         let quarantine = Quarantine { why, is_damage: false };
         let out = OutOfService { quarantine, lacks_room: false, repair: String::new() };
         self.inner.replicas.mark_out_of_service(group, out);
-        let outcome = self.continue_alone(fence).await;
+        let outcome = self.become_sole_member(fence).await;
         self.inner.replicas.clear_out_of_service(group);
         self.inner.replicas.end_repair(group);
         outcome.map_err(|error| BrokerError::Internal(error.to_string()))?;
@@ -284,15 +286,15 @@ impl Node {
     /// Makes the local copy the group's only member. The fence is persisted first, so a crash
     /// between the two steps leaves no leader, and the command can be repeated. The reverse order
     /// could leave two leaders.
-    async fn continue_alone(&self, fence: Fence) -> Result<(), ReplicaError> {
+    async fn become_sole_member(&self, fence: Fence) -> Result<(), ReplicaError> {
         let Fence { group_id, first_replica_id, leader_epoch } = fence;
         self.raise_fence(fence).await?;
         self.engine().recover_as_sole_member(group_id, first_replica_id, leader_epoch).await?;
         let node = self.clone();
-        self.off_thread(move || node.reopen(group_id)).await
+        self.run_blocking(move || node.reopen(group_id)).await
     }
 }
 
-fn refuse(why: String) -> BrokerError {
+fn recovery_error(why: String) -> BrokerError {
     BrokerError::InvalidArgument { field: "from_node_id".into(), why }
 }

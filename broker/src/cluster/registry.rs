@@ -107,7 +107,7 @@ impl Registry {
     }
 
     /// Removes an instance, unless it has since been granted another lease.
-    pub(super) fn end(&mut self, ended: &EndedLease) {
+    pub(super) fn remove_lease(&mut self, ended: &EndedLease) {
         let Some(service) = self.services.get_mut(&ended.service) else { return };
         let Some(lease) = service.get(&ended.id) else { return };
         if ended.granted_index != 0 && ended.granted_index != lease.granted_index {
@@ -146,8 +146,10 @@ impl Registry {
 }
 
 /// Validates an instance and fills in the default lease duration.
-pub(super) fn checked(mut instance: ServiceInstance) -> Result<ServiceInstance, BrokerError> {
-    check_key(&instance.service, &instance.id)?;
+pub(super) fn validate_instance(
+    mut instance: ServiceInstance,
+) -> Result<ServiceInstance, BrokerError> {
+    check_instance_key(&instance.service, &instance.id)?;
     check_text("address", &instance.address, ADDRESS_BYTES_MAX)?;
     if instance.attributes.len() > ATTRIBUTES_MAX {
         let why =
@@ -180,7 +182,7 @@ pub(crate) fn check_service_name(name: &str) -> Result<(), BrokerError> {
 }
 
 /// Validates a service name and an instance id.
-pub(super) fn check_key(service: &str, id: &str) -> Result<(), BrokerError> {
+pub(super) fn check_instance_key(service: &str, id: &str) -> Result<(), BrokerError> {
     check_service_name(service)?;
     check_name("id", id, ID_BYTES_MAX)
 }
@@ -193,7 +195,7 @@ fn check_name(field: &str, name: &str, bytes_max: usize) -> Result<(), BrokerErr
         return invalid(field, too_long(name, bytes_max));
     }
     if !name.bytes().all(names::is_legal) {
-        return invalid(field, format!("'{name}': {}", names::LEGAL));
+        return invalid(field, format!("'{name}': {}", names::ILLEGAL_CHARACTER_MESSAGE));
     }
     Ok(())
 }

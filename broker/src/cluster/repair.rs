@@ -16,7 +16,7 @@ use highwater_storage::{EntryMeta, Origin, Repair, StoredEntry};
 use tokio::sync::Semaphore;
 
 pub(super) use self::plan::RepairError;
-use self::plan::{Action, Facts, FetchFailure, plan};
+use self::plan::{Action, FetchFailure, PlanInput, plan};
 use super::node::Node;
 use super::out_of_service::OutOfService;
 use super::{GroupId, METADATA_GROUP, NodeId};
@@ -38,35 +38,35 @@ impl Node {
     /// Repairs corrupt replicas, a few at a time, until the node stops.
     pub(super) async fn repair_loop(self) {
         let slots = Semaphore::new(REPAIRS_MAX);
-        let mut taken = BTreeSet::new();
+        let mut in_progress = BTreeSet::new();
         let mut repairs = FuturesUnordered::new();
         loop {
             tokio::select! {
                 () = self.inner.cancel.cancelled() => return,
                 () = tokio::time::sleep(POLL_INTERVAL) => {
                     let (out, damaged) = (self.inner.replicas.out_of_service(), self.inner.replicas.damaged());
-                    for action in plan(&Facts { out: &out, damaged: &damaged, taken: &taken }) {
+                    for action in plan(&PlanInput { out: &out, damaged: &damaged, in_progress: &in_progress }) {
                         match action {
-                            Action::Release(group) => drop(taken.remove(&group)),
+                            Action::Release(group) => drop(in_progress.remove(&group)),
                             Action::Repair(group) => {
-                                taken.insert(group);
+                                in_progress.insert(group);
                                 repairs.push(self.repair_until_done(group, &slots));
                             }
-                            Action::Reopen(group) => self.open_if_there_is_room(group).await,
+                            Action::Reopen(group) => self.reopen_after_disk_full(group).await,
                         }
                     }
                 }
                 Some(group) = repairs.next() => {
-                    taken.remove(&group);
+                    in_progress.remove(&group);
                 }
             }
         }
     }
 
     /// Retries opening a replica that failed because the disk was full.
-    async fn open_if_there_is_room(&self, group: GroupId) {
+    async fn reopen_after_disk_full(&self, group: GroupId) {
         let node = self.clone();
-        match self.off_thread(move || node.reopen(group)).await {
+        match self.run_blocking(move || node.reopen(group)).await {
             Ok(()) => {
                 tracing::info!(group, "disk space is available again: the replica is in service");
                 self.inner.replicas.clear_out_of_service(group);
@@ -83,7 +83,7 @@ impl Node {
             return newer.is_some_and(|new| self.engine().is_superseded(group, new.replica));
         }
         let metadata = self.metadata();
-        if self.holds_fenced(group) || self.holds_orphan(&metadata, group) {
+        if self.has_fenced_replica(group) || self.has_orphaned_replica(&metadata, group) {
             return true;
         }
         let Some(partition) = metadata.topics.partition(group) else { return false };
@@ -104,7 +104,7 @@ impl Node {
             self.inner.replicas.end_repair(group);
             match outcome {
                 Ok(()) => return group,
-                Err(RepairError::Transient(why)) => self.wait_for_others(group, &why).await,
+                Err(RepairError::Transient(why)) => self.back_off(group, &why).await,
                 Err(RepairError::Permanent(why)) => {
                     tracing::error!(group, %why, "the replica cannot be repaired");
                     self.inner.deps.metrics.repaired(false, 0);
@@ -119,20 +119,20 @@ impl Node {
     async fn wait_until_replaced(&self, group: GroupId, why: &str) {
         while self.inner.replicas.is_out_of_service(group) {
             let replaced = match group {
-                METADATA_GROUP => self.replace_metadata_here().await,
-                _ => self.replace_here(group).await,
+                METADATA_GROUP => self.replace_local_metadata_replica().await,
+                _ => self.replace_local_replica(group).await,
             };
             let next = match replaced {
                 Ok(()) => "a new replica will replace it".to_owned(),
-                Err(waits_for) => waits_for,
+                Err(blocker) => blocker,
             };
-            self.inner.replicas.note_repair(group, format!("not possible: {why}; {next}"));
+            self.inner.replicas.set_repair_status(group, format!("not possible: {why}; {next}"));
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }
 
-    async fn wait_for_others(&self, group: GroupId, why: &str) {
-        self.inner.replicas.note_repair(group, format!("waiting: {why}"));
+    async fn back_off(&self, group: GroupId, why: &str) {
+        self.inner.replicas.set_repair_status(group, format!("waiting: {why}"));
         tokio::time::sleep(RETRY_BACKOFF).await;
     }
 
@@ -147,16 +147,16 @@ impl Node {
         if let Some(quarantine) = self.engine().get(group).and_then(|h| h.quarantined()) {
             let out = OutOfService { quarantine, lacks_room: false, repair: String::new() };
             self.inner.replicas.mark_out_of_service(group, out);
-            self.engine().take_out(group).await;
+            self.engine().take_out_of_service(group).await;
         }
         let Ok(_slot) = slots.acquire().await else { return Ok(()) };
         if !self.inner.replicas.is_out_of_service(group) {
             return Ok(());
         }
-        self.inner.replicas.note_repair(group, "scanning for damage".into());
+        self.inner.replicas.set_repair_status(group, "scanning for damage".into());
         let engine = self.engine().clone();
-        let started = self.off_thread(move || engine.begin_repair(group)).await;
-        let mut repair = started.map_err(|error| plan::after_failed_start(&error))?;
+        let started = self.run_blocking(move || engine.begin_repair(group)).await;
+        let mut repair = started.map_err(|error| plan::classify_scan_failure(&error))?;
         let mut entries = 0;
         while repair.gap().is_some() {
             // The topic may also have been deleted meanwhile.
@@ -164,11 +164,11 @@ impl Node {
                 return Ok(());
             }
             let filled;
-            (repair, filled) = self.fill(group, repair).await;
+            (repair, filled) = self.fill_gap(group, repair).await;
             match filled {
                 Ok(count) => entries += count,
-                Err(RepairError::Transient(why)) => self.wait_for_others(group, &why).await,
-                Err(stuck) => return Err(stuck),
+                Err(RepairError::Transient(why)) => self.back_off(group, &why).await,
+                Err(error) => return Err(error),
             }
         }
         let segments = repair.segments_repaired();
@@ -177,9 +177,9 @@ impl Node {
             return Ok(());
         }
         let node = self.clone();
-        if let Err(error) = self.off_thread(move || node.reopen(group)).await {
+        if let Err(error) = self.run_blocking(move || node.reopen(group)).await {
             self.inner.replicas.mark_failed(group, &error);
-            return plan::after_failed_reopening(&error);
+            return plan::classify_reopen_failure(&error);
         }
         self.inner.replicas.clear_out_of_service(group);
         self.inner.deps.metrics.repaired(true, entries);
@@ -194,19 +194,24 @@ impl Node {
 
     /// Fills as much of the gap as possible from the first replica with matching entries. Returns
     /// the number of entries fetched.
-    async fn fill(&self, group: GroupId, mut repair: Repair) -> (Repair, Result<u64, RepairError>) {
-        let addresses = match self.holders(group) {
+    async fn fill_gap(
+        &self,
+        group: GroupId,
+        mut repair: Repair,
+    ) -> (Repair, Result<u64, RepairError>) {
+        let addresses = match self.replica_sources(group) {
             Ok(addresses) => addresses,
-            Err(stuck) => return (repair, Err(stuck)),
+            Err(error) => return (repair, Err(error)),
         };
-        let mut misses = Vec::new();
+        let mut failures = Vec::new();
         for (node, address) in addresses {
             // Read the gap again: after rejected entries it may start at an earlier index.
             let Some(gap) = repair.gap() else { break };
             let (first, last) = (gap.first_index, gap.end_index - 1);
-            self.inner
-                .replicas
-                .note_repair(group, format!("fetching entries {first} to {last} from node {node}"));
+            self.inner.replicas.set_repair_status(
+                group,
+                format!("fetching entries {first} to {last} from node {node}"),
+            );
             let request = FetchEntriesRequest {
                 group_id: group,
                 first_index: gap.first_index,
@@ -215,22 +220,23 @@ impl Node {
             let response = match self.inner.deps.calls.fetch_entries(&address, request).await {
                 Ok(response) => response,
                 Err(error) => {
-                    misses.push((node, FetchFailure::RequestFailed(error.to_string())));
+                    failures.push((node, FetchFailure::RequestFailed(error.to_string())));
                     continue;
                 }
             };
             if response.first_index > first {
-                misses.push((node, FetchFailure::Dropped { first_index: response.first_index }));
+                failures.push((node, FetchFailure::Dropped { first_index: response.first_index }));
                 continue;
             }
             let count = response.entries.len() as u64;
-            let supplying = self.off_thread(move || {
+            let supplying = self.run_blocking(move || {
                 let origin = Origin {
                     last_term: response.last_term,
                     end_term: response.end_term,
                     committed: response.committed_index,
                 };
-                let entries: Vec<StoredEntry> = response.entries.into_iter().map(stored).collect();
+                let entries: Vec<StoredEntry> =
+                    response.entries.into_iter().map(to_stored_entry).collect();
                 let outcome = repair.supply(&entries, origin);
                 (repair, outcome)
             });
@@ -238,16 +244,16 @@ impl Node {
             (repair, outcome) = supplying.await;
             match outcome {
                 Ok(()) if count > 0 => return (repair, Ok(count)),
-                Ok(()) => misses.push((node, FetchFailure::Behind)),
+                Ok(()) => failures.push((node, FetchFailure::Behind)),
                 // Another replica may have the right ones.
-                Err(error) => misses.push((node, FetchFailure::Rejected(error.to_string()))),
+                Err(error) => failures.push((node, FetchFailure::Rejected(error.to_string()))),
             }
         }
-        (repair, Err(plan::after_misses(&misses)))
+        (repair, Err(plan::classify_fetch_failures(&failures)))
     }
 
     /// Returns the other nodes that hold a replica of a group, with their addresses.
-    fn holders(&self, group: GroupId) -> Result<Vec<(NodeId, String)>, RepairError> {
+    fn replica_sources(&self, group: GroupId) -> Result<Vec<(NodeId, String)>, RepairError> {
         let nodes = self.engine().nodes_of(group);
         let nodes = nodes.map_err(|error| RepairError::Permanent(error.to_string()))?;
         plan::repair_sources(self.id(), &nodes, self.other_nodes())
@@ -262,7 +268,7 @@ impl Node {
         nodes.into_iter().map(|(id, node)| (id, node.internal_address)).collect()
     }
 
-    pub(super) async fn off_thread<T: Send + 'static>(
+    pub(super) async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> T {
@@ -290,7 +296,7 @@ impl Node {
         let (entries, origin) =
             handle.entries(request.first_index, request.end_index, FETCH_BYTES)?;
         Ok(FetchEntriesResponse {
-            entries: entries.into_iter().map(wire).collect(),
+            entries: entries.into_iter().map(to_wire_entry).collect(),
             last_term: origin.last_term,
             end_term: origin.end_term,
             committed_index: origin.committed,
@@ -299,7 +305,7 @@ impl Node {
     }
 }
 
-fn wire(entry: StoredEntry) -> LogEntry {
+fn to_wire_entry(entry: StoredEntry) -> LogEntry {
     LogEntry {
         index: entry.meta.index,
         term: entry.meta.term,
@@ -312,7 +318,7 @@ fn wire(entry: StoredEntry) -> LogEntry {
     }
 }
 
-fn stored(entry: LogEntry) -> StoredEntry {
+fn to_stored_entry(entry: LogEntry) -> StoredEntry {
     StoredEntry {
         meta: EntryMeta {
             index: entry.index,

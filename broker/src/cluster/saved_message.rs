@@ -15,7 +15,7 @@ pub(crate) struct SavedMessage<M> {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     magic: [u8; 8],
-    held: Mutex<Option<M>>,
+    cached: Mutex<Option<M>>,
 }
 
 impl<M: Message + Default + Clone + PartialEq> SavedMessage<M> {
@@ -24,24 +24,24 @@ impl<M: Message + Default + Clone + PartialEq> SavedMessage<M> {
         path: PathBuf,
         magic: [u8; 8],
     ) -> Result<Self, StorageError> {
-        let held = match read_small_file(&*disk, &path, magic, VERSION)? {
+        let cached = match read_small_file(&*disk, &path, magic, VERSION)? {
             None => None,
             Some((_, body)) => Some(M::decode(Bytes::clone(&body)).map_err(|error| {
                 let detail = format!("cannot decode the file's content: {error}");
                 StorageError::Corrupt { path: path.clone(), index: 0, detail }
             })?),
         };
-        Ok(Self { disk, path, magic, held: Mutex::new(held) })
+        Ok(Self { disk, path, magic, cached: Mutex::new(cached) })
     }
 
-    pub(crate) fn held(&self) -> Option<M> {
-        self.held.lock().clone()
+    pub(crate) fn get(&self) -> Option<M> {
+        self.cached.lock().clone()
     }
 
     /// Durably replaces the message.
     pub(crate) fn save(&self, message: M) -> Result<(), StorageError> {
-        let mut held = self.held.lock();
-        if held.as_ref() != Some(&message) {
+        let mut cached = self.cached.lock();
+        if cached.as_ref() != Some(&message) {
             write_small_file(
                 &*self.disk,
                 &self.path,
@@ -49,7 +49,7 @@ impl<M: Message + Default + Clone + PartialEq> SavedMessage<M> {
                 VERSION,
                 &message.encode_to_vec(),
             )?;
-            *held = Some(message);
+            *cached = Some(message);
         }
         Ok(())
     }

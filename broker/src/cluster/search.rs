@@ -66,7 +66,7 @@ impl Node {
         });
         let mut results = join_all(requests).await;
         // A seed may be this node under another name.
-        let own = &self.inner.membership.founder.own.incarnation;
+        let own = &self.inner.membership.bootstrapper.own.incarnation;
         results.retain(|(_, response)| {
             let member = response.as_ref().ok().and_then(|response| response.member.as_ref());
             member.is_none_or(|member| member.incarnation != *own)
@@ -74,7 +74,7 @@ impl Node {
         results
             .iter()
             .filter_map(|(_, response)| response.as_ref().ok())
-            .for_each(|it| self.learn(it));
+            .for_each(|response| self.merge_peer_state(response));
         results
     }
 
@@ -90,7 +90,7 @@ impl Node {
     }
 
     /// Adopts the fences and addresses in a response, if it comes from this cluster.
-    pub(super) fn learn(&self, response: &GetFoundingStateResponse) {
+    pub(super) fn merge_peer_state(&self, response: &GetFoundingStateResponse) {
         if response.cluster_id == self.inner.membership.cluster_id() {
             self.learn_fences(&response.fences);
             self.inner.addresses.merge_reports(response.nodes.clone(), response.metadata_index);
@@ -101,8 +101,9 @@ impl Node {
     /// Records the address that a member reports for itself.
     pub(super) fn record_member_address(&self, member: Option<&FoundingMember>, boot_counter: u64) {
         let metadata = self.metadata();
-        let changed =
-            member.and_then(|it| self.inner.addresses.introduce(&metadata, it, boot_counter));
+        let changed = member.and_then(|member| {
+            self.inner.addresses.record_self_report(&metadata, member, boot_counter)
+        });
         if let Some((node, address)) = changed {
             tracing::info!(node, address, "a node's address changed");
         }
@@ -111,7 +112,7 @@ impl Node {
     /// Describes the nodes that a search failed to reach; empty if there are none.
     fn describe_unreachable(&self, results: &[SearchResult]) -> String {
         let own = self.inner.membership.cluster_id();
-        let silent = results.iter().filter_map(|(address, response)| match response {
+        let problems = results.iter().filter_map(|(address, response)| match response {
             Ok(response) if response.cluster_id == own => None,
             Ok(response) if response.cluster_id.is_empty() => {
                 Some(format!("the node at {address} belongs to no cluster"))
@@ -121,18 +122,18 @@ impl Node {
             }
             Err(error) => Some(error.to_string()),
         });
-        let silent: Vec<String> = silent.collect();
-        match silent.is_empty() {
+        let problems: Vec<String> = problems.collect();
+        match problems.is_empty() {
             true => String::new(),
             false => format!(
                 "{}. If the other nodes have new addresses, list a running one in --seeds",
-                silent.join("; ")
+                problems.join("; ")
             ),
         }
     }
 
     /// Returns an error message if this data directory and the seeds belong to different clusters.
-    pub(super) fn foreign_directory(&self, results: &[SearchResult]) -> Option<String> {
+    pub(super) fn foreign_directory_error(&self, results: &[SearchResult]) -> Option<String> {
         let own = self.inner.membership.cluster_id();
         let responses =
             || results.iter().filter_map(|(at, response)| Some((at, response.as_ref().ok()?)));

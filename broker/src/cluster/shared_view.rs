@@ -35,7 +35,7 @@ pub(crate) struct SharedView {
     pub(crate) log_history: Arc<LogHistory>,
     pub(crate) leaders: Leaders,
     /// The number of partitions that each node leads.
-    led: LiteMap<NodeId, usize>,
+    leader_counts: LiteMap<NodeId, usize>,
     /// The public form of this view, built on first use.
     copied: OnceLock<Arc<ClusterView>>,
 }
@@ -55,15 +55,15 @@ impl SharedView {
             access: Arc::clone(&metadata.access),
             log_history: Arc::clone(&metadata.log_history),
             leaders,
-            led: self.led.clone(),
+            leader_counts: self.leader_counts.clone(),
             copied: OnceLock::new(),
         };
         for group in self.groups_that_differ(&next) {
             if let Some(node) = self.partition_leader(group) {
-                *next.led.entry(node).or_default() -= 1;
+                *next.leader_counts.entry(node).or_default() -= 1;
             }
             if let Some(node) = next.partition_leader(group) {
-                *next.led.entry(node).or_default() += 1;
+                *next.leader_counts.entry(node).or_default() += 1;
             }
         }
         next
@@ -71,7 +71,7 @@ impl SharedView {
 
     /// Returns how many partitions a node leads.
     pub(crate) fn led_by(&self, node: NodeId) -> usize {
-        self.led.get(&node).copied().unwrap_or(0)
+        self.leader_counts.get(&node).copied().unwrap_or(0)
     }
 
     /// Returns a copy in ordinary maps. The first call takes time linear in the number of
@@ -84,7 +84,11 @@ impl SharedView {
             metadata_index: self.metadata_index,
             nodes: self.nodes.values().map(|node| (node.id, node.clone())).collect(),
             removed_nodes: self.removed_nodes.clone(),
-            topics: self.topics.values().map(|it| (it.name.clone(), Arc::clone(it))).collect(),
+            topics: self
+                .topics
+                .values()
+                .map(|topic| (topic.name.clone(), Arc::clone(topic)))
+                .collect(),
             registry: Arc::clone(&self.registry),
             leaders: self.leaders.iter().copied().collect(),
         };
@@ -114,7 +118,11 @@ fn node_view(node: &NodeImage) -> NodeView {
     NodeView {
         id: node.id,
         internal_address: node.internal_address.clone(),
-        listeners: node.listeners.iter().map(|it| (it.name.clone(), it.address.clone())).collect(),
+        listeners: node
+            .listeners
+            .iter()
+            .map(|listener| (listener.name.clone(), listener.address.clone()))
+            .collect(),
         version: node.version.clone(),
         rack: node.rack.clone(),
         is_draining: node.is_draining,
@@ -160,8 +168,8 @@ mod tests {
                 let partitions = || copy.topics.values().flat_map(|topic| &topic.partitions);
                 prop_assert!(partitions().eq(metadata.topics.partitions()));
                 for node in 1..=3 {
-                    let led = partitions().filter_map(|it| copy.leaders.get(&it.group));
-                    prop_assert_eq!(view.led_by(node), led.filter(|(by, _)| *by == node).count());
+                    let leader_counts = partitions().filter_map(|partition| copy.leaders.get(&partition.group));
+                    prop_assert_eq!(view.led_by(node), leader_counts.filter(|(by, _)| *by == node).count());
                 }
             }
         }

@@ -59,7 +59,7 @@ impl Assignment {
     fn progress(
         &self,
         leader_report: Option<&GroupMembers>,
-        silent: &[NodeId],
+        unresponsive: &[NodeId],
         is_alive: impl Fn(NodeId) -> bool,
     ) -> Progress {
         if self.voters.len() == 1 {
@@ -70,7 +70,7 @@ impl Assignment {
             let is_done = member.map_or(!self.is_moving, |member| member.is_complete);
             return if is_done { Progress::Done } else { Progress::Behind };
         }
-        if self.voters.iter().any(|node| silent.contains(node)) {
+        if self.voters.iter().any(|node| unresponsive.contains(node)) {
             return Progress::Behind;
         }
         let alive = self.voters.iter().filter(|node| is_alive(**node)).count();
@@ -96,7 +96,7 @@ impl Node {
         let partitions = metadata.topics.partitions().map(|partition| partition.group);
         let is_shared = |raft_group: &GroupId| {
             Assignment::find(&metadata, *raft_group, self.id())
-                .is_some_and(|it| it.voters.len() > 1)
+                .is_some_and(|assignment| assignment.voters.len() > 1)
         };
         // Each group with the time since which it has had no leader.
         let mut pending: BTreeMap<GroupId, Option<Duration>> = partitions
@@ -132,10 +132,12 @@ impl Node {
             // health` reports it.
             let assignment = Assignment::find(&metadata, *raft_group, self.id())
                 .filter(|_| !self.inner.replicas.is_out_of_service(*raft_group))
-                .filter(|it| !self.inner.fences.is_retired(*raft_group, it.replica));
+                .filter(|assignment| {
+                    !self.inner.fences.is_retired(*raft_group, assignment.replica)
+                });
             let Some(assignment) = assignment else { return false };
             let report = reports.groups.get(raft_group);
-            match assignment.progress(report, &reports.silent, |node| self.is_alive(node)) {
+            match assignment.progress(report, &reports.unresponsive, |node| self.is_alive(node)) {
                 Progress::Done => return false,
                 Progress::Behind => {
                     *leaderless_since = None;

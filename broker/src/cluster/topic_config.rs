@@ -36,8 +36,8 @@ enum Kind {
     Limit { max: i64 },
     /// A positive integer, or -1 for no limit.
     NumberOrUnlimited,
-    /// One of a fixed set of words. Those in `later` are recognized but not supported yet.
-    Word { accepted: &'static [&'static str], later: &'static [&'static str] },
+    /// One of a fixed set of words. Those in `unsupported` are recognized but not supported yet.
+    Word { accepted: &'static [&'static str], unsupported: &'static [&'static str] },
 }
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
@@ -52,7 +52,7 @@ pub const TOPIC_KEYS: &[TopicKey] = &[
         default_value: "delete",
         bounds: "delete, compact or compact,delete (whether it is compacted is fixed when the topic is created)",
         description: "What happens to old records: delete drops whole segments by age and size, compact keeps the last record of each key.",
-        kind: Kind::Word { accepted: &[DELETE, COMPACT, COMPACT_DELETE], later: &[] },
+        kind: Kind::Word { accepted: &[DELETE, COMPACT, COMPACT_DELETE], unsupported: &[] },
     },
     TopicKey {
         name: "compression.type",
@@ -61,7 +61,7 @@ pub const TOPIC_KEYS: &[TopicKey] = &[
         description: "Codec that batches are stored with; producer keeps the publisher's.",
         kind: Kind::Word {
             accepted: &["producer", "none", "gzip", "snappy", "lz4", "zstd"],
-            later: &[],
+            unsupported: &[],
         },
     },
     TopicKey {
@@ -83,7 +83,7 @@ pub const TOPIC_KEYS: &[TopicKey] = &[
         default_value: "CreateTime",
         bounds: "CreateTime (LogAppendTime is not supported yet)",
         description: "Source of a record's timestamp: CreateTime uses the publisher's clock.",
-        kind: Kind::Word { accepted: &["CreateTime"], later: &["LogAppendTime"] },
+        kind: Kind::Word { accepted: &["CreateTime"], unsupported: &["LogAppendTime"] },
     },
     TopicKey {
         name: "min.compaction.lag.ms",
@@ -158,7 +158,7 @@ impl TopicConfig {
             let key = find(name);
             let stored = config.get(name).map(String::as_str);
             match (stored, key) {
-                (Some(text), Some(key)) if key.holds(text) => text,
+                (Some(text), Some(key)) if key.is_stored_form(text) => text,
                 (_, Some(key)) => key.default_value,
                 (_, None) => "",
             }
@@ -183,8 +183,9 @@ impl TopicConfig {
 
 impl TopicKey {
     /// Whether `value` is valid and in its stored form.
-    fn holds(&self, value: &str) -> bool {
-        let number = |min, max| value.parse::<i64>().is_ok_and(|it| (min..=max).contains(&it));
+    fn is_stored_form(&self, value: &str) -> bool {
+        let number =
+            |min, max| value.parse::<i64>().is_ok_and(|number| (min..=max).contains(&number));
         match self.kind {
             Kind::Number { min, max } => number(min, max),
             Kind::Limit { max } => number(1, max),
@@ -202,13 +203,13 @@ impl TopicKey {
                 value.len()
             ));
         }
-        if self.holds(value) {
+        if self.is_stored_form(value) {
             return Ok(value.to_owned());
         }
         let normalized = match self.kind {
-            Kind::Word { accepted, later } => {
+            Kind::Word { accepted, unsupported } => {
                 let word = normalize_word(value);
-                if later.iter().any(|later| normalize_word(later) == word) {
+                if unsupported.iter().any(|unsupported| normalize_word(unsupported) == word) {
                     return Err(format!("'{}' is not supported yet", excerpt(value)));
                 }
                 let known = accepted.iter().find(|known| known.eq_ignore_ascii_case(&word));
@@ -221,7 +222,7 @@ impl TopicKey {
                 self.number(value).map(|number| number.to_string())
             }
         };
-        normalized.filter(|normalized| self.holds(normalized)).ok_or_else(|| {
+        normalized.filter(|normalized| self.is_stored_form(normalized)).ok_or_else(|| {
             let example = Quantity::of(self.name).example();
             format!("'{}' is not valid; expected {}{example}", excerpt(value), self.bounds)
         })
@@ -250,7 +251,7 @@ fn find(name: &str) -> Option<&'static TopicKey> {
 }
 
 /// Looks up a key. The error lists all keys.
-fn known(name: &str) -> Result<&'static TopicKey, BrokerError> {
+fn find_or_error(name: &str) -> Result<&'static TopicKey, BrokerError> {
     find(name).ok_or_else(|| {
         let names: Vec<&str> = TOPIC_KEYS.iter().map(|key| key.name).collect();
         BrokerError::InvalidArgument {
@@ -271,13 +272,13 @@ pub(crate) fn check_and_normalize(
     config: &mut BTreeMap<String, String>,
 ) -> Result<(), BrokerError> {
     for (name, value) in std::mem::take(config) {
-        let refused = |why| BrokerError::InvalidArgument {
+        let rejected = |why| BrokerError::InvalidArgument {
             field: Argument::TopicConfig.with_value(excerpt(&name)),
             why,
         };
         let value = match kafka::find(&name) {
-            Some(key) => key.read(value).map_err(refused)?,
-            None => known(&name)?.read(&value).map_err(refused)?,
+            Some(key) => key.read(value).map_err(rejected)?,
+            None => find_or_error(&name)?.read(&value).map_err(rejected)?,
         };
         config.insert(name, value);
     }
@@ -305,8 +306,8 @@ pub fn check_change(
 
 /// Validates the names of keys to reset to their defaults.
 pub fn check_names(names: &[String]) -> Result<(), BrokerError> {
-    let ours = names.iter().filter(|name| kafka::find(name).is_none());
-    ours.into_iter().try_for_each(|name| known(name).map(|_| ()))
+    let native = names.iter().filter(|name| kafka::find(name).is_none());
+    native.into_iter().try_for_each(|name| find_or_error(name).map(|_| ()))
 }
 
 /// Returns every key that a topic can set, including the Kafka-only ones.
@@ -450,7 +451,7 @@ mod tests {
 
     #[test]
     fn values_accept_units_and_kafka_spellings() {
-        for (name, value, held) in [
+        for (name, value, normalized) in [
             ("retention.ms", "7d", "604800000"),
             ("segment.ms", "50s", "50000"),
             ("segment.bytes", "64MiB", "67108864"),
@@ -465,7 +466,7 @@ mod tests {
             // Release 6109f82 accepted leading zeros and stored them unchanged.
             ("retention.ms", "007", "007"),
         ] {
-            assert_eq!(checked(one(name, value)).unwrap(), one(name, held), "{name}={value}");
+            assert_eq!(checked(one(name, value)).unwrap(), one(name, normalized), "{name}={value}");
         }
     }
 
@@ -489,12 +490,18 @@ mod tests {
         let pairs = printed.split_whitespace().filter_map(|pair| pair.split_once('='));
         let given: BTreeMap<String, String> =
             pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        let held = checked(given.clone()).unwrap();
-        assert!(held.keys().eq(given.keys()), "Kafka-only keys are kept too");
-        assert!(settings(&held).iter().all(|it| it.is_set && held[&it.name] == it.value));
+        let normalized = checked(given.clone()).unwrap();
+        assert!(normalized.keys().eq(given.keys()), "Kafka-only keys are kept too");
+        assert!(
+            settings(&normalized)
+                .iter()
+                .all(|setting| setting.is_set && normalized[&setting.name] == setting.value)
+        );
         let defaults = settings(&BTreeMap::new());
-        assert!(defaults.iter().all(|it| !it.is_set && given.contains_key(&it.name)));
-        assert_eq!(TopicConfig::read(&held).segment_bytes, 1 << 30);
+        assert!(
+            defaults.iter().all(|setting| !setting.is_set && given.contains_key(&setting.name))
+        );
+        assert_eq!(TopicConfig::read(&normalized).segment_bytes, 1 << 30);
     }
 
     #[test]
@@ -532,12 +539,12 @@ mod tests {
         check_change(&plain, &both, &[]).unwrap_err();
         let unset = ["cleanup.policy".to_owned()];
         let delete = one("cleanup.policy", "delete");
-        for refused in [
+        for rejected in [
             check_change(&plain, &compacted, &[]),
             check_change(&compacted, &delete, &[]),
             check_change(&compacted, &plain, &unset),
         ] {
-            assert!(refused.unwrap_err().to_string().contains("create another topic"));
+            assert!(rejected.unwrap_err().to_string().contains("create another topic"));
         }
     }
 

@@ -18,7 +18,7 @@ pub(crate) struct Topics {
     by_name: SharedMap<Arc<str>, Arc<TopicView>>,
     /// The topic and the partition number of each group.
     by_group: SharedMap<GroupId, (Arc<str>, u32)>,
-    tally: Tally,
+    counts: ReplicaCounts,
 }
 
 /// A node's partition counts.
@@ -27,20 +27,20 @@ pub(crate) struct PartitionCounts {
     /// Partitions with a replica on the node now.
     pub(crate) replicas: usize,
     /// Partitions with a replica on the node once reassignments finish.
-    pub(crate) destined: usize,
+    pub(crate) target_replicas: usize,
     /// Partitions with the node as preferred leader once reassignments finish.
     pub(crate) preferred: usize,
 }
 
 /// Aggregates over the replicas of all partitions.
 #[derive(Clone, Debug, Default)]
-struct Tally {
-    shares: LiteMap<NodeId, PartitionCounts>,
+struct ReplicaCounts {
+    by_node: LiteMap<NodeId, PartitionCounts>,
     /// Groups that are being reassigned.
     moving: SharedMap<GroupId, ()>,
 }
 
-impl Tally {
+impl ReplicaCounts {
     fn add(&mut self, partition: &PartitionView) {
         self.count(partition, |count| *count += 1);
         if !partition.target.is_empty() {
@@ -55,19 +55,19 @@ impl Tally {
 
     fn count(&mut self, partition: &PartitionView, step: fn(&mut usize)) {
         for (_, node) in &partition.replicas {
-            step(&mut self.share_mut(*node).replicas);
+            step(&mut self.node_mut(*node).replicas);
         }
-        for (rank, node) in partition.destined().enumerate() {
-            let share = self.share_mut(node);
-            step(&mut share.destined);
+        for (rank, node) in partition.target_nodes().enumerate() {
+            let node_counts = self.node_mut(node);
+            step(&mut node_counts.target_replicas);
             if rank == 0 {
-                step(&mut share.preferred);
+                step(&mut node_counts.preferred);
             }
         }
     }
 
-    fn share_mut(&mut self, node: NodeId) -> &mut PartitionCounts {
-        self.shares.entry(node).or_default()
+    fn node_mut(&mut self, node: NodeId) -> &mut PartitionCounts {
+        self.by_node.entry(node).or_default()
     }
 }
 
@@ -124,11 +124,11 @@ impl Topics {
 
     /// The groups of partitions that are being reassigned.
     pub(super) fn moving(&self) -> impl Iterator<Item = GroupId> {
-        self.tally.moving.keys().copied()
+        self.counts.moving.keys().copied()
     }
 
-    pub(crate) fn counts_of(&self, node: NodeId) -> PartitionCounts {
-        self.tally.shares.get(&node).copied().unwrap_or_default()
+    pub(crate) fn partition_counts(&self, node: NodeId) -> PartitionCounts {
+        self.counts.by_node.get(&node).copied().unwrap_or_default()
     }
 
     /// Adds a topic, replacing any of the same name.
@@ -144,7 +144,7 @@ impl Topics {
         let Some(topic) = self.by_name.remove(name) else { return };
         for partition in &topic.partitions {
             self.by_group.remove(&partition.group);
-            self.tally.subtract(partition);
+            self.counts.subtract(partition);
         }
     }
 
@@ -155,7 +155,7 @@ impl Topics {
         let first = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
         for (partition, number) in partitions.iter().zip(first..) {
             self.by_group.insert(partition.group, (Arc::clone(&name), number));
-            self.tally.add(partition);
+            self.counts.add(partition);
         }
         topic.partitions.reserve_exact(partitions.len());
         topic.partitions.extend(partitions);
@@ -166,8 +166,8 @@ impl Topics {
         let Some((name, number)) = self.by_group.get(&partition.group) else { return };
         let Some(topic) = self.by_name.get_mut(name).map(Arc::make_mut) else { return };
         let slot = &mut topic.partitions[*number as usize];
-        self.tally.subtract(slot);
-        self.tally.add(&partition);
+        self.counts.subtract(slot);
+        self.counts.add(&partition);
         *slot = partition;
     }
 
@@ -200,22 +200,31 @@ impl Topics {
         assert_eq!(self.partition_count(), self.partitions().count());
         for topic in self.values() {
             for (number, partition) in (0..).zip(&topic.partitions) {
-                let found = self.locate(partition.group).map(|(it, number, _)| (&it.id, number));
+                let found =
+                    self.locate(partition.group).map(|(owner, number, _)| (&owner.id, number));
                 assert_eq!(found, Some((&topic.id, number)));
             }
         }
-        let moving = self.partitions().filter(|it| !it.target.is_empty()).map(|it| it.group);
+        let moving = self
+            .partitions()
+            .filter(|partition| !partition.target.is_empty())
+            .map(|partition| partition.group);
         assert!(self.moving().eq(moving.collect::<std::collections::BTreeSet<_>>()));
-        let mut shares: BTreeMap<NodeId, PartitionCounts> = BTreeMap::new();
+        let mut by_node: BTreeMap<NodeId, PartitionCounts> = BTreeMap::new();
         for partition in self.partitions() {
             let nodes = partition.replicas.iter().map(|(_, node)| *node);
-            nodes.for_each(|node| shares.entry(node).or_default().replicas += 1);
-            partition.destined().for_each(|node| shares.entry(node).or_default().destined += 1);
-            let first = partition.destined().take(1);
-            first.for_each(|node| shares.entry(node).or_default().preferred += 1);
+            nodes.for_each(|node| by_node.entry(node).or_default().replicas += 1);
+            partition
+                .target_nodes()
+                .for_each(|node| by_node.entry(node).or_default().target_replicas += 1);
+            let first = partition.target_nodes().take(1);
+            first.for_each(|node| by_node.entry(node).or_default().preferred += 1);
         }
-        for node in shares.keys().chain(self.tally.shares.keys()) {
-            assert_eq!(self.counts_of(*node), shares.get(node).copied().unwrap_or_default());
+        for node in by_node.keys().chain(self.counts.by_node.keys()) {
+            assert_eq!(
+                self.partition_counts(*node),
+                by_node.get(node).copied().unwrap_or_default()
+            );
         }
     }
 }

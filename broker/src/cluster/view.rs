@@ -87,9 +87,15 @@ impl PartitionView {
     }
 
     /// Returns the partition's nodes once any reassignment has finished, preferred leader first.
-    pub fn destined(&self) -> impl Iterator<Item = NodeId> + '_ {
+    pub fn target_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         let placed = if self.target.is_empty() { &self.replicas } else { &self.target };
         placed.iter().map(|(_, node)| *node)
+    }
+
+    /// The former name of [`PartitionView::target_nodes`].
+    #[deprecated(note = "renamed to `target_nodes`")]
+    pub fn destined(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.target_nodes()
     }
 
     /// Whether a replica is an initial member: one that the Raft group was created with.

@@ -231,7 +231,7 @@ pub(super) const KEYS: &[Key] = &[
         name: "auth.initial",
         values: "open or on",
         set: |config, text| {
-            config.auth.is_initially_on = second_of("open", "on", text)?;
+            config.auth.is_initially_on = parse_choice("open", "on", text)?;
             Ok(())
         },
         get: |config| if config.auth.is_initially_on { "on" } else { "open" }.to_owned(),
@@ -240,7 +240,7 @@ pub(super) const KEYS: &[Key] = &[
         name: "auth.plain_secrets",
         values: "refused or accepted",
         set: |config, text| {
-            config.auth.takes_plain_secrets = second_of("refused", "accepted", text)?;
+            config.auth.takes_plain_secrets = parse_choice("refused", "accepted", text)?;
             Ok(())
         },
         get: |config| {
@@ -358,11 +358,11 @@ pub(super) const KEYS: &[Key] = &[
         values: "an http:// or https:// address, or empty",
         set: |config, text| {
             let address = parse_text(text);
-            let is_one = |address: &String| {
+            let is_http_url = |address: &String| {
                 let uri = address.parse::<http::Uri>().ok();
                 uri.is_some_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")))
             };
-            if !address.as_ref().is_none_or(is_one) {
+            if !address.as_ref().is_none_or(is_http_url) {
                 return Err("expected an address such as http://127.0.0.1:4318".to_owned());
             }
             config.traces.otlp = address;
@@ -579,14 +579,14 @@ pub(super) fn nearest(key: &str) -> String {
         .min_by_key(|known| {
             // A correct key in the wrong section counts as a single edit.
             let tail = |name: &str| name.rsplit('.').next().unwrap_or_default().to_owned();
-            edits(key, known).min(1 + edits(&tail(key), &tail(known)))
+            edit_distance(key, known).min(1 + edit_distance(&tail(key), &tail(known)))
         })
         .unwrap_or_default()
         .to_owned()
 }
 
 /// Levenshtein distance in bytes; keys are short.
-fn edits(from: &str, to: &str) -> usize {
+fn edit_distance(from: &str, to: &str) -> usize {
     let to = to.as_bytes();
     let mut row: Vec<usize> = (0..=to.len()).collect();
     for (line, a) in from.bytes().enumerate() {
@@ -621,7 +621,7 @@ where
 }
 
 /// Parses one of two words, and returns whether it is the second.
-fn second_of(first: &str, second: &str, text: &str) -> Result<bool, String> {
+fn parse_choice(first: &str, second: &str, text: &str) -> Result<bool, String> {
     match text.trim() {
         word if word == first => Ok(false),
         word if word == second => Ok(true),

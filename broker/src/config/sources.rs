@@ -156,14 +156,14 @@ fn from_environment(environment: Vec<(String, String)>) -> Result<Vec<Assignment
     for (name, value) in &environment {
         let value = typed::value(value);
         let Some(tail) = name.strip_prefix(ENVIRONMENT_PREFIX) else {
-            refuse_mistyped(name, value, &environment)?;
+            reject_mistyped(name, value, &environment)?;
             continue;
         };
         let origin = Origin::Environment(name.clone());
-        let key_of = |tail: &str| tail.to_ascii_lowercase().replace("__", ".");
+        let to_key = |tail: &str| tail.to_ascii_lowercase().replace("__", ".");
         // If the key's own name ends in `_file`, its value is the path, not the file's content.
         let value_is_in_file =
-            tail.strip_suffix(FILE_SUFFIX).filter(|_| keys::find(&key_of(tail)).is_none());
+            tail.strip_suffix(FILE_SUFFIX).filter(|_| keys::find(&to_key(tail)).is_none());
         let (tail, value) = match value_is_in_file {
             Some(_) if value.is_empty() => continue,
             Some(tail) => {
@@ -179,7 +179,7 @@ fn from_environment(environment: Vec<(String, String)>) -> Result<Vec<Assignment
             }
             None => (tail, value.to_owned()),
         };
-        all.push(Assignment { key: key_of(tail), value, origin });
+        all.push(Assignment { key: to_key(tail), value, origin });
     }
     // Sort by key, so that errors are reported in a deterministic order.
     all.sort_by(|a, b| a.key.cmp(&b.key));
@@ -188,7 +188,7 @@ fn from_environment(environment: Vec<(String, String)>) -> Result<Vec<Assignment
 
 /// Rejects a variable that differs from a key only in underscores or case, because it would be
 /// ignored. Other `HIGHWATER_*` names may belong to the client, Compose or Kubernetes.
-fn refuse_mistyped(
+fn reject_mistyped(
     name: &str,
     value: &str,
     environment: &BTreeMap<String, String>,
@@ -196,25 +196,25 @@ fn refuse_mistyped(
     if value.is_empty() || !name.to_ascii_uppercase().starts_with("HIGHWATER_") {
         return Ok(());
     }
-    let bare = |name: &str| name.replace('_', "").to_ascii_uppercase();
-    let named = bare(name);
+    let normalize = |name: &str| name.replace('_', "").to_ascii_uppercase();
+    let named = normalize(name);
     let known = keys::KEYS.iter().map(|key| {
         format!("{ENVIRONMENT_PREFIX}{}", key.name.to_ascii_uppercase().replace('.', "__"))
     });
-    let meant = known.flat_map(|right| [format!("{right}{FILE_SUFFIX}"), right]);
-    match meant.into_iter().find(|right| bare(right) == named) {
+    let meant = known.flat_map(|correct| [format!("{correct}{FILE_SUFFIX}"), correct]);
+    match meant.into_iter().find(|correct| normalize(correct) == named) {
         // If both are set, the misspelled one has another purpose.
-        Some(right) if !environment.contains_key(&right) => {
-            Err(ConfigError::MistypedVariable { variable: name.to_owned(), meant: right })
+        Some(correct) if !environment.contains_key(&correct) => {
+            Err(ConfigError::MistypedVariable { variable: name.to_owned(), meant: correct })
         }
         _ => Ok(()),
     }
 }
 
 /// Reads a text file that a key or flag names.
-fn read_text(path: &Path, place: &Origin) -> Result<String, ConfigError> {
+fn read_text(path: &Path, origin: &Origin) -> Result<String, ConfigError> {
     let unreadable =
-        |source| ConfigError::Unreadable { path: path.to_owned(), place: place.clone(), source };
+        |source| ConfigError::Unreadable { path: path.to_owned(), place: origin.clone(), source };
     let content = std::fs::File::open(path).and_then(bounded::read_config).map_err(unreadable)?;
     typed::text(&content).map_err(|why| unreadable(std::io::Error::other(format!("it {why}"))))
 }
@@ -224,7 +224,7 @@ fn from_file(path: &Path) -> Result<Vec<Assignment>, ConfigError> {
     let text = read_text(path, &flag)?;
     let table: toml::Table = toml::from_str(&text).map_err(|error| ConfigError::NotToml {
         path: path.to_owned(),
-        source: Box::new(without_content(&error)),
+        source: Box::new(without_source_line(&error)),
     })?;
     let mut all = Vec::new();
     let origin = Origin::File(path.to_owned());
@@ -232,7 +232,7 @@ fn from_file(path: &Path) -> Result<Vec<Assignment>, ConfigError> {
         match value {
             toml::Value::Array(listeners) if section == "listeners" => {
                 for listener in listeners {
-                    named_listener(listener, &origin, &mut all)?;
+                    flatten_listener(listener, &origin, &mut all)?;
                 }
             }
             other => flatten(section, other, &origin, &mut all)?,
@@ -242,15 +242,15 @@ fn from_file(path: &Path) -> Result<Vec<Assignment>, ConfigError> {
 }
 
 /// Strips the quoted source line, which may hold a secret, from a TOML error.
-fn without_content(error: &toml::de::Error) -> toml::de::Error {
+fn without_source_line(error: &toml::de::Error) -> toml::de::Error {
     let text = error.to_string();
-    let place = text.lines().next().filter(|line| line.starts_with("TOML parse error"));
-    let place = place.and_then(|line| line.split_once(" at ")).map_or("", |(_, place)| place);
-    serde::de::Error::custom(format!("{place}: {}", error.message()))
+    let position = text.lines().next().filter(|line| line.starts_with("TOML parse error"));
+    let position = position.and_then(|line| line.split_once(" at ")).map_or("", |(_, rest)| rest);
+    serde::de::Error::custom(format!("{position}: {}", error.message()))
 }
 
 /// Converts one `[[listeners]]` table to `listeners.NAME.bind` and that listener's other keys.
-fn named_listener(
+fn flatten_listener(
     listener: &toml::Value,
     origin: &Origin,
     all: &mut Vec<Assignment>,
@@ -279,7 +279,7 @@ fn flatten(
     origin: &Origin,
     all: &mut Vec<Assignment>,
 ) -> Result<(), ConfigError> {
-    let refuse = |why: &str| {
+    let reject = |why: &str| {
         Err(ConfigError::InvalidValue {
             key: key.to_owned(),
             value: value.to_string(),
@@ -301,11 +301,11 @@ fn flatten(
             let texts: Option<Vec<&str>> = items.iter().map(toml::Value::as_str).collect();
             match texts {
                 Some(texts) => texts.join(","),
-                None => return refuse("a list may contain only strings"),
+                None => return reject("a list may contain only strings"),
             }
         }
         toml::Value::Float(_) | toml::Value::Datetime(_) => {
-            return refuse("expected a string, an integer, true or false, or a list of strings");
+            return reject("expected a string, an integer, true or false, or a list of strings");
         }
     };
     all.push(Assignment { key: key.to_owned(), value: text, origin: origin.clone() });

@@ -75,7 +75,7 @@ fn every_named_flag_sets_its_key() {
 }
 
 #[test]
-fn an_unknown_key_names_its_place_and_the_nearest_key() {
+fn unknown_key_error_includes_its_origin_and_the_nearest_key() {
     assert_eq!(
         error_text(&["raft.tickms=1"]),
         "unknown key 'raft.tickms' (flag --set); did you mean 'raft.tick_ms'?"
@@ -104,7 +104,7 @@ fn out_of_range_errors_state_the_valid_range() {
 }
 
 #[test]
-fn numbers_take_underscores_and_binary_units() {
+fn numbers_accept_underscores_and_binary_units() {
     let config = load_set(&["limits.in_flight_bytes=1GiB", "limits.topics=1_000"]).unwrap();
     assert_eq!(config.limits.in_flight_bytes, 1 << 30);
     assert_eq!(config.limits.topics, 1_000);
@@ -112,7 +112,7 @@ fn numbers_take_underscores_and_binary_units() {
 }
 
 #[test]
-fn numbers_take_the_units_that_fit_their_key() {
+fn numbers_accept_the_units_that_fit_their_key() {
     let config = load_set(&[
         "groups.offsets_retention_ms=7d",
         "raft.tick_ms=50ms",
@@ -136,25 +136,25 @@ fn numbers_take_the_units_that_fit_their_key() {
 
 #[test]
 fn paths_are_unquoted_expanded_or_rejected() {
-    let folder = |name: &str, value: &str| {
+    let load_data_dir = |name: &str, value: &str| {
         let config = Config::load(&Flags::default(), environment(&[(name, value)]));
         config.map(|config| config.node.data_dir)
     };
     let data_dir = "HIGHWATER__NODE__DATA_DIR";
     for value in ["/var/lib/high water", "\"/var/lib/high water\"", "/var/lib/high water\r"] {
-        assert_eq!(folder(data_dir, value).unwrap(), PathBuf::from("/var/lib/high water"));
+        assert_eq!(load_data_dir(data_dir, value).unwrap(), PathBuf::from("/var/lib/high water"));
     }
     for wrong in ["$HOME/data", "~someone/data", "/data\n/other"] {
-        let error = folder(data_dir, wrong).unwrap_err().to_string();
+        let error = load_data_dir(data_dir, wrong).unwrap_err().to_string();
         assert!(error.contains("node.data_dir") && error.contains(data_dir), "{error}");
     }
     if let Some(home) = std::env::var_os("HOME") {
-        assert_eq!(folder(data_dir, "~/data").unwrap(), PathBuf::from(home).join("data"));
+        assert_eq!(load_data_dir(data_dir, "~/data").unwrap(), PathBuf::from(home).join("data"));
     }
 }
 
 #[test]
-fn a_variable_that_is_set_and_empty_counts_as_not_set() {
+fn empty_variable_is_treated_as_unset() {
     let (_dir, flags) = file("[node]\ndata_dir = \"/d\"\nrack = \"r1\"\n[raft]\ntick_ms = 20\n");
     let empty = environment(&[
         ("HIGHWATER__NODE__DATA_DIR", ""),
@@ -218,8 +218,8 @@ fn errors_do_not_reveal_file_contents() {
     }
     std::fs::write(&path, "[node]\npassword secret\n").unwrap();
     errors.push(Config::load(&flags, Vec::new()).unwrap_err());
-    let place = errors.last().unwrap().to_string();
-    assert!(place.contains("line 2, column 10"), "{place}");
+    let message = errors.last().unwrap().to_string();
+    assert!(message.contains("line 2, column 10"), "{message}");
     for error in errors {
         let text = format!("{error} {error:?}");
         assert!(!text.contains("MC4C") && !text.contains("secret"), "{text}");
@@ -227,7 +227,7 @@ fn errors_do_not_reveal_file_contents() {
 }
 
 #[test]
-fn a_file_is_read_as_windows_saves_it() {
+fn file_may_use_bom_crlf_and_utf16() {
     let text = "\u{feff}[node]\r\nrack = \"r1\"\r\n";
     let (dir, flags) = file(text);
     assert_eq!(Config::load(&flags, Vec::new()).unwrap().node.rack, "r1");
@@ -269,7 +269,7 @@ fn addresses_are_checked_before_anything_is_bound() {
 }
 
 #[test]
-fn seeds_are_addresses_and_differ() {
+fn seeds_must_be_valid_distinct_addresses() {
     assert!(error_text(&["node.seeds=a:1,a:1"]).contains("twice"));
     assert!(error_text(&["node.seeds=a:0"]).contains("not 0"));
     assert!(error_text(&["node.seeds=a"]).contains("HOST:PORT"));
@@ -320,7 +320,7 @@ fn a_file_that_is_missing_or_not_toml_is_an_error_with_its_name() {
 }
 
 #[test]
-fn keys_that_do_not_go_together_are_refused() {
+fn conflicting_keys_are_rejected() {
     assert!(error_text(&["raft.heartbeat_ticks=5"]).contains("set at least 11"));
     assert!(error_text(&["limits.in_flight_bytes_per_connection=1"]).contains("one batch"));
     assert!(error_text(&["limits.in_flight_bytes=5MiB"]).contains("at least"));
@@ -329,7 +329,7 @@ fn keys_that_do_not_go_together_are_refused() {
 }
 
 #[test]
-fn anything_but_loopback_is_warned_about() {
+fn non_loopback_listener_causes_a_warning() {
     assert!(Config::default().warnings().is_empty());
     let config = load_set(&["listen.client=0.0.0.0:7420", "listen.advertise=h:7420"]).unwrap();
     assert_eq!(config.warnings().len(), 1);
@@ -368,7 +368,7 @@ fn collector_credentials_are_neither_printed_nor_repeated_in_errors() {
 }
 
 #[test]
-fn a_plain_listener_beside_tls_is_warned_about() {
+fn plaintext_listener_alongside_tls_causes_a_warning() {
     let encrypted = [
         "tls.cert_file=/c.pem",
         "tls.key_file=/k.pem",
@@ -432,9 +432,10 @@ fn only_default_listeners_are_optional() {
         defaults.is_optional_listener("kafka.listen")
             && defaults.is_optional_listener("web.listen")
     );
-    let asked = load_set(&["web.listen=127.0.0.1:7424"]).unwrap();
+    let explicit = load_set(&["web.listen=127.0.0.1:7424"]).unwrap();
     assert!(
-        !asked.is_optional_listener("web.listen") && !asked.is_optional_listener("listen.client")
+        !explicit.is_optional_listener("web.listen")
+            && !explicit.is_optional_listener("listen.client")
     );
     // The port may be another listener's default, which is then skipped.
     assert!(load_set(&["web.listen=127.0.0.1:9092"]).is_ok());
@@ -482,11 +483,13 @@ fn compose_files_are_valid_configurations() {
         let text = std::fs::read_to_string(path).unwrap();
         let pairs = text.lines().filter_map(|line| line.trim().split_once(": "));
         let ours = pairs.filter(|(name, _)| name.starts_with("HIGHWATER__"));
-        variables.extend(ours.map(|(name, it)| (name.to_owned(), it.trim_matches('"').to_owned())));
+        variables.extend(
+            ours.map(|(name, value)| (name.to_owned(), value.trim_matches('"').to_owned())),
+        );
         let config = Config::load(&Flags::default(), variables.clone()).unwrap();
         config.validate().unwrap();
-        let closed = (config.auth.is_initially_on, config.internal_tls.ca_file.is_some());
-        assert_eq!(closed, (is_secured, is_secured), "{file}");
+        let secured = (config.auth.is_initially_on, config.internal_tls.ca_file.is_some());
+        assert_eq!(secured, (is_secured, is_secured), "{file}");
     }
     assert!(variables.len() > 10, "{variables:?}");
 }

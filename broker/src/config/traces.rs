@@ -12,7 +12,7 @@ const RESERVED_HEADERS: [&str; 4] = ["content-length", "content-type", "host", "
 /// `OTEL_EXPORTER_OTLP_HEADERS`. The error never includes a value.
 pub(super) fn parse_headers(text: &str) -> Result<HeaderMap, String> {
     let mut headers = HeaderMap::new();
-    for (index, pair) in text.split(',').enumerate().filter(|(_, it)| !it.trim().is_empty()) {
+    for (index, pair) in text.split(',').enumerate().filter(|(_, pair)| !pair.trim().is_empty()) {
         let invalid = || format!("header {} is not a valid NAME=VALUE pair", index + 1);
         let (name, value) = pair.split_once('=').ok_or_else(invalid)?;
         let name = HeaderName::try_from(name.trim()).map_err(|_| invalid())?;

@@ -15,9 +15,9 @@ impl Config {
         let exposed = self.bindings().into_iter().filter(|(_, bind, ..)| is_exposed(bind));
         exposed
             .filter_map(|(key, bind, ..)| {
-                let lacks = self.missing_protection(&key, is_auth_on)?;
+                let missing = self.missing_protection(&key, is_auth_on)?;
                 Some(format!(
-                    "{key} = {bind} is reachable from other machines {lacks}: keep it in a trusted \
+                    "{key} = {bind} is reachable from other machines {missing}: keep it in a trusted \
                      network"
                 ))
             })

@@ -36,8 +36,12 @@ impl Config {
     /// Returns the accepted host names, apart from loopback.
     pub(crate) fn web_hosts(&self) -> Vec<String> {
         let addresses = [&self.web.listen, &self.web.advertise].into_iter().flatten();
-        let named = addresses.filter_map(|it| Some(addresses::split_address(it).ok()?.0));
-        named.chain(self.web.hosts.iter().map(String::as_str)).map(str::to_lowercase).collect()
+        let bound_hosts =
+            addresses.filter_map(|address| Some(addresses::split_address(address).ok()?.0));
+        bound_hosts
+            .chain(self.web.hosts.iter().map(String::as_str))
+            .map(str::to_lowercase)
+            .collect()
     }
 
     /// Returns whether other machines can reach the console without a client certificate.
@@ -45,16 +49,17 @@ impl Config {
         let is_local = |address: &String| {
             addresses::split_address(address).is_ok_and(|(host, _)| addresses::is_loopback(host))
         };
-        let is_certified = self.tls.cert_file.is_some() && self.tls.client_ca_file.is_some();
-        !is_certified && !self.web.listen.iter().all(is_local)
+        let requires_client_certificate =
+            self.tls.cert_file.is_some() && self.tls.client_ca_file.is_some();
+        !requires_client_certificate && !self.web.listen.iter().all(is_local)
     }
 }
 
 /// Parses `web.hosts`: comma-separated host names without a port.
 pub(super) fn parse_hosts(text: &str) -> Result<Vec<String>, String> {
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-    let named = text.split(',').map(|host| highwater_proto::typed::value(host).to_lowercase());
-    let hosts: Vec<String> = named.filter(|host| !host.is_empty()).collect();
+    let entries = text.split(',').map(|host| highwater_proto::typed::value(host).to_lowercase());
+    let hosts: Vec<String> = entries.filter(|host| !host.is_empty()).collect();
     match hosts.iter().find(|host| !host.bytes().all(is_legal)) {
         Some(host) => Err(format!(
             "expected host names without a port or 'https://', for example console.example.org; '{host}' is not a host name"

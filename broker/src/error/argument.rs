@@ -45,7 +45,7 @@ impl Argument {
     }
 
     /// Returns the field that `error` rejects, if it is one of these.
-    pub(crate) fn of(error: &BrokerError) -> Option<Self> {
+    pub(crate) fn from_error(error: &BrokerError) -> Option<Self> {
         let BrokerError::InvalidArgument { field, .. } = error else { return None };
         let name = field.split_once(" '").map_or(field.as_str(), |(name, _)| name);
         Self::ALL.into_iter().find(|argument| match argument {
@@ -61,7 +61,10 @@ mod tests {
     use super::*;
 
     fn parse(field: &str) -> Option<Argument> {
-        Argument::of(&BrokerError::InvalidArgument { field: field.to_owned(), why: String::new() })
+        Argument::from_error(&BrokerError::InvalidArgument {
+            field: field.to_owned(),
+            why: String::new(),
+        })
     }
 
     #[test]

@@ -27,7 +27,7 @@ impl CapacityLimit {
 
     /// Returns the limit that `error` reports, if any. The public error variant has no field for
     /// the kind of limit, so the description identifies it.
-    pub(crate) fn of(error: &BrokerError) -> Option<Self> {
+    pub(crate) fn from_error(error: &BrokerError) -> Option<Self> {
         let BrokerError::Overloaded { what, .. } = error else { return None };
         Self::ALL.into_iter().find(|limit| limit.description() == *what)
     }

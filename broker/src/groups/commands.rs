@@ -20,7 +20,7 @@ pub(crate) enum ToMember {
     /// The response to a heartbeat.
     Heartbeat { sequence: u64 },
     /// The member was removed. This is the last message.
-    Gone(RemovalReason),
+    Removed(RemovalReason),
 }
 
 /// A partition that a member owns.
@@ -29,7 +29,7 @@ pub(crate) struct AssignedPartition {
     pub(crate) topic_id: String,
     pub(crate) owned: OwnedPartition,
     pub(crate) committed: Option<i64>,
-    pub(crate) is_wanted_back: bool,
+    pub(crate) is_revoking: bool,
 }
 
 /// An offset that a member commits for a partition that it owns.
@@ -49,7 +49,7 @@ pub(crate) struct Activity(pub(crate) i32);
 
 /// A member's status report for one partition.
 #[derive(Debug)]
-pub(crate) struct Report {
+pub(crate) struct ActivityReport {
     pub(crate) topic_partition: TopicPartition,
     pub(crate) activity: Activity,
 }
@@ -60,7 +60,7 @@ pub(crate) struct Heartbeat {
     pub(crate) sequence: u64,
     pub(crate) has_progressed: bool,
     pub(crate) extend: Duration,
-    pub(crate) reports: Vec<Report>,
+    pub(crate) reports: Vec<ActivityReport>,
 }
 
 /// A group's rebalance status.
@@ -117,7 +117,7 @@ pub(crate) struct DescribedPartition {
     pub(crate) epoch: u64,
     pub(crate) is_moving: bool,
     pub(crate) activity: Activity,
-    pub(crate) progress: Option<CommittedOffset>,
+    pub(crate) committed: Option<CommittedOffset>,
 }
 
 impl DescribedPartition {
@@ -128,7 +128,7 @@ impl DescribedPartition {
             epoch: 0,
             is_moving: false,
             activity: Activity::default(),
-            progress: None,
+            committed: None,
         }
     }
 }
@@ -138,7 +138,7 @@ impl DescribedPartition {
 pub(crate) struct MemberSession {
     pub(crate) group: String,
     pub(crate) member_id: String,
-    pub(super) session: u64,
+    pub(super) stream_id: u64,
 }
 
 /// The channel for a command's response. If it is dropped, the command's outcome is unknown.
@@ -148,16 +148,16 @@ pub(super) type ResponseSender<T> = oneshot::Sender<Result<T, BrokerError>>;
 #[derive(Debug)]
 pub(super) enum Command {
     Join {
-        ticket: MemberSession,
+        session: MemberSession,
         spec: JoinSpec,
-        returns: bool,
+        is_rejoin: bool,
         outbox: mpsc::Sender<ToMember>,
         reply_to: ResponseSender<()>,
     },
     Heartbeat(MemberSession, Heartbeat),
     Release(MemberSession, Vec<OwnedPartition>),
     Commit {
-        ticket: MemberSession,
+        session: MemberSession,
         request_id: u64,
         offsets: Vec<MemberOffset>,
     },
@@ -165,7 +165,7 @@ pub(super) enum Command {
     SkipDeleted(MemberSession, Vec<(OwnedPartition, i64)>),
     Leave(MemberSession),
     Disconnected(MemberSession),
-    CommitUnowned {
+    CommitAsNonMember {
         group: String,
         offsets: Vec<NewOffset>,
         reply_to: ResponseSender<()>,
@@ -240,13 +240,13 @@ pub(super) enum ClassicCall {
         member: MemberName,
         generation: i32,
         offsets: Vec<NewOffset>,
-        reply_to: ResponseSender<Result<Vec<(TopicPartition, NotStored)>, ClassicError>>,
+        reply_to: ResponseSender<Result<Vec<(TopicPartition, OffsetRejection)>, ClassicError>>,
     },
 }
 
 /// Why one offset of a commit was not stored, although the others were.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NotStored {
+pub(crate) enum OffsetRejection {
     NoSuchPartition,
     MetadataTooLarge,
     /// The member no longer owns the partition.

@@ -14,15 +14,15 @@ use tokio::sync::{mpsc, oneshot};
 use super::classic::{ClassicError, JoinRequest, Reply};
 use super::commands::{
     ClassicCall, Command, DescribedGroup, GroupOffsets, GroupSummary, Heartbeat, MemberName,
-    MemberOffset, MemberSession, NotStored, ResponseSender, ToMember,
+    MemberOffset, MemberSession, OffsetRejection, ResponseSender, ToMember,
 };
+use super::consumer_protocol::HeartbeatSessions;
 use super::engine::{JoinSpec, OwnedPartition, TopicPartition};
 use super::offsets::{CommittedOffset, NewOffset};
 use super::options::{
     CLIENT_ID_BYTES_MAX, COMMIT_OFFSETS_MAX, GroupOptions, MEMBER_ID_BYTES_MAX, MEMBER_TOPICS_MAX,
     NAME_BYTES_MAX, OFFSETS_TOPIC,
 };
-use super::polled::HeartbeatSessions;
 use super::shard::{CoordinatorDeps, Shard};
 use crate::cluster::{Node, NodeId};
 use crate::env::{Clock, Tasks};
@@ -42,7 +42,7 @@ const CLASSIC_METADATA_BYTES_MAX: usize = 2 << 20;
 const SEGMENT_BYTES: &str = "8388608";
 
 /// A handle to a running coordinator.
-struct Running {
+struct ShardHandle {
     leader_epoch: u64,
     commands: mpsc::Sender<Command>,
 }
@@ -50,9 +50,9 @@ struct Running {
 struct Inner {
     deps: CoordinatorDeps,
     tasks: Tasks,
-    shards: Mutex<HashMap<u32, Running>>,
-    sessions: AtomicU64,
-    polled: HeartbeatSessions,
+    shards: Mutex<HashMap<u32, ShardHandle>>,
+    next_stream_id: AtomicU64,
+    heartbeat_sessions: HeartbeatSessions,
 }
 
 /// The consumer groups of this node. Cheap to clone.
@@ -64,7 +64,7 @@ pub(crate) struct Groups {
 /// A member's connection to its coordinator.
 #[derive(Clone, Debug)]
 pub(crate) struct MemberConnection {
-    ticket: MemberSession,
+    session: MemberSession,
     commands: mpsc::Sender<Command>,
 }
 
@@ -76,26 +76,27 @@ impl Groups {
         metrics: Arc<Metrics>,
         options: GroupOptions,
     ) -> Self {
-        let deps = CoordinatorDeps { node, clock, metrics, options, refused: Arc::default() };
-        let (shards, sessions) = (Mutex::default(), AtomicU64::new(0));
-        let polled = HeartbeatSessions::default();
-        Self { inner: Arc::new(Inner { deps, tasks, shards, sessions, polled }) }
+        let deps =
+            CoordinatorDeps { node, clock, metrics, options, rejected_joins: Arc::default() };
+        let (shards, next_stream_id) = (Mutex::default(), AtomicU64::new(0));
+        let heartbeat_sessions = HeartbeatSessions::default();
+        Self { inner: Arc::new(Inner { deps, tasks, shards, next_stream_id, heartbeat_sessions }) }
     }
 
     /// Returns one line for each group that recently rejected a join on this node because of a
     /// limit.
     pub(crate) fn problems(&self) -> Vec<String> {
-        let CoordinatorDeps { refused, clock, .. } = &self.inner.deps;
-        refused.problems(clock.monotonic())
+        let CoordinatorDeps { rejected_joins, clock, .. } = &self.inner.deps;
+        rejected_joins.problems(clock.monotonic())
     }
 
     /// Returns the sessions of KIP-848 members.
-    pub(super) fn polled(&self) -> &HeartbeatSessions {
-        &self.inner.polled
+    pub(super) fn heartbeat_sessions(&self) -> &HeartbeatSessions {
+        &self.inner.heartbeat_sessions
     }
 
     /// Returns the subset of `topics` that exists.
-    pub(super) fn existing(
+    pub(super) fn existing_topics(
         &self,
         topics: &BTreeSet<String>,
     ) -> Result<BTreeSet<String>, BrokerError> {
@@ -108,13 +109,13 @@ impl Groups {
         &self.inner.deps.options
     }
 
-    /// Joins a member to a group; `returns` is set for a former member. The receiver yields
+    /// Joins a member to a group; `is_rejoin` is set for a former member. The receiver yields
     /// the coordinator's messages, and closes when this node stops coordinating the group.
     pub(crate) async fn join(
         &self,
         group: &str,
         mut spec: JoinSpec,
-        returns: bool,
+        is_rejoin: bool,
     ) -> Result<(MemberConnection, mpsc::Receiver<ToMember>), BrokerError> {
         check_name(Argument::Group.name(), group)?;
         if !spec.static_id.is_empty() {
@@ -134,22 +135,22 @@ impl Groups {
         }
         spec.client_id.truncate(spec.client_id.floor_char_boundary(CLIENT_ID_BYTES_MAX));
         let commands = self.coordinator(group).await?;
-        let ticket = MemberSession {
+        let session = MemberSession {
             group: group.to_owned(),
             member_id: spec.member_id.clone(),
-            session: self.inner.sessions.fetch_add(1, Ordering::Relaxed),
+            stream_id: self.inner.next_stream_id.fetch_add(1, Ordering::Relaxed),
         };
         let (outbox, inbox) = mpsc::channel(OUTBOX_MAX);
-        let line = MemberConnection { ticket: ticket.clone(), commands: commands.clone() };
+        let connection = MemberConnection { session: session.clone(), commands: commands.clone() };
         call_coordinator(&commands, |reply_to| Command::Join {
-            ticket,
+            session,
             spec,
-            returns,
+            is_rejoin,
             outbox,
             reply_to,
         })
         .await?;
-        Ok((line, inbox))
+        Ok((connection, inbox))
     }
 
     /// Commits offsets for a group without members.
@@ -159,11 +160,15 @@ impl Groups {
         offsets: Vec<NewOffset>,
     ) -> Result<(), BrokerError> {
         check_name(Argument::Group.name(), group)?;
-        check_count(offsets.len())?;
+        check_partition_count(offsets.len())?;
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
-        call_coordinator(&commands, |reply_to| Command::CommitUnowned { group, offsets, reply_to })
-            .await
+        call_coordinator(&commands, |reply_to| Command::CommitAsNonMember {
+            group,
+            offsets,
+            reply_to,
+        })
+        .await
     }
 
     /// Resets the committed offsets of a group without members. `dry_run` only validates the
@@ -175,7 +180,7 @@ impl Groups {
         dry_run: bool,
     ) -> Result<(), BrokerError> {
         check_name(Argument::Group.name(), group)?;
-        check_count(offsets.len())?;
+        check_partition_count(offsets.len())?;
         let commands = self.coordinator(group).await?;
         let group = group.to_owned();
         call_coordinator(&commands, |reply_to| Command::Reset { group, offsets, dry_run, reply_to })
@@ -209,7 +214,7 @@ impl Groups {
     /// Lists the groups that this node coordinates, sorted by name.
     pub(crate) async fn list(&self) -> Result<Vec<GroupSummary>, BrokerError> {
         let mut listed = Vec::new();
-        for commands in self.shards_here()? {
+        for commands in self.local_shards()? {
             listed
                 .extend(call_coordinator(&commands, |reply_to| Command::List { reply_to }).await?);
         }
@@ -221,7 +226,7 @@ impl Groups {
     /// deposed coordinator may still respond.
     pub(crate) async fn observe(&self) -> Result<Vec<GroupOffsets>, BrokerError> {
         let mut observed = Vec::new();
-        for commands in self.shards_here()? {
+        for commands in self.local_shards()? {
             observed.extend(
                 call_coordinator(&commands, |reply_to| Command::Observe { reply_to }).await?,
             );
@@ -230,13 +235,13 @@ impl Groups {
     }
 
     /// Returns the command queues of all coordinators on this node.
-    fn shards_here(&self) -> Result<Vec<mpsc::Sender<Command>>, BrokerError> {
+    fn local_shards(&self) -> Result<Vec<mpsc::Sender<Command>>, BrokerError> {
         let view = self.inner.deps.node.shared_member_view()?;
         let partitions = view.topics.get(OFFSETS_TOPIC).map_or(0, |topic| topic.partitions.len());
         let all = (0..u32::try_from(partitions).unwrap_or(u32::MAX)).map(|it| self.shard(it));
-        let is_elsewhere =
+        let is_remote =
             |found: &Result<_, _>| matches!(found, Err(BrokerError::NotCoordinator { .. }));
-        all.filter(|found| !is_elsewhere(found)).collect()
+        all.filter(|found| !is_remote(found)).collect()
     }
 
     /// Deletes committed offsets. Returns the partitions that were skipped because members
@@ -328,9 +333,9 @@ impl Groups {
         member: MemberName,
         generation: i32,
         offsets: Vec<NewOffset>,
-    ) -> Result<Result<Vec<(TopicPartition, NotStored)>, ClassicError>, BrokerError> {
+    ) -> Result<Result<Vec<(TopicPartition, OffsetRejection)>, ClassicError>, BrokerError> {
         check_name(Argument::Group.name(), group)?;
-        check_count(offsets.len())?;
+        check_partition_count(offsets.len())?;
         let call = |reply_to| ClassicCall::Commit { member, generation, offsets, reply_to };
         self.call_classic(group, call).await
     }
@@ -357,14 +362,14 @@ impl Groups {
         }
         let partitions = match view.topics.get(OFFSETS_TOPIC) {
             Some(topic) => topic.partitions.len(),
-            None => self.create_topic().await?,
+            None => self.create_offsets_topic().await?,
         };
         let partitions = u32::try_from(partitions).unwrap_or(u32::MAX).max(1);
         self.shard(partition_for_key(group.as_bytes(), partitions))
     }
 
     /// Creates the offsets topic, and returns its number of partitions.
-    async fn create_topic(&self) -> Result<usize, BrokerError> {
+    async fn create_offsets_topic(&self) -> Result<usize, BrokerError> {
         let CoordinatorDeps { node, options, .. } = &self.inner.deps;
         let nodes = u32::try_from(node.shared_view().nodes.len()).unwrap_or(u32::MAX);
         let replicas = options.offsets_replication_factor.min(nodes);
@@ -401,16 +406,16 @@ impl Groups {
         }
         let leader_epoch = handle.leader_epoch();
         let mut shards = shards.lock();
-        if let Some(running) = shards.get(&partition)
-            && running.leader_epoch == leader_epoch
-            && !running.commands.is_closed()
+        if let Some(existing) = shards.get(&partition)
+            && existing.leader_epoch == leader_epoch
+            && !existing.commands.is_closed()
         {
-            return Ok(running.commands.clone());
+            return Ok(existing.commands.clone());
         }
         let (commands, received) = mpsc::channel(COMMANDS_MAX);
         let shard = Shard::new(deps.clone(), handle, leader_epoch);
         tasks.spawn(shard.run(received));
-        shards.insert(partition, Running { leader_epoch, commands: commands.clone() });
+        shards.insert(partition, ShardHandle { leader_epoch, commands: commands.clone() });
         Ok(commands)
     }
 }
@@ -418,33 +423,33 @@ impl Groups {
 impl MemberConnection {
     /// Sends a heartbeat.
     pub(crate) async fn heartbeat(&self, heartbeat: Heartbeat) {
-        self.send_command(Command::Heartbeat(self.ticket.clone(), heartbeat)).await;
+        self.send_command(Command::Heartbeat(self.session.clone(), heartbeat)).await;
     }
 
     /// Releases partitions that the member has stopped reading.
     pub(crate) async fn release(&self, partitions: Vec<OwnedPartition>) {
-        self.send_command(Command::Release(self.ticket.clone(), partitions)).await;
+        self.send_command(Command::Release(self.session.clone(), partitions)).await;
     }
 
     /// Commits offsets. The outcome arrives as a `ToMember::Committed` message.
     pub(crate) async fn commit(&self, request_id: u64, offsets: Vec<MemberOffset>) {
-        let ticket = self.ticket.clone();
-        self.send_command(Command::Commit { ticket, request_id, offsets }).await;
+        let session = self.session.clone();
+        self.send_command(Command::Commit { session, request_id, offsets }).await;
     }
 
     /// Reports log start offsets that have overtaken the group's committed offsets.
     pub(crate) async fn skip_deleted(&self, starts: Vec<(OwnedPartition, i64)>) {
-        self.send_command(Command::SkipDeleted(self.ticket.clone(), starts)).await;
+        self.send_command(Command::SkipDeleted(self.session.clone(), starts)).await;
     }
 
     /// Leaves the group.
     pub(crate) async fn leave(&self) {
-        self.send_command(Command::Leave(self.ticket.clone())).await;
+        self.send_command(Command::Leave(self.session.clone())).await;
     }
 
     /// Reports that the member's stream has closed.
     pub(crate) async fn disconnected(&self) {
-        self.send_command(Command::Disconnected(self.ticket.clone())).await;
+        self.send_command(Command::Disconnected(self.session.clone())).await;
     }
 
     async fn send_command(&self, command: Command) {
@@ -460,9 +465,9 @@ async fn call_coordinator<T>(
     command: impl FnOnce(ResponseSender<T>) -> Command,
 ) -> Result<T, BrokerError> {
     let (reply_to, response) = oneshot::channel();
-    let none = || BrokerError::NotCoordinator { leader: None };
-    commands.send(command(reply_to)).await.map_err(|_| none())?;
-    response.await.map_err(|_| none())?
+    let not_coordinator = || BrokerError::NotCoordinator { leader: None };
+    commands.send(command(reply_to)).await.map_err(|_| not_coordinator())?;
+    response.await.map_err(|_| not_coordinator())?
 }
 
 /// Validates a group name or static id: short, and without control characters.
@@ -480,7 +485,7 @@ fn check_name(field: &str, name: &str) -> Result<(), BrokerError> {
 }
 
 /// Checks the number of offsets in one request.
-pub(crate) fn check_count(count: usize) -> Result<(), BrokerError> {
+pub(crate) fn check_partition_count(count: usize) -> Result<(), BrokerError> {
     if count <= COMMIT_OFFSETS_MAX {
         return Ok(());
     }

@@ -2,26 +2,27 @@
 
 use crate::cluster::SharedView;
 
-const GIVEN_UP: &str = ".dead-letter";
-const RETURNS: &str = ".returned";
+const DEAD_LETTER_SUFFIX: &str = ".dead-letter";
+const REQUEUE_GROUP_SUFFIX: &str = ".returned";
 
 /// Whether `topic` is named as a dead-letter topic.
-pub(crate) fn holds_dead_letters(topic: &str) -> bool {
-    topic.ends_with(GIVEN_UP)
+pub(crate) fn is_dead_letter_topic(topic: &str) -> bool {
+    topic.ends_with(DEAD_LETTER_SUFFIX)
 }
 
 /// Returns the group whose committed offsets record which dead letters of `topic` were redelivered.
-pub(crate) fn returns_of(topic: &str) -> String {
-    format!("{topic}{RETURNS}")
+pub(crate) fn requeue_group_of(topic: &str) -> String {
+    format!("{topic}{REQUEUE_GROUP_SUFFIX}")
 }
 
-/// Returns the dead-letter topic of a group named by [`returns_of`]; `None` for any other group.
+/// Returns the dead-letter topic of a group named by [`requeue_group_of`]; `None` for any other
+/// group.
 pub(crate) fn dead_letter_topic_of(group: &str) -> Option<&str> {
-    group.strip_suffix(RETURNS).filter(|topic| holds_dead_letters(topic))
+    group.strip_suffix(REQUEUE_GROUP_SUFFIX).filter(|topic| is_dead_letter_topic(topic))
 }
 
 /// Whether a group's offsets must be kept as long as its dead-letter topic exists. Expiring them
 /// would redeliver events twice.
-pub(super) fn outlives(group: &str, view: &SharedView) -> bool {
+pub(super) fn is_exempt_from_expiry(group: &str, view: &SharedView) -> bool {
     dead_letter_topic_of(group).is_some_and(|topic| view.topics.contains_key(topic))
 }

@@ -5,24 +5,24 @@
 
 pub(crate) mod classic;
 mod commands;
+mod consumer_protocol;
 mod coordinator;
 mod dead_letters;
 mod engine;
 mod offsets;
 mod options;
-mod polled;
 mod records;
-mod refused;
+mod rejected_joins;
 mod shard;
 mod state;
 
 pub(crate) use commands::{
-    Activity, AssignedPartition, DescribedGroup, DescribedMember, GroupOffsets, GroupStatus,
-    GroupSummary, Heartbeat, MemberName, MemberOffset, NotStored, Report, ToMember,
+    Activity, ActivityReport, AssignedPartition, DescribedGroup, DescribedMember, GroupOffsets,
+    GroupStatus, GroupSummary, Heartbeat, MemberName, MemberOffset, OffsetRejection, ToMember,
 };
-pub(crate) use coordinator::{Groups, MemberConnection, check_count};
-pub(crate) use dead_letters::{dead_letter_topic_of, holds_dead_letters, returns_of};
+pub(crate) use consumer_protocol::{HeartbeatRequest, HeartbeatResponse, MemberError};
+pub(crate) use coordinator::{Groups, MemberConnection, check_partition_count};
+pub(crate) use dead_letters::{dead_letter_topic_of, is_dead_letter_topic, requeue_group_of};
 pub(crate) use engine::{JoinSpec, OwnedPartition, RemovalReason, TopicPartition};
 pub(crate) use offsets::{CommittedOffset, NewOffset};
 pub(crate) use options::{GroupOptions, OFFSETS_TOPIC};
-pub(crate) use polled::{HeartbeatRequest, HeartbeatResponse, MemberError};

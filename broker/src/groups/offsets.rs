@@ -31,7 +31,7 @@ pub(crate) struct CommittedOffset {
 
 impl CommittedOffset {
     /// Returns the position before the first event.
-    fn none(topic_id: &str, now_ms: i64) -> Self {
+    fn at_start_of(topic_id: &str, now_ms: i64) -> Self {
         let (topic_id, metadata) = (topic_id.to_owned(), String::new());
         Self {
             offset: 0,
@@ -72,43 +72,43 @@ impl Offsets {
     pub(super) fn advance(
         &mut self,
         topic_partition: TopicPartition,
-        progress: CommittedOffset,
+        committed: CommittedOffset,
     ) -> bool {
         let known = self.by_partition.get(&topic_partition);
-        let known = known.filter(|known| known.topic_id == progress.topic_id);
+        let known = known.filter(|known| known.topic_id == committed.topic_id);
         if known.is_some_and(|known| {
-            known.offset > progress.offset
-                || (known.offset == progress.offset && known.metadata == progress.metadata)
+            known.offset > committed.offset
+                || (known.offset == committed.offset && known.metadata == committed.metadata)
         }) {
             return false;
         }
-        self.by_partition.insert(topic_partition, progress);
+        self.by_partition.insert(topic_partition, committed);
         true
     }
 
     /// Stores an offset unconditionally.
-    pub(super) fn set(&mut self, topic_partition: TopicPartition, progress: CommittedOffset) {
-        self.by_partition.insert(topic_partition, progress);
+    pub(super) fn set(&mut self, topic_partition: TopicPartition, committed: CommittedOffset) {
+        self.by_partition.insert(topic_partition, committed);
     }
 
-    /// Updates the offsets of a topic that changed from `known` to `now`. New partitions start at
-    /// their first event. Returns the offsets to store, with `None` for deleted ones.
-    pub(super) fn follow(
+    /// Updates the offsets of a topic that changed from `known` to `current`. New partitions start
+    /// at their first event. Returns the offsets to store, with `None` for deleted ones.
+    pub(super) fn apply_topic_change(
         &mut self,
         name: &str,
         known: Option<&Topic>,
-        now: Option<&Topic>,
+        current: Option<&Topic>,
         now_ms: i64,
     ) -> Vec<(TopicPartition, Option<CommittedOffset>)> {
-        let id = now.map_or("", |now| &now.id);
+        let id = current.map_or("", |current| &current.id);
         let of_topic = (name.to_owned(), 0)..=(name.to_owned(), u32::MAX);
         let stale =
-            self.by_partition.range(of_topic).filter(|(_, progress)| progress.topic_id != id);
+            self.by_partition.range(of_topic).filter(|(_, committed)| committed.topic_id != id);
         let stale: Vec<TopicPartition> =
             stale.map(|(topic_partition, _)| topic_partition.clone()).collect();
         let known = known.filter(|known| known.id == id).map_or(0, |known| known.partitions);
-        let new_partitions = match now {
-            Some(now) => known..now.partitions,
+        let new_partitions = match current {
+            Some(current) => known..current.partitions,
             // If the deleted topic had offsets, keep one marker in partition 0.
             None => 0..u32::from(!stale.is_empty()),
         };
@@ -119,9 +119,9 @@ impl Offsets {
         }
         for topic_partition in new_partitions.map(|partition| (name.to_owned(), partition)) {
             if !self.by_partition.contains_key(&topic_partition) {
-                let progress = CommittedOffset::none(id, now_ms);
-                self.by_partition.insert(topic_partition.clone(), progress.clone());
-                changes.insert(topic_partition, Some(progress));
+                let committed = CommittedOffset::at_start_of(id, now_ms);
+                self.by_partition.insert(topic_partition.clone(), committed.clone());
+                changes.insert(topic_partition, Some(committed));
             }
         }
         changes.into_tuple_vec()
@@ -137,7 +137,7 @@ impl Offsets {
     }
 
     pub(super) fn get(&self, topic_partition: &TopicPartition) -> Option<&CommittedOffset> {
-        self.by_partition.get(topic_partition).filter(|progress| progress.has_topic())
+        self.by_partition.get(topic_partition).filter(|committed| committed.has_topic())
     }
 
     pub(super) fn remove(&mut self, topic_partition: &TopicPartition) {
@@ -145,7 +145,7 @@ impl Offsets {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&TopicPartition, &CommittedOffset)> {
-        self.by_partition.iter().filter(|(_, progress)| progress.has_topic())
+        self.by_partition.iter().filter(|(_, committed)| committed.has_topic())
     }
 
     /// Returns every partition with a stored record, including deletion markers.
@@ -162,7 +162,7 @@ impl Offsets {
 mod tests {
     use super::*;
 
-    fn progress(offset: i64, topic_id: &str) -> CommittedOffset {
+    fn committed(offset: i64, topic_id: &str) -> CommittedOffset {
         let (topic_id, metadata) = (topic_id.to_owned(), String::new());
         CommittedOffset {
             offset,
@@ -178,12 +178,12 @@ mod tests {
     fn offset_only_increases_until_topic_is_recreated() {
         let topic_partition = || ("orders".to_owned(), 0);
         let mut offsets = Offsets::default();
-        assert!(offsets.advance(topic_partition(), progress(5, "a")));
-        assert!(!offsets.advance(topic_partition(), progress(4, "a")));
-        assert!(!offsets.advance(topic_partition(), progress(5, "a")));
-        assert!(offsets.advance(topic_partition(), progress(2, "b")));
+        assert!(offsets.advance(topic_partition(), committed(5, "a")));
+        assert!(!offsets.advance(topic_partition(), committed(4, "a")));
+        assert!(!offsets.advance(topic_partition(), committed(5, "a")));
+        assert!(offsets.advance(topic_partition(), committed(2, "b")));
         assert_eq!(offsets.get(&topic_partition()).unwrap().offset, 2);
-        offsets.set(topic_partition(), progress(1, "b"));
+        offsets.set(topic_partition(), committed(1, "b"));
         assert_eq!(offsets.get(&topic_partition()).unwrap().offset, 1);
         assert!(!offsets.is_empty());
     }
@@ -192,20 +192,20 @@ mod tests {
     fn partition_newer_than_group_starts_at_first_event() {
         let topic_partition = |partition| ("orders".to_owned(), partition);
         let topic = |id: &str, partitions| Topic { id: id.to_owned(), partitions };
-        let at_start = |id: &str| progress(0, id);
+        let at_start = |id: &str| committed(0, id);
         let mut offsets = Offsets::default();
-        offsets.set(topic_partition(0), progress(5, "a"));
+        offsets.set(topic_partition(0), committed(5, "a"));
         let (two, four) = (topic("a", 2), topic("a", 4));
-        assert_eq!(offsets.follow("orders", Some(&two), Some(&two), 0), []);
+        assert_eq!(offsets.apply_topic_change("orders", Some(&two), Some(&two), 0), []);
         // Partition 1 existed from the start, so it gets no offset.
-        let grown = offsets.follow("orders", Some(&two), Some(&four), 0);
+        let grown = offsets.apply_topic_change("orders", Some(&two), Some(&four), 0);
         assert_eq!(
             grown,
             [(topic_partition(2), Some(at_start("a"))), (topic_partition(3), Some(at_start("a")))]
         );
-        let gone = offsets.follow("orders", Some(&four), None, 0);
+        let deleted = offsets.apply_topic_change("orders", Some(&four), None, 0);
         assert_eq!(
-            gone,
+            deleted,
             [
                 (topic_partition(0), Some(at_start(""))),
                 (topic_partition(2), None),
@@ -213,16 +213,20 @@ mod tests {
             ]
         );
         assert_eq!((offsets.iter().count(), offsets.get(&topic_partition(0))), (0, None));
-        assert_eq!(offsets.follow("orders", None, None, 0), [], "the deletion is already recorded");
+        assert_eq!(
+            offsets.apply_topic_change("orders", None, None, 0),
+            [],
+            "the deletion is already recorded"
+        );
         let again = topic("b", 2);
-        let recreated = offsets.follow("orders", None, Some(&again), 0);
+        let recreated = offsets.apply_topic_change("orders", None, Some(&again), 0);
         assert_eq!(
             recreated,
             [(topic_partition(0), Some(at_start("b"))), (topic_partition(1), Some(at_start("b")))]
         );
         // Recreated so quickly that the deletion was never observed.
         let next = topic("c", 1);
-        let replaced = offsets.follow("orders", Some(&again), Some(&next), 0);
+        let replaced = offsets.apply_topic_change("orders", Some(&again), Some(&next), 0);
         assert_eq!(
             replaced,
             [(topic_partition(0), Some(at_start("c"))), (topic_partition(1), None)]

@@ -22,7 +22,7 @@ pub(super) const GROUP_BYTES_MAX: usize = 768 << 10;
 /// Maximum time for which a coordinator responds to members after its last committed write, which
 /// proved its leadership. A new coordinator extends the members' deadlines by this much, since the
 /// old one may still have responded for that long.
-pub(super) const PROOF_AGE_MAX: Duration = Duration::from_secs(2);
+pub(super) const LEADERSHIP_LEASE: Duration = Duration::from_secs(2);
 /// Bounds of the session timeout.
 const SESSION_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 const SESSION_TIMEOUT_MAX: Duration = Duration::from_secs(1_800);
@@ -44,7 +44,7 @@ pub(crate) struct GroupOptions {
     /// The default progress timeout.
     pub(crate) progress_timeout: Duration,
     /// How long an empty classic group delays its first rebalance for more members.
-    pub(crate) gather: Duration,
+    pub(crate) initial_delay: Duration,
     /// Maximum number of groups per coordinator (partition of the offsets topic).
     pub(crate) groups_max: usize,
     /// Maximum number of members per group.
@@ -54,16 +54,31 @@ pub(crate) struct GroupOptions {
 impl GroupOptions {
     /// Clamps a requested session timeout; 0 selects the default.
     pub(crate) fn session_timeout(&self, requested_ms: u32) -> Duration {
-        bounded(requested_ms, self.session_timeout, SESSION_TIMEOUT_MIN, SESSION_TIMEOUT_MAX)
+        clamp_or_default(
+            requested_ms,
+            self.session_timeout,
+            SESSION_TIMEOUT_MIN,
+            SESSION_TIMEOUT_MAX,
+        )
     }
 
     /// Clamps a requested progress timeout; 0 selects the default.
     pub(crate) fn progress_timeout(&self, requested_ms: u32) -> Duration {
-        bounded(requested_ms, self.progress_timeout, PROGRESS_TIMEOUT_MIN, PROGRESS_TIMEOUT_MAX)
+        clamp_or_default(
+            requested_ms,
+            self.progress_timeout,
+            PROGRESS_TIMEOUT_MIN,
+            PROGRESS_TIMEOUT_MAX,
+        )
     }
 }
 
-fn bounded(requested_ms: u32, default: Duration, min: Duration, max: Duration) -> Duration {
+fn clamp_or_default(
+    requested_ms: u32,
+    default: Duration,
+    min: Duration,
+    max: Duration,
+) -> Duration {
     match requested_ms {
         0 => default,
         requested_ms => Duration::from_millis(requested_ms.into()).clamp(min, max),

@@ -35,7 +35,7 @@ pub(super) enum DecodedRecord {
     /// A committed offset; `None` if it was deleted.
     Offset(String, TopicPartition, Option<CommittedOffset>),
     /// The metadata index that a coordinator had applied.
-    Seen(u64),
+    MetadataIndex(u64),
     /// A record that this version does not recognize.
     Other,
 }
@@ -50,7 +50,7 @@ pub(super) fn leadership_marker() -> EncodedRecord {
 }
 
 /// Encodes the metadata index that the coordinator has applied.
-pub(super) fn seen(metadata_index: u64) -> EncodedRecord {
+pub(super) fn metadata_index(metadata_index: u64) -> EncodedRecord {
     let value = SeenValue { metadata_index };
     (key(Subject::Seen(SeenKey {})), Some(value.encode_to_vec().into()))
 }
@@ -81,26 +81,26 @@ pub(super) fn partitions_max(group: &Group) -> Option<usize> {
 pub(super) fn offset(
     group: &str,
     topic_partition: &TopicPartition,
-    progress: Option<&CommittedOffset>,
+    committed: Option<&CommittedOffset>,
 ) -> EncodedRecord {
     let name = OffsetKey {
         group: group.to_owned(),
         topic: topic_partition.0.clone(),
         partition: topic_partition.1,
     };
-    let value = progress.map(|progress| OffsetValue {
-        offset: progress.offset,
-        topic_id: progress.topic_id.clone(),
-        metadata: progress.metadata.clone(),
-        committed_at_ms: progress.committed_at_ms,
-        leader_epoch: progress.leader_epoch,
-        recovery_epoch: progress.recovery_epoch,
+    let value = committed.map(|committed| OffsetValue {
+        offset: committed.offset,
+        topic_id: committed.topic_id.clone(),
+        metadata: committed.metadata.clone(),
+        committed_at_ms: committed.committed_at_ms,
+        leader_epoch: committed.leader_epoch,
+        recovery_epoch: committed.recovery_epoch,
     });
     (key(Subject::Offset(name)), value.map(|value| value.encode_to_vec().into()))
 }
 
 fn value(group: &Group, empty_for: Duration) -> GroupValue {
-    let topics = group.topics_read();
+    let topics = group.subscribed_topics();
     let numbers: HashMap<&str, u32> = topics.iter().copied().zip(0..).collect();
     let number = |topic: &str| numbers.get(topic).copied().unwrap_or(u32::MAX);
     let mut owned: HashMap<&str, LiteMap<u32, OwnedTopic>> = HashMap::new();
@@ -166,11 +166,11 @@ pub(super) fn restore(now: Duration, value: GroupValue) -> Group {
         };
         (spec, owned.collect())
     });
-    let exist = topics.iter().filter(|topic| !topic.id.is_empty()).map(|topic| {
+    let existing = topics.iter().filter(|topic| !topic.id.is_empty()).map(|topic| {
         let TopicValue { name, id, partitions } = topic.clone();
         (name, Topic { id, partitions })
     });
-    Group::restore(now, value.epoch, exist.collect(), members)
+    Group::restore(now, value.epoch, existing.collect(), members)
 }
 
 /// Decodes a record. One that is undecodable or from a later version is `Other`.
@@ -200,7 +200,7 @@ pub(super) fn read(record: &RecordView) -> DecodedRecord {
                         leader_epoch,
                         recovery_epoch,
                     } = value;
-                    let progress = CommittedOffset {
+                    let committed = CommittedOffset {
                         offset,
                         topic_id,
                         metadata,
@@ -208,13 +208,13 @@ pub(super) fn read(record: &RecordView) -> DecodedRecord {
                         leader_epoch,
                         recovery_epoch,
                     };
-                    DecodedRecord::Offset(group, topic_partition, Some(progress))
+                    DecodedRecord::Offset(group, topic_partition, Some(committed))
                 }
                 Some(Err(_)) => DecodedRecord::Other,
             }
         }
         Some(Subject::Seen(_)) => match record.value.clone().map(SeenValue::decode) {
-            Some(Ok(value)) => DecodedRecord::Seen(value.metadata_index),
+            Some(Ok(value)) => DecodedRecord::MetadataIndex(value.metadata_index),
             None | Some(Err(_)) => DecodedRecord::Other,
         },
         Some(Subject::Coordinator(_)) | None => DecodedRecord::Other,
@@ -245,7 +245,7 @@ mod tests {
         let max = partitions_max(&group).unwrap();
         let id = "i".repeat(36);
         group.set_topics(|_| Some(Topic { id: id.clone(), partitions: 1_000_000 }), max);
-        assert!(group.left_out() > 0);
+        assert!(group.unassigned_over_limit() > 0);
         assert_eq!(group.partitions().count(), max);
         group
     }
@@ -260,10 +260,10 @@ mod tests {
     fn group_record_round_trips() {
         let group = large();
         let before = value(&group, Duration::from_secs(7));
-        let again = restore(Duration::ZERO, before.clone());
-        assert_eq!(value(&again, Duration::from_secs(7)), before);
-        assert_eq!(again.owners, group.owners);
-        assert_eq!(again.topics(), group.topics());
+        let restored = restore(Duration::ZERO, before.clone());
+        assert_eq!(value(&restored, Duration::from_secs(7)), before);
+        assert_eq!(restored.owners, group.owners);
+        assert_eq!(restored.topics(), group.topics());
     }
 
     #[test]

@@ -15,19 +15,20 @@ use std::time::Duration;
 use highwater_proto::batch::{BatchBuilder, BatchView, Compression};
 use tokio::sync::mpsc;
 
-use self::truncation::committed;
+use self::truncation::to_committed_offset;
 use super::commands::{
-    Command, GroupSummary, Heartbeat, MemberOffset, MemberSession, Report, ResponseSender, ToMember,
+    ActivityReport, Command, GroupSummary, Heartbeat, MemberOffset, MemberSession, ResponseSender,
+    ToMember,
 };
-use super::dead_letters::outlives;
+use super::dead_letters::is_exempt_from_expiry;
 use super::engine::{Group, JoinSpec, OwnedPartition, TopicPartition};
 use super::offsets::{CommittedOffset, NewOffset};
 use super::options::{
-    GROUP_BYTES_MAX, GroupOptions, METADATA_BYTES_MAX, PROGRESS_TIMEOUT_MAX, PROOF_AGE_MAX,
+    GROUP_BYTES_MAX, GroupOptions, LEADERSHIP_LEASE, METADATA_BYTES_MAX, PROGRESS_TIMEOUT_MAX,
 };
 use super::records::{self, DecodedRecord, EncodedRecord};
-use super::refused::RefusedGroups;
-use super::state::{GroupState, Message, Outcome, topic_of};
+use super::rejected_joins::RejectedJoins;
+use super::state::{GroupState, Message, PendingOutput, topic_of};
 use crate::cluster::{Node, SharedView};
 use crate::env::Clock;
 use crate::error::{Argument, BrokerError};
@@ -57,7 +58,7 @@ pub(super) struct CoordinatorDeps {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) options: GroupOptions,
-    pub(super) refused: Arc<RefusedGroups>,
+    pub(super) rejected_joins: Arc<RejectedJoins>,
 }
 
 /// A response that is sent once the current iteration's records are committed.
@@ -70,17 +71,17 @@ pub(super) struct Shard {
     /// The leader epoch in which the log was loaded. The state is valid only in this epoch.
     leader_epoch: u64,
     groups: HashMap<String, GroupState>,
-    outcome: Outcome,
+    output: PendingOutput,
     pending_responses: Vec<PendingResponse>,
     /// The view for the current iteration, fixed so that all of its commands see the same topics.
     view: Arc<SharedView>,
     /// The metadata index up to which topic changes have been applied.
     applied_index: u64,
     /// The highest `applied_index` that is stored in the offsets topic.
-    seen: u64,
-    expires_at: Duration,
+    stored_index: u64,
+    next_expiry_check: Duration,
     /// When the last committed write was started. No other coordinator had taken over by then.
-    proven_at: Duration,
+    leadership_confirmed_at: Duration,
     gauges: GroupGauges,
 }
 
@@ -92,13 +93,13 @@ impl Shard {
             handle,
             leader_epoch,
             groups: HashMap::new(),
-            outcome: Outcome::default(),
+            output: PendingOutput::default(),
             pending_responses: Vec::new(),
             view: Arc::default(),
             applied_index: 0,
-            seen: 0,
-            expires_at: Duration::ZERO,
-            proven_at: Duration::ZERO,
+            stored_index: 0,
+            next_expiry_check: Duration::ZERO,
+            leadership_confirmed_at: Duration::ZERO,
         }
     }
 
@@ -108,10 +109,10 @@ impl Shard {
             tracing::info!(%error, "a group coordinator could not start");
             return;
         }
-        let mut burst = Vec::with_capacity(COMMANDS_PER_ITERATION_MAX);
-        while self.leads() {
-            let wait = self.until_due();
-            let received = commands.recv_many(&mut burst, COMMANDS_PER_ITERATION_MAX);
+        let mut command_batch = Vec::with_capacity(COMMANDS_PER_ITERATION_MAX);
+        while self.is_leader() {
+            let wait = self.time_until_next_deadline();
+            let received = commands.recv_many(&mut command_batch, COMMANDS_PER_ITERATION_MAX);
             // A timeout or a command starts an iteration. Zero commands means that the channel is
             // closed.
             if let Ok(0) = tokio::time::timeout(wait, received).await {
@@ -121,19 +122,19 @@ impl Shard {
                 return;
             }
             self.apply_topic_changes();
-            for command in burst.drain(..) {
-                self.take(command);
+            for command in command_batch.drain(..) {
+                self.handle_command(command);
             }
-            self.pass_time();
+            self.tick();
             if let Err(error) = self.flush().await {
                 tracing::info!(%error, "a group coordinator stopped");
                 return;
             }
-            self.count();
+            self.update_gauges();
         }
     }
 
-    fn leads(&self) -> bool {
+    fn is_leader(&self) -> bool {
         self.handle.is_leader() && self.handle.leader_epoch() == self.leader_epoch
     }
 
@@ -141,7 +142,7 @@ impl Shard {
         self.deps.clock.monotonic()
     }
 
-    fn until_due(&self) -> Duration {
+    fn time_until_next_deadline(&self) -> Duration {
         let due = self.groups.values().filter_map(GroupState::next_deadline).min();
         let wait = due.map_or(POLL_INTERVAL, |due| due.saturating_sub(self.now()));
         // A timer may fire early. Wait at least a millisecond, and accept an idle iteration rather
@@ -171,17 +172,19 @@ impl Shard {
                     match records::read(&record.map_err(unreadable)?) {
                         DecodedRecord::Group(name, Some(value)) => _ = values.insert(name, value),
                         DecodedRecord::Group(name, None) => _ = values.remove(&name),
-                        DecodedRecord::Offset(name, topic_partition, Some(progress)) => {
+                        DecodedRecord::Offset(name, topic_partition, Some(committed)) => {
                             self.groups
                                 .entry(name)
                                 .or_default()
                                 .offsets
-                                .set(topic_partition, progress);
+                                .set(topic_partition, committed);
                         }
                         DecodedRecord::Offset(name, topic_partition, None) => {
                             self.groups.entry(name).or_default().offsets.remove(&topic_partition);
                         }
-                        DecodedRecord::Seen(index) => self.seen = self.seen.max(index),
+                        DecodedRecord::MetadataIndex(index) => {
+                            self.stored_index = self.stored_index.max(index)
+                        }
                         DecodedRecord::Other => {}
                     }
                 }
@@ -196,9 +199,9 @@ impl Shard {
         let now = self.now();
         for (name, value) in values {
             let empty_for = Duration::from_millis(value.empty_for_ms);
-            // The old coordinator may have kept renewing sessions for `PROOF_AGE_MAX`.
-            let group = records::restore(now + PROOF_AGE_MAX, value);
-            self.groups.entry(name).or_default().restored(now, group, empty_for);
+            // The old coordinator may have kept renewing sessions for `LEADERSHIP_LEASE`.
+            let group = records::restore(now + LEADERSHIP_LEASE, value);
+            self.groups.entry(name).or_default().restore(now, group, empty_for);
         }
         tracing::info!(groups = self.groups.len(), "coordinating consumer groups");
         Ok(())
@@ -208,8 +211,8 @@ impl Shard {
     /// newer topics would appear deleted, along with their assignments and offsets.
     async fn wait_for_metadata(&mut self) -> Result<(), BrokerError> {
         let node = &self.deps.node;
-        while !node.is_caught_up() || node.shared_view().metadata_index < self.seen {
-            if !self.leads() || node.is_stopping() {
+        while !node.is_caught_up() || node.shared_view().metadata_index < self.stored_index {
+            if !self.is_leader() || node.is_stopping() {
                 return Err(BrokerError::NotCoordinator { leader: None });
             }
             tokio::time::sleep(METADATA_POLL_INTERVAL).await;
@@ -220,8 +223,8 @@ impl Shard {
     /// Writes records, waits until they are committed, and returns the offset after the last one.
     async fn write(&mut self, records: Vec<EncodedRecord>) -> Result<u64, BrokerError> {
         let invalid = |error: highwater_proto::batch::BatchError| BrokerError::InvalidBatch(error);
-        let (began, timestamp_ms) = (self.now(), self.deps.clock.wall_ms());
-        let mut tickets = Vec::new();
+        let (started, timestamp_ms) = (self.now(), self.deps.clock.wall_ms());
+        let mut appends = Vec::new();
         let mut records = records.into_iter().peekable();
         while records.peek().is_some() {
             let mut builder = BatchBuilder::new(Compression::None);
@@ -234,35 +237,36 @@ impl Shard {
             }
             let batch = builder.build().map_err(invalid)?;
             let header = *BatchView::parse(batch.clone()).map_err(invalid)?.header();
-            tickets.push((self.handle.append_in_epoch(batch, &header, self.leader_epoch)?, header));
+            appends.push((self.handle.append_in_epoch(batch, &header, self.leader_epoch)?, header));
         }
         let mut end = 0;
-        for (ticket, header) in tickets {
-            let appended = ticket.await?;
+        for (append, header) in appends {
+            let appended = append.await?;
             end = appended.base_offset + u64::from(header.offset_span());
         }
-        self.proven_at = began;
+        self.leadership_confirmed_at = started;
         Ok(end)
     }
 
     /// Commits this iteration's records, then sends its messages and responses.
     async fn flush(&mut self) -> Result<(), BrokerError> {
-        let Outcome { mut records, messages, moved } = std::mem::take(&mut self.outcome);
+        let PendingOutput { mut records, messages, has_rebalanced } =
+            std::mem::take(&mut self.output);
         let pending_responses = std::mem::take(&mut self.pending_responses);
         let has_output = !messages.is_empty() || !pending_responses.is_empty();
-        let proof_age = self.now().saturating_sub(self.proven_at);
-        if records.is_empty() && has_output && proof_age > PROOF_AGE_MAX / 2 {
+        let lease_age = self.now().saturating_sub(self.leadership_confirmed_at);
+        if records.is_empty() && has_output && lease_age > LEADERSHIP_LEASE / 2 {
             // Prove leadership with a write before responding: this node may have been deposed.
             records.push(records::leadership_marker());
         }
         if !records.is_empty() {
-            if self.applied_index > self.seen {
-                self.seen = self.applied_index;
-                records.push(records::seen(self.seen));
+            if self.applied_index > self.stored_index {
+                self.stored_index = self.applied_index;
+                records.push(records::metadata_index(self.stored_index));
             }
             self.write(records).await?;
         }
-        if moved {
+        if has_rebalanced {
             self.deps.metrics.group_rebalanced();
         }
         for Message { outbox, body, to } in messages {
@@ -270,7 +274,7 @@ impl Shard {
             if outbox.try_send(body).is_err()
                 && let Some(state) = self.groups.get_mut(&to.group)
             {
-                state.disconnected(&to.member_id, to.session);
+                state.disconnected(&to.member_id, to.stream_id);
             }
         }
         for send in pending_responses {
@@ -280,7 +284,7 @@ impl Shard {
     }
 
     /// Updates the gauges of groups and members.
-    fn count(&mut self) {
+    fn update_gauges(&mut self) {
         let members: usize = self.groups.values().map(GroupState::members).sum();
         self.gauges.set(self.groups.len(), members);
     }
@@ -288,43 +292,46 @@ impl Shard {
     /// Applies topic changes. Runs first in each iteration, so that no response includes offsets of
     /// a deleted topic.
     fn apply_topic_changes(&mut self) {
-        let seen = std::mem::replace(&mut self.view, self.deps.node.shared_view());
+        let previous_view = std::mem::replace(&mut self.view, self.deps.node.shared_view());
         let (now, now_ms) = (self.now(), self.deps.clock.wall_ms());
         let is_new = self.view.metadata_index != self.applied_index;
         self.applied_index = self.view.metadata_index;
         for (name, state) in &mut self.groups {
-            if !is_new && state.group.left_out() == 0 {
+            if !is_new && state.group.unassigned_over_limit() == 0 {
                 continue;
             }
-            state.follow_topics(name, &seen, &self.view, now_ms, &mut self.outcome);
-            state.apply_effects(name, now, &mut self.outcome);
+            state.apply_topic_changes(name, &previous_view, &self.view, now_ms, &mut self.output);
+            state.apply_effects(name, now, &mut self.output);
         }
-        if is_new && !self.view.log_history.has_same_recoveries(&seen.log_history) {
+        if is_new && !self.view.log_history.has_same_recoveries(&previous_view.log_history) {
             self.rewind_truncated();
         }
     }
 
     /// Processes timeouts and expires groups.
-    fn pass_time(&mut self) {
+    fn tick(&mut self) {
         let now = self.now();
         let retention = self.deps.options.offsets_retention;
-        let expires = now >= self.expires_at;
-        if expires {
-            self.expires_at = now + EXPIRY_INTERVAL.min(retention / AGE_STEPS);
+        let is_expiry_due = now >= self.next_expiry_check;
+        if is_expiry_due {
+            self.next_expiry_check = now + EXPIRY_INTERVAL.min(retention / AGE_STEPS);
         }
-        let mut over = Vec::new();
+        let mut expired = Vec::new();
         for (name, state) in &mut self.groups {
             state.tick_classic(now);
             state.group.tick(now);
-            state.apply_effects(name, now, &mut self.outcome);
-            if expires && state.is_expired(now, retention) && !outlives(name, &self.view) {
-                state.erase(name, &mut self.outcome);
-                over.push(name.clone());
-            } else if expires {
-                state.age(name, now, retention / AGE_STEPS, &mut self.outcome);
+            state.apply_effects(name, now, &mut self.output);
+            if is_expiry_due
+                && state.is_expired(now, retention)
+                && !is_exempt_from_expiry(name, &self.view)
+            {
+                state.write_tombstones(name, &mut self.output);
+                expired.push(name.clone());
+            } else if is_expiry_due {
+                state.store_empty_duration(name, now, retention / AGE_STEPS, &mut self.output);
             }
         }
-        for name in over {
+        for name in expired {
             self.groups.remove(&name);
         }
         self.send_classic_replies();
@@ -340,52 +347,54 @@ impl Shard {
         self.pending_responses.push(Box::new(move || _ = reply_to.send(value)));
     }
 
-    fn take(&mut self, command: Command) {
+    fn handle_command(&mut self, command: Command) {
         match command {
-            Command::Join { ticket, spec, returns, outbox, reply_to } => {
-                let joined = self.join(&ticket, spec, returns, outbox);
+            Command::Join { session, spec, is_rejoin, outbox, reply_to } => {
+                let joined = self.join(&session, spec, is_rejoin, outbox);
                 if let Err(error @ BrokerError::Overloaded { .. }) = &joined {
-                    self.note_refused(&ticket.group, error);
+                    self.record_rejected_join(&session.group, error);
                 }
                 self.respond(reply_to, joined);
             }
-            Command::Heartbeat(ticket, heartbeat) => self.heartbeat(&ticket, heartbeat),
-            Command::Release(ticket, partitions) => self.with_member(&ticket, |state, id| {
+            Command::Heartbeat(session, heartbeat) => self.heartbeat(&session, heartbeat),
+            Command::Release(session, partitions) => self.with_member(&session, |state, id| {
                 state.group.release(id, &partitions);
             }),
-            Command::Commit { ticket, request_id, offsets } => {
-                self.commit(&ticket, request_id, offsets);
+            Command::Commit { session, request_id, offsets } => {
+                self.commit(&session, request_id, offsets);
             }
-            Command::SkipDeleted(ticket, starts) => self.pass(&ticket, starts),
-            Command::Leave(ticket) => self.with_member(&ticket, |state, id| state.group.leave(id)),
-            Command::Disconnected(ticket) => {
-                if let Some(state) = self.groups.get_mut(&ticket.group) {
-                    state.disconnected(&ticket.member_id, ticket.session);
+            Command::SkipDeleted(session, starts) => self.skip_deleted(&session, starts),
+            Command::Leave(session) => {
+                self.with_member(&session, |state, id| state.group.leave(id))
+            }
+            Command::Disconnected(session) => {
+                if let Some(state) = self.groups.get_mut(&session.group) {
+                    state.disconnected(&session.member_id, session.stream_id);
                 }
             }
-            Command::CommitUnowned { group, offsets, reply_to } => {
-                let done = self.store_unowned(&group, offsets, GroupState::advance);
-                self.respond(reply_to, done);
+            Command::CommitAsNonMember { group, offsets, reply_to } => {
+                let result = self.commit_as_non_member(&group, offsets, GroupState::advance);
+                self.respond(reply_to, result);
             }
             Command::Reset { group, offsets, dry_run, reply_to } => {
-                let done = match dry_run {
-                    true => self.check_unowned(&group, &offsets),
-                    false => self.store_unowned(&group, offsets, GroupState::reset),
+                let result = match dry_run {
+                    true => self.check_non_member_commit(&group, &offsets),
+                    false => self.commit_as_non_member(&group, offsets, GroupState::reset),
                 };
-                self.respond(reply_to, done);
+                self.respond(reply_to, result);
             }
             Command::Fetch { group, reply_to } => {
-                let progress = self.groups.get(&group).map(|state| {
+                let committed = self.groups.get(&group).map(|state| {
                     state
                         .offsets
                         .iter()
                         .map(|(topic_partition, it)| (topic_partition.clone(), it.clone()))
                         .collect()
                 });
-                self.respond(reply_to, Ok(progress.unwrap_or_default()));
+                self.respond(reply_to, Ok(committed.unwrap_or_default()));
             }
             Command::Describe { group, reply_to } => {
-                self.settle_all();
+                self.apply_all_effects();
                 let now = self.now();
                 let found = self.groups.get(&group).map(|state| state.describe(now));
                 self.respond(reply_to, found.ok_or(BrokerError::UnknownGroup { group }));
@@ -395,7 +404,7 @@ impl Shard {
                 self.respond(reply_to, deleted);
             }
             Command::List { reply_to } => {
-                self.settle_all();
+                self.apply_all_effects();
                 let listed = self.groups.iter().map(|(group, state)| GroupSummary {
                     group: group.clone(),
                     status: state.status(),
@@ -406,7 +415,7 @@ impl Shard {
                 self.respond(reply_to, Ok(listed));
             }
             Command::Observe { reply_to } => {
-                self.settle_all();
+                self.apply_all_effects();
                 let now = self.now();
                 let groups = self.groups.iter();
                 let observed = groups.map(|(name, it)| (name.clone(), it.describe(now).partitions));
@@ -415,23 +424,23 @@ impl Shard {
                 let _ = reply_to.send(Ok(observed.collect()));
             }
             Command::DeleteOffsets { group, topic_partitions, reply_to } => {
-                let kept = self.forget(&group, topic_partitions);
-                self.respond(reply_to, kept);
+                let skipped = self.delete_offsets(&group, topic_partitions);
+                self.respond(reply_to, skipped);
             }
-            Command::Classic { group, call } => self.take_classic(group, call),
+            Command::Classic { group, call } => self.handle_classic(group, call),
         }
     }
 
     /// Applies pending effects, for commands that read the groups during an iteration.
-    fn settle_all(&mut self) {
+    fn apply_all_effects(&mut self) {
         let now = self.now();
         for (name, state) in &mut self.groups {
-            state.apply_effects(name, now, &mut self.outcome);
+            state.apply_effects(name, now, &mut self.output);
         }
     }
 
-    fn note_refused(&self, group: &str, error: &BrokerError) {
-        self.deps.refused.note(self.now(), group, error.to_string());
+    fn record_rejected_join(&self, group: &str, error: &BrokerError) {
+        self.deps.rejected_joins.record(self.now(), group, error.to_string());
     }
 
     /// Returns a group, creating it if the limit allows.
@@ -446,29 +455,29 @@ impl Shard {
         }
         // Each record raises a group's epoch by at most one, so no earlier group of this name
         // reached an epoch above the log position.
-        let epoch = self.handle.high_watermark() + self.outcome.records.len() as u64;
+        let epoch = self.handle.high_watermark() + self.output.records.len() as u64;
         let new = || GroupState::new(Group::new(epoch));
         Ok(self.groups.entry(name.to_owned()).or_insert_with(new))
     }
 
     fn join(
         &mut self,
-        ticket: &MemberSession,
+        session: &MemberSession,
         spec: JoinSpec,
-        returns: bool,
+        is_rejoin: bool,
         outbox: mpsc::Sender<ToMember>,
     ) -> Result<(), BrokerError> {
         let now = self.now();
         let view = Arc::clone(&self.view);
         let members_max = self.deps.options.members_max;
-        let state = self.group(&ticket.group)?;
-        if returns && state.group.was_replaced(&spec) {
-            return Err(BrokerError::replaced());
+        let state = self.group(&session.group)?;
+        if is_rejoin && state.group.was_replaced(&spec) {
+            return Err(BrokerError::member_replaced());
         }
         if !state.classic.is_empty() {
             let why = "has members that use Kafka's classic protocol; stop them first, or use another group".to_owned();
             return Err(BrokerError::InvalidArgument {
-                field: format!("group '{}'", ticket.group),
+                field: format!("group '{}'", session.group),
                 why,
             });
         }
@@ -484,58 +493,58 @@ impl Shard {
             let limit = format!("{GROUP_BYTES_MAX} bytes of members and partitions");
             return Err(BrokerError::Overloaded { what: "the group", limit });
         }
-        let mut outcome = std::mem::take(&mut self.outcome);
-        let state = self.group(&ticket.group)?;
-        state.join(now, spec, ticket, outbox, &mut outcome);
-        state.set_topics(&ticket.group, &view);
-        self.outcome = outcome;
+        let mut output = std::mem::take(&mut self.output);
+        let state = self.group(&session.group)?;
+        state.join(now, spec, session, outbox, &mut output);
+        state.set_topics(&session.group, &view);
+        self.output = output;
         Ok(())
     }
 
-    /// Runs `act` if `ticket` is the member's current stream. The effects of all joins and
+    /// Runs `act` if `session` is the member's current stream. The effects of all joins and
     /// leaves are applied together at the end of the iteration.
-    fn with_member(&mut self, ticket: &MemberSession, act: impl FnOnce(&mut GroupState, &str)) {
-        let Some(state) = self.groups.get_mut(&ticket.group) else { return };
-        if state.is_current(&ticket.member_id, ticket.session) {
-            act(state, &ticket.member_id);
+    fn with_member(&mut self, session: &MemberSession, act: impl FnOnce(&mut GroupState, &str)) {
+        let Some(state) = self.groups.get_mut(&session.group) else { return };
+        if state.is_current(&session.member_id, session.stream_id) {
+            act(state, &session.member_id);
         }
     }
 
-    fn heartbeat(&mut self, ticket: &MemberSession, heartbeat: Heartbeat) {
+    fn heartbeat(&mut self, session: &MemberSession, heartbeat: Heartbeat) {
         let now = self.now();
-        let Some(state) = self.groups.get_mut(&ticket.group) else { return };
-        if !state.is_current(&ticket.member_id, ticket.session) {
+        let Some(state) = self.groups.get_mut(&session.group) else { return };
+        if !state.is_current(&session.member_id, session.stream_id) {
             return;
         }
         let Heartbeat { sequence, has_progressed, extend, reports } = heartbeat;
         state.group.renew_deadlines(
             now,
-            &ticket.member_id,
+            &session.member_id,
             has_progressed,
             extend.min(PROGRESS_TIMEOUT_MAX),
         );
-        for Report { topic_partition, activity } in reports {
-            state.report(&ticket.member_id, topic_partition, activity);
+        for ActivityReport { topic_partition, activity } in reports {
+            state.report(&session.member_id, topic_partition, activity);
         }
-        state.send(&ticket.member_id, ToMember::Heartbeat { sequence }, &mut self.outcome);
+        state.send(&session.member_id, ToMember::Heartbeat { sequence }, &mut self.output);
     }
 
-    fn commit(&mut self, ticket: &MemberSession, request_id: u64, offsets: Vec<MemberOffset>) {
+    fn commit(&mut self, session: &MemberSession, request_id: u64, offsets: Vec<MemberOffset>) {
         let (now, wall_ms) = (self.now(), self.deps.clock.wall_ms());
-        let Some(state) = self.groups.get_mut(&ticket.group) else { return };
-        if !state.is_current(&ticket.member_id, ticket.session) {
+        let Some(state) = self.groups.get_mut(&session.group) else { return };
+        if !state.is_current(&session.member_id, session.stream_id) {
             return;
         }
-        state.group.renew_deadlines(now, &ticket.member_id, true, Duration::ZERO);
+        state.group.renew_deadlines(now, &session.member_id, true, Duration::ZERO);
         let mut fenced = Vec::new();
-        let wrong = offsets.iter().find_map(|new| check_offset(new.offset, &new.metadata));
-        if let Some(error) = wrong {
+        let first_error = offsets.iter().find_map(|new| check_offset(new.offset, &new.metadata));
+        if let Some(error) = first_error {
             let body = ToMember::Committed { request_id, outcome: Err(error) };
-            return state.send(&ticket.member_id, body, &mut self.outcome);
+            return state.send(&session.member_id, body, &mut self.output);
         }
         for MemberOffset { owned, offset, metadata, leader_epoch, may_rewind } in offsets {
             let topic = state.group.topics().get(&owned.topic);
-            let (true, Some(topic)) = (state.group.owns(&ticket.member_id, &owned), topic) else {
+            let (true, Some(topic)) = (state.group.owns(&session.member_id, &owned), topic) else {
                 fenced.push(owned);
                 continue;
             };
@@ -543,28 +552,28 @@ impl Shard {
             let topic_id = topic.id.clone();
             let OwnedPartition { topic, partition, .. } = owned;
             let new = NewOffset { topic, topic_id, partition, offset, metadata, leader_epoch };
-            let (topic_partition, progress) = committed(&self.view, new, wall_ms);
+            let (topic_partition, committed) = to_committed_offset(&self.view, new, wall_ms);
             let store = if may_rewind { GroupState::reset } else { GroupState::advance };
-            store(state, &ticket.group, topic_partition, progress, &mut self.outcome);
+            store(state, &session.group, topic_partition, committed, &mut self.output);
         }
         self.deps.metrics.group_committed();
         let body = ToMember::Committed { request_id, outcome: Ok(fenced) };
-        state.send(&ticket.member_id, body, &mut self.outcome);
+        state.send(&session.member_id, body, &mut self.output);
     }
 
     /// Advances committed offsets that retention has overtaken to the log start, and reports the
     /// skipped events.
-    fn pass(&mut self, ticket: &MemberSession, starts: Vec<(OwnedPartition, i64)>) {
+    fn skip_deleted(&mut self, session: &MemberSession, starts: Vec<(OwnedPartition, i64)>) {
         let now_ms = self.deps.clock.wall_ms();
-        let Some(state) = self.groups.get_mut(&ticket.group) else { return };
+        let Some(state) = self.groups.get_mut(&session.group) else { return };
         for (owned, start) in starts {
             let topic_partition = (owned.topic.clone(), owned.partition);
             let known =
                 state.offsets.get(&topic_partition).filter(|known| known.offset < start).cloned();
-            let Some(known) = known.filter(|_| state.group.owns(&ticket.member_id, &owned)) else {
+            let Some(known) = known.filter(|_| state.group.owns(&session.member_id, &owned)) else {
                 continue;
             };
-            let (group, from) = (&ticket.group, known.offset);
+            let (group, from) = (&session.group, known.offset);
             tracing::warn!(
                 group,
                 topic = owned.topic,
@@ -574,13 +583,17 @@ impl Shard {
                 "retention deleted events before a consumer group had read them; it continues at the first remaining event"
             );
             self.deps.metrics.group_skipped(start.abs_diff(from));
-            let progress = CommittedOffset { offset: start, committed_at_ms: now_ms, ..known };
-            state.advance(group, topic_partition, progress, &mut self.outcome);
+            let committed = CommittedOffset { offset: start, committed_at_ms: now_ms, ..known };
+            state.advance(group, topic_partition, committed, &mut self.output);
         }
     }
 
     /// Validates a commit from a non-member, which is allowed only while the group is empty.
-    fn check_unowned(&self, group: &str, offsets: &[NewOffset]) -> Result<(), BrokerError> {
+    fn check_non_member_commit(
+        &self,
+        group: &str,
+        offsets: &[NewOffset],
+    ) -> Result<(), BrokerError> {
         let members = self.groups.get(group).map_or(0, GroupState::members);
         if members > 0 {
             return Err(BrokerError::GroupNotEmpty { group: group.to_owned(), members });
@@ -608,26 +621,26 @@ impl Shard {
         Ok(())
     }
 
-    fn store_unowned(
+    fn commit_as_non_member(
         &mut self,
         group: &str,
         offsets: Vec<NewOffset>,
-        store: fn(&mut GroupState, &str, TopicPartition, CommittedOffset, &mut Outcome),
+        store: fn(&mut GroupState, &str, TopicPartition, CommittedOffset, &mut PendingOutput),
     ) -> Result<(), BrokerError> {
-        self.check_unowned(group, &offsets)?;
+        self.check_non_member_commit(group, &offsets)?;
         let (now, wall_ms) = (self.now(), self.deps.clock.wall_ms());
         let view = Arc::clone(&self.view);
         self.group(group)?;
-        let mut outcome = std::mem::take(&mut self.outcome);
+        let mut output = std::mem::take(&mut self.output);
         let state = self.groups.entry(group.to_owned()).or_default();
-        state.touch(group, now, &mut outcome);
+        state.touch(group, now, &mut output);
         for new in offsets {
             let topic_id = view.topics.get(&new.topic).map(|it| it.id.clone()).unwrap_or_default();
-            let (topic_partition, progress) =
-                committed(&view, NewOffset { topic_id, ..new }, wall_ms);
-            store(state, group, topic_partition, progress, &mut outcome);
+            let (topic_partition, committed) =
+                to_committed_offset(&view, NewOffset { topic_id, ..new }, wall_ms);
+            store(state, group, topic_partition, committed, &mut output);
         }
-        self.outcome = outcome;
+        self.output = output;
         Ok(())
     }
 
@@ -639,7 +652,7 @@ impl Shard {
         if members > 0 {
             return Err(BrokerError::GroupNotEmpty { group, members });
         }
-        state.erase(&group, &mut self.outcome);
+        state.write_tombstones(&group, &mut self.output);
         self.groups.remove(&group);
         Ok(())
     }
@@ -651,14 +664,17 @@ fn group_full(members_max: usize) -> BrokerError {
 }
 
 fn check_offset(offset: i64, metadata: &str) -> Option<BrokerError> {
-    let wrong = |field: &str, why: String| {
+    let invalid_argument = |field: &str, why: String| {
         Some(BrokerError::InvalidArgument { field: field.to_owned(), why })
     };
     if offset < 0 {
-        return wrong("offset", format!("{offset} is not a valid offset: offsets start at 0"));
+        return invalid_argument(
+            "offset",
+            format!("{offset} is not a valid offset: offsets start at 0"),
+        );
     }
     if metadata.len() > METADATA_BYTES_MAX {
-        return wrong(
+        return invalid_argument(
             Argument::OffsetMetadata.name(),
             format!("must be at most {METADATA_BYTES_MAX} bytes"),
         );

@@ -24,13 +24,13 @@ use crate::cluster::SharedView;
 /// A connected member's stream.
 #[derive(Debug)]
 struct Connection {
-    ticket: MemberSession,
+    session: MemberSession,
     outbox: mpsc::Sender<ToMember>,
 }
 
 impl Connection {
     fn message(&self, body: ToMember) -> Message {
-        Message { to: self.ticket.clone(), outbox: self.outbox.clone(), body }
+        Message { to: self.session.clone(), outbox: self.outbox.clone(), body }
     }
 }
 
@@ -44,11 +44,11 @@ pub(super) struct Message {
 
 /// The output of one iteration: records to commit, then messages to send.
 #[derive(Debug, Default)]
-pub(super) struct Outcome {
+pub(super) struct PendingOutput {
     pub(super) records: Vec<EncodedRecord>,
     pub(super) messages: Vec<Message>,
     /// Whether membership or ownership changed.
-    pub(super) moved: bool,
+    pub(super) has_rebalanced: bool,
 }
 
 /// One group's members, committed offsets and connections.
@@ -75,7 +75,7 @@ impl GroupState {
     }
 
     /// Installs a stored group that had been empty for `empty_for`.
-    pub(super) fn restored(&mut self, now: Duration, group: Group, empty_for: Duration) {
+    pub(super) fn restore(&mut self, now: Duration, group: Group, empty_for: Duration) {
         self.empty_since = group.members.is_empty().then_some(now);
         self.group = group;
         (self.empty_before, self.empty_stored) = (empty_for, empty_for);
@@ -88,24 +88,30 @@ impl GroupState {
     }
 
     /// Restarts the retention period of the group's committed offsets, as every commit does.
-    pub(super) fn touch(&mut self, name: &str, now: Duration, outcome: &mut Outcome) {
+    pub(super) fn touch(&mut self, name: &str, now: Duration, output: &mut PendingOutput) {
         self.empty_since = Some(now);
         self.empty_before = Duration::ZERO;
         if self.offsets.is_empty() || !self.empty_stored.is_zero() {
-            self.store(name, now, outcome);
+            self.store(name, now, output);
         }
     }
 
-    fn store(&mut self, name: &str, now: Duration, outcome: &mut Outcome) {
+    fn store(&mut self, name: &str, now: Duration, output: &mut PendingOutput) {
         self.empty_stored = self.empty_for(now);
-        outcome.records.push(records::group(name, &self.group, self.empty_stored));
+        output.records.push(records::group(name, &self.group, self.empty_stored));
     }
 
     /// Stores how long the group has been empty, if that has grown by `step` or was reset by a
     /// join, so that the next coordinator continues from there.
-    pub(super) fn age(&mut self, name: &str, now: Duration, step: Duration, outcome: &mut Outcome) {
+    pub(super) fn store_empty_duration(
+        &mut self,
+        name: &str,
+        now: Duration,
+        step: Duration,
+        output: &mut PendingOutput,
+    ) {
         if !(self.empty_stored..self.empty_stored + step).contains(&self.empty_for(now)) {
-            self.store(name, now, outcome);
+            self.store(name, now, output);
         }
     }
 
@@ -113,88 +119,90 @@ impl GroupState {
         &mut self,
         now: Duration,
         spec: JoinSpec,
-        ticket: &MemberSession,
+        session: &MemberSession,
         outbox: mpsc::Sender<ToMember>,
-        outcome: &mut Outcome,
+        output: &mut PendingOutput,
     ) {
         let id = spec.member_id.clone();
         (self.empty_since, self.empty_before) = (None, Duration::ZERO);
         self.group.join(now, spec);
-        let connection = Connection { ticket: ticket.clone(), outbox };
+        let connection = Connection { session: session.clone(), outbox };
         if let Some(old) = self.connections.insert(id, connection) {
-            outcome.messages.push(old.message(ToMember::Gone(RemovalReason::Replaced)));
+            output.messages.push(old.message(ToMember::Removed(RemovalReason::Replaced)));
         }
     }
 
     /// Updates the group's topics from `view`, up to the size limit of its record.
     pub(super) fn set_topics(&mut self, name: &str, view: &SharedView) {
-        let before = self.group.left_out();
+        let before = self.group.unassigned_over_limit();
         let partitions_max = records::partitions_max(&self.group).unwrap_or(0);
         self.group.set_topics(|topic| topic_of(view, topic), partitions_max);
-        let left_out = self.group.left_out();
-        if left_out != before {
+        let unassigned_over_limit = self.group.unassigned_over_limit();
+        if unassigned_over_limit != before {
             tracing::warn!(
                 group = name,
-                partitions = left_out,
+                partitions = unassigned_over_limit,
                 "a consumer group is too large, so these partitions are unassigned; spread its topics over several groups"
             );
         }
     }
 
-    /// Applies the topic changes since `seen`. Partitions newer than the group are read from their
-    /// first event, regardless of the members' start position. Otherwise events published before
-    /// the members noticed would be skipped.
-    pub(super) fn follow_topics(
+    /// Applies the topic changes since `previous_view`. Partitions newer than the group are read
+    /// from their first event, regardless of the members' start position. Otherwise events
+    /// published before the members noticed would be skipped.
+    pub(super) fn apply_topic_changes(
         &mut self,
         name: &str,
-        seen: &SharedView,
+        previous_view: &SharedView,
         view: &SharedView,
         now_ms: i64,
-        outcome: &mut Outcome,
+        output: &mut PendingOutput,
     ) {
-        let read = self.group.topics_read().into_iter();
-        let mut known: LiteMap<String, (bool, Option<Topic>)> = read
+        let subscribed = self.group.subscribed_topics().into_iter();
+        let mut known: LiteMap<String, (bool, Option<Topic>)> = subscribed
             .map(|topic| (topic.to_owned(), (true, self.group.topics().get(topic).cloned())))
             .collect();
         for (topic, id) in self.offsets.topics() {
             // A new coordinator assumes that its predecessor had seen all partitions.
             let all = || Topic { id: id.to_owned(), partitions: u32::MAX };
-            let was = || topic_of(seen, topic).filter(|it| it.id == id).unwrap_or_else(all);
-            known.entry(topic.to_owned()).or_insert_with(|| (false, Some(was())));
+            let previous =
+                || topic_of(previous_view, topic).filter(|it| it.id == id).unwrap_or_else(all);
+            known.entry(topic.to_owned()).or_insert_with(|| (false, Some(previous())));
         }
         self.set_topics(name, view);
-        for (topic, (is_read, known)) in known {
-            let now = match is_read {
+        for (topic, (is_subscribed, known)) in known {
+            let now = match is_subscribed {
                 true => self.group.topics().get(&topic).cloned(),
                 false => topic_of(view, &topic),
             };
-            let changes = self.offsets.follow(&topic, known.as_ref(), now.as_ref(), now_ms);
+            let changes =
+                self.offsets.apply_topic_change(&topic, known.as_ref(), now.as_ref(), now_ms);
             let record =
-                |(topic_partition, progress): (TopicPartition, Option<CommittedOffset>)| {
-                    records::offset(name, &topic_partition, progress.as_ref())
+                |(topic_partition, committed): (TopicPartition, Option<CommittedOffset>)| {
+                    records::offset(name, &topic_partition, committed.as_ref())
                 };
-            outcome.records.extend(changes.into_iter().map(record));
+            output.records.extend(changes.into_iter().map(record));
         }
     }
 
-    /// Whether `session` is the member's current stream.
-    pub(super) fn is_current(&self, member_id: &str, session: u64) -> bool {
+    /// Whether `stream_id` is the member's current stream.
+    pub(super) fn is_current(&self, member_id: &str, stream_id: u64) -> bool {
         self.connections
             .get(member_id)
-            .is_some_and(|connection| connection.ticket.session == session)
+            .is_some_and(|connection| connection.session.stream_id == stream_id)
     }
 
     /// Forgets a closed stream. The member may reconnect.
-    pub(super) fn disconnected(&mut self, member_id: &str, session: u64) {
-        if self.is_current(member_id, session) {
+    pub(super) fn disconnected(&mut self, member_id: &str, stream_id: u64) {
+        if self.is_current(member_id, stream_id) {
             self.connections.remove(member_id);
         }
     }
 
     /// Queues a message for a member, if it is connected.
-    pub(super) fn send(&self, member_id: &str, body: ToMember, outcome: &mut Outcome) {
+    pub(super) fn send(&self, member_id: &str, body: ToMember, output: &mut PendingOutput) {
         if let Some(connection) = self.connections.get(member_id) {
-            outcome.messages.push(connection.message(body));
+            output.messages.push(connection.message(body));
         }
     }
 
@@ -211,23 +219,23 @@ impl GroupState {
     }
 
     /// Turns the engine's effects into records and messages.
-    pub(super) fn apply_effects(&mut self, name: &str, now: Duration, outcome: &mut Outcome) {
+    pub(super) fn apply_effects(&mut self, name: &str, now: Duration, output: &mut PendingOutput) {
         let effects = self.group.take_effects();
         if effects.must_store {
-            outcome.moved = true;
+            output.has_rebalanced = true;
             if self.group.members.is_empty() {
                 self.empty_since.get_or_insert(now);
             }
             let owners = &self.group.owners;
             self.activity.retain(|topic_partition, _| owners.contains_key(topic_partition));
-            self.store(name, now, outcome);
+            self.store(name, now, output);
         }
         for id in effects.notify {
-            self.send(&id, self.assignment(&id), outcome);
+            self.send(&id, self.assignment(&id), output);
         }
-        for (id, why) in effects.gone {
+        for (id, why) in effects.removed {
             if let Some(connection) = self.connections.remove(&id) {
-                outcome.messages.push(connection.message(ToMember::Gone(why)));
+                output.messages.push(connection.message(ToMember::Removed(why)));
             }
         }
     }
@@ -246,8 +254,8 @@ impl GroupState {
                     partition: topic_partition.1,
                     epoch: owner.epoch,
                 },
-                committed: self.offsets.get(topic_partition).map(|progress| progress.offset),
-                is_wanted_back: owner.is_wanted_back,
+                committed: self.offsets.get(topic_partition).map(|committed| committed.offset),
+                is_revoking: owner.is_revoking,
             });
         ToMember::Assignment { epoch: self.group.epoch, partitions: partitions.collect() }
     }
@@ -278,8 +286,8 @@ impl GroupState {
     }
 
     /// Whether any member may subscribe to `topic`.
-    pub(super) fn may_read(&self, topic: &str) -> bool {
-        self.group.topics_read().contains(topic) || self.classic.may_read(topic)
+    pub(super) fn may_be_subscribed_to(&self, topic: &str) -> bool {
+        self.group.subscribed_topics().contains(topic) || self.classic.may_be_subscribed_to(topic)
     }
 
     pub(super) fn status(&self) -> GroupStatus {
@@ -303,8 +311,8 @@ impl GroupState {
             is_connected: self.connections.contains_key(id),
             topics: member.spec.topics.iter().cloned().collect(),
             partitions: self.group.owned_by(id).count(),
-            session_ends_in: member.session_ends.saturating_sub(now),
-            progress_due_in: member.progress_due.saturating_sub(now),
+            session_ends_in: member.session_deadline.saturating_sub(now),
+            progress_due_in: member.progress_deadline.saturating_sub(now),
         });
         let mut topic_partitions: BTreeMap<TopicPartition, DescribedPartition> = self
             .group
@@ -319,19 +327,19 @@ impl GroupState {
                 .or_insert_with(|| DescribedPartition::unassigned(topic_partition.clone()));
             described.member_id.clone_from(&owner.member_id);
             described.epoch = owner.epoch;
-            described.is_moving = owner.is_wanted_back;
+            described.is_moving = owner.is_revoking;
             described.activity = self.activity.get(topic_partition).copied().unwrap_or_default();
         }
-        for (topic_partition, progress) in self.offsets.iter() {
+        for (topic_partition, committed) in self.offsets.iter() {
             let described = topic_partitions
                 .entry(topic_partition.clone())
                 .or_insert_with(|| DescribedPartition::unassigned(topic_partition.clone()));
-            described.progress = Some(progress.clone());
+            described.committed = Some(committed.clone());
         }
         let classic = self.describe_classic();
         let mut members: Vec<DescribedMember> = members.collect();
         for member in classic.iter().flat_map(|it| &it.members) {
-            let given = match classic.as_ref().is_some_and(|it| it.protocol_type == CONSUMER) {
+            let assigned = match classic.as_ref().is_some_and(|it| it.protocol_type == CONSUMER) {
                 true => consumer::assigned_partitions(&member.assignment),
                 false => Vec::new(),
             };
@@ -341,11 +349,11 @@ impl GroupState {
                 client_id: member.client_id.clone(),
                 is_connected: true,
                 topics: consumer::subscribed_topics(&member.metadata),
-                partitions: given.len(),
+                partitions: assigned.len(),
                 session_ends_in: Duration::ZERO,
                 progress_due_in: Duration::ZERO,
             });
-            for topic_partition in given {
+            for topic_partition in assigned {
                 let described = topic_partitions
                     .entry(topic_partition.clone())
                     .or_insert_with(|| DescribedPartition::unassigned(topic_partition));
@@ -362,14 +370,14 @@ impl GroupState {
     }
 
     /// Deletes a partition's committed offset.
-    pub(super) fn forget(
+    pub(super) fn delete_offset(
         &mut self,
         name: &str,
         topic_partition: &TopicPartition,
-        outcome: &mut Outcome,
+        output: &mut PendingOutput,
     ) {
         self.offsets.remove(topic_partition);
-        outcome.records.push(records::offset(name, topic_partition, None));
+        output.records.push(records::offset(name, topic_partition, None));
     }
 
     /// Commits an offset unless it is lower than the current one, or identical to it.
@@ -377,11 +385,11 @@ impl GroupState {
         &mut self,
         name: &str,
         topic_partition: TopicPartition,
-        progress: CommittedOffset,
-        outcome: &mut Outcome,
+        committed: CommittedOffset,
+        output: &mut PendingOutput,
     ) {
-        if self.offsets.advance(topic_partition.clone(), progress.clone()) {
-            outcome.records.push(records::offset(name, &topic_partition, Some(&progress)));
+        if self.offsets.advance(topic_partition.clone(), committed.clone()) {
+            output.records.push(records::offset(name, &topic_partition, Some(&committed)));
         }
     }
 
@@ -390,19 +398,19 @@ impl GroupState {
         &mut self,
         name: &str,
         topic_partition: TopicPartition,
-        progress: CommittedOffset,
-        outcome: &mut Outcome,
+        committed: CommittedOffset,
+        output: &mut PendingOutput,
     ) {
-        outcome.records.push(records::offset(name, &topic_partition, Some(&progress)));
-        self.offsets.set(topic_partition, progress);
+        output.records.push(records::offset(name, &topic_partition, Some(&committed)));
+        self.offsets.set(topic_partition, committed);
     }
 
     /// Writes tombstones for all of the group's records.
-    pub(super) fn erase(&self, name: &str, outcome: &mut Outcome) {
+    pub(super) fn write_tombstones(&self, name: &str, output: &mut PendingOutput) {
         for topic_partition in self.offsets.topic_partitions() {
-            outcome.records.push(records::offset(name, topic_partition, None));
+            output.records.push(records::offset(name, topic_partition, None));
         }
-        outcome.records.push(records::group_tombstone(name));
+        output.records.push(records::group_tombstone(name));
     }
 
     /// Whether the group is empty, and its offsets have expired or there are none.
@@ -427,9 +435,9 @@ mod tests {
 
     #[test]
     fn empty_duration_carries_over_to_next_coordinator() {
-        let mut outcome = Outcome::default();
+        let mut output = PendingOutput::default();
         let mut state = GroupState::default();
-        let progress = CommittedOffset {
+        let committed = CommittedOffset {
             offset: 1,
             topic_id: "1".into(),
             metadata: String::new(),
@@ -437,34 +445,34 @@ mod tests {
             leader_epoch: None,
             recovery_epoch: 0,
         };
-        state.offsets.set(("orders".into(), 0), progress);
+        state.offsets.set(("orders".into(), 0), committed);
         // The new coordinator's clock reading is unrelated to the group's age.
-        state.restored(HOUR, Group::new(0), HOUR * 5);
+        state.restore(HOUR, Group::new(0), HOUR * 5);
         assert!(!state.is_expired(HOUR * 5, HOUR * 10));
-        state.age("g", HOUR + HOUR / 2, HOUR, &mut outcome);
-        assert_eq!(outcome.records.len(), 0, "the change in age is too small to store");
-        state.age("g", HOUR * 2, HOUR, &mut outcome);
-        state.age("g", HOUR * 2, HOUR, &mut outcome);
-        let (key, value) = outcome.records.pop().unwrap();
-        assert_eq!(outcome.records.len(), 0, "the age is stored only once");
+        state.store_empty_duration("g", HOUR + HOUR / 2, HOUR, &mut output);
+        assert_eq!(output.records.len(), 0, "the change in age is too small to store");
+        state.store_empty_duration("g", HOUR * 2, HOUR, &mut output);
+        state.store_empty_duration("g", HOUR * 2, HOUR, &mut output);
+        let (key, value) = output.records.pop().unwrap();
+        assert_eq!(output.records.len(), 0, "the age is stored only once");
         assert_eq!((key, value), records::group("g", &state.group, HOUR * 6));
         assert!(state.is_expired(HOUR * 6, HOUR * 10));
-        state.touch("g", HOUR * 6, &mut outcome);
+        state.touch("g", HOUR * 6, &mut output);
         assert!(!state.is_expired(HOUR * 15, HOUR * 10));
         assert!(state.is_expired(HOUR * 16, HOUR * 10));
     }
 
     #[test]
     fn commits_restart_retention_and_rewrite_group_record_only_once() {
-        let (mut state, mut outcome) = (GroupState::default(), Outcome::default());
+        let (mut state, mut output) = (GroupState::default(), PendingOutput::default());
         let topic = Topic { id: "a".into(), partitions: 1 };
-        state.offsets.follow("orders", None, Some(&topic), 0);
-        state.restored(Duration::ZERO, Group::new(0), HOUR * 9);
+        state.offsets.apply_topic_change("orders", None, Some(&topic), 0);
+        state.restore(Duration::ZERO, Group::new(0), HOUR * 9);
         for hour in 0..20 {
             assert!(!state.is_expired(HOUR * hour, HOUR * 10));
-            state.touch("g", HOUR * hour, &mut outcome);
+            state.touch("g", HOUR * hour, &mut output);
         }
-        assert_eq!(outcome.records, [records::group("g", &state.group, Duration::ZERO)]);
+        assert_eq!(output.records, [records::group("g", &state.group, Duration::ZERO)]);
         assert!(state.is_expired(HOUR * 29, HOUR * 10));
     }
 }

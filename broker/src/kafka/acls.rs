@@ -2,7 +2,7 @@
 
 use highwater_proto::internal::{RightImage, RuleFilter};
 
-use super::wire::{Malformed, Reader, Writer};
+use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::access::filter_matches;
 use crate::error::BrokerError;
@@ -46,28 +46,31 @@ fn is_denied(permission_type: i8) -> Result<bool, Failure> {
     }
 }
 
-fn read_filter(body: &mut Reader) -> Result<Result<RuleFilter, Failure>, Malformed> {
+fn read_filter(body: &mut Reader) -> Result<Result<RuleFilter, Failure>, ProtocolError> {
     let (resource_type, name, pattern_type) = (body.i8()?, body.nullable_string()?, body.i8()?);
     let (principal, host) = (body.nullable_string()?, body.nullable_string()?);
     let (operation, permission_type) = (body.i8()?, body.i8()?);
     body.tags()?;
-    let given = |value: i8| (value != ANY).then_some(value);
+    let unless_any = |value: i8| (value != ANY).then_some(value);
     let filter = || {
         Ok(RuleFilter {
-            kind: given(resource_type).map(|it| concrete(it, "resource type")).transpose()?,
+            kind: unless_any(resource_type).map(|it| concrete(it, "resource type")).transpose()?,
             name,
             includes_patterns: pattern_type == MATCH,
-            is_prefix: given(pattern_type).filter(|it| *it != MATCH).map(is_prefix).transpose()?,
+            is_prefix: unless_any(pattern_type)
+                .filter(|it| *it != MATCH)
+                .map(is_prefix)
+                .transpose()?,
             principal,
             host,
-            operation: given(operation).map(|it| concrete(it, "operation")).transpose()?,
-            is_denied: given(permission_type).map(is_denied).transpose()?,
+            operation: unless_any(operation).map(|it| concrete(it, "operation")).transpose()?,
+            is_denied: unless_any(permission_type).map(is_denied).transpose()?,
         })
     };
     Ok(filter())
 }
 
-fn read_creation(body: &mut Reader) -> Result<Result<RightImage, Failure>, Malformed> {
+fn read_creation(body: &mut Reader) -> Result<Result<RightImage, Failure>, ProtocolError> {
     let (resource_type, name, pattern_type) = (body.i8()?, body.string()?, body.i8()?);
     let (principal, host) = (body.string()?, body.string()?);
     let (operation, permission_type) = (body.i8()?, body.i8()?);
@@ -109,7 +112,7 @@ pub(super) fn write_error(failure: Option<&Failure>, out: &mut Writer) {
 
 /// The failure of a request whose resource is the cluster.
 pub(super) fn cluster_failure(error: BrokerError) -> Failure {
-    let code = match errors::of(&error) {
+    let code = match errors::code_for(&error) {
         errors::TOPIC_AUTHORIZATION_FAILED => errors::CLUSTER_AUTHORIZATION_FAILED,
         code => code,
     };
@@ -122,7 +125,7 @@ impl Kafka {
         _version: i16,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let found = read_filter(body)?.and_then(|filter| {
             self.service.matching_rules(&self.caller, &filter).map_err(cluster_failure)
         });
@@ -144,7 +147,7 @@ impl Kafka {
         &self,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let creations = body.list(read_creation)?;
         let valid = creations.iter().flatten().cloned().collect();
         let created = self.service.add_acls(&self.caller, valid).await.map_err(cluster_failure);
@@ -161,7 +164,7 @@ impl Kafka {
         _version: i16,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let filters = body.list(read_filter)?;
         let valid = filters.iter().flatten().cloned().collect();
         let removed = self.service.remove_matching_rules(&self.caller, valid).await;

@@ -1,7 +1,7 @@
 //! DescribeCluster, DescribeLogDirs and ElectLeaders.
 
 use super::metadata::OPERATIONS_OMITTED;
-use super::wire::{Malformed, Reader, Writer};
+use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors, wire_id};
 use crate::service::{CallError, Election};
 
@@ -15,7 +15,7 @@ impl Kafka {
         version: i16,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let include_operations = body.boolean()?;
         let endpoint_type = if version >= 1 { body.i8()? } else { BROKERS };
         let code = match endpoint_type {
@@ -50,26 +50,26 @@ impl Kafka {
         version: i16,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
-        let wanted = body.nullable_list(|body| {
+    ) -> Result<(), ProtocolError> {
+        let requested = body.nullable_list(|body| {
             let topic = (body.string()?, body.list(Reader::i32)?);
             body.tags().map(|()| topic)
         })?;
-        let is_wanted = |topic: &str, index: i32| {
+        let is_requested = |topic: &str, index: i32| {
             let named = |(name, partitions): &(String, Vec<i32>)| {
                 name == topic && partitions.contains(&index)
             };
-            wanted.as_ref().is_none_or(|wanted| wanted.iter().any(named))
+            requested.as_ref().is_none_or(|requested| requested.iter().any(named))
         };
         let dir = self.service.log_dir(&self.caller);
         out.i32(0);
         if version >= 3 {
-            out.i16(dir.as_ref().err().map_or(errors::NONE, errors::of_cluster));
+            out.i16(dir.as_ref().err().map_or(errors::NONE, errors::code_for_cluster));
         }
         out.list(dir.ok(), |out, dir| {
             let mut sizes = dir.sizes;
             sizes.retain_mut(|(topic, rows)| {
-                rows.retain(|(index, _)| is_wanted(topic, *index));
+                rows.retain(|(index, _)| is_requested(topic, *index));
                 !rows.is_empty()
             });
             out.i16(errors::NONE);
@@ -100,14 +100,15 @@ impl Kafka {
         version: i16,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let is_unclean = version >= 1 && body.i8()? == 1;
-        let wanted = body.nullable_list(|body| {
+        let requested = body.nullable_list(|body| {
             let topic = (body.string()?, body.list(Reader::i32)?);
             body.tags().map(|()| topic)
         })?;
         let _timeout = body.i32()?;
-        let elected = self.service.elect_leaders(&self.caller, wanted.as_deref(), is_unclean).await;
+        let elected =
+            self.service.elect_leaders(&self.caller, requested.as_deref(), is_unclean).await;
         let (code, rows): (i16, Vec<(String, Vec<_>)>) = match elected {
             Ok(elections) => {
                 let rows = elections.into_iter().map(|(topic, outcomes)| {
@@ -118,8 +119,8 @@ impl Kafka {
             }
             // The response repeats only what the request named, so it reveals no topic.
             Err(error) => {
-                let code = errors::of_cluster(&error);
-                let rows = wanted.into_iter().flatten().map(|(topic, partitions)| {
+                let code = errors::code_for_cluster(&error);
+                let rows = requested.into_iter().flatten().map(|(topic, partitions)| {
                     let failed = |index| (index, (code, Some(error.to_string())));
                     (topic, partitions.into_iter().map(failed).collect())
                 });
@@ -150,6 +151,6 @@ fn result_of(outcome: Result<Election, CallError>) -> (i16, Option<String>) {
         Ok(Election::Elected) => (errors::NONE, None),
         Ok(Election::NotNeeded) => (errors::ELECTION_NOT_NEEDED, None),
         Ok(Election::NoEligibleLeader) => (errors::ELIGIBLE_LEADERS_NOT_AVAILABLE, None),
-        Err(error) => (errors::of_call(&error), Some(error.to_string())),
+        Err(error) => (errors::code_for_call(&error), Some(error.to_string())),
     }
 }

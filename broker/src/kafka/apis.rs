@@ -11,12 +11,13 @@ pub(super) struct Api {
     pub(super) name: &'static str,
     /// The lowest advertised version. Some clients disable compression unless Produce v0 is
     /// advertised.
-    pub(super) advertised_from: i16,
+    pub(super) advertised_version_min: i16,
     /// The range of supported versions, inclusive.
-    pub(super) from: i16,
-    pub(super) to: i16,
-    /// The first version with flexible encoding; greater than `to` if no supported version has it.
-    pub(super) flexible_from: i16,
+    pub(super) version_min: i16,
+    pub(super) version_max: i16,
+    /// The first version with flexible encoding; greater than `version_max` if no supported version
+    /// has it.
+    pub(super) first_flexible_version: i16,
     /// The request size limit.
     pub(super) bytes_max: usize,
 }
@@ -28,8 +29,22 @@ const GROUP_BYTES_MAX: usize = 4 << 20;
 /// The size limit of Produce requests, which may hold a batch for each of many partitions.
 const PRODUCE_BYTES_MAX: usize = 64 << 20;
 
-const fn api(key: i16, name: &'static str, from: i16, to: i16, flexible_from: i16) -> Api {
-    Api { key, name, advertised_from: from, from, to, flexible_from, bytes_max: DEFAULT_BYTES_MAX }
+const fn api(
+    key: i16,
+    name: &'static str,
+    version_min: i16,
+    version_max: i16,
+    first_flexible_version: i16,
+) -> Api {
+    Api {
+        key,
+        name,
+        advertised_version_min: version_min,
+        version_min,
+        version_max,
+        first_flexible_version,
+        bytes_max: DEFAULT_BYTES_MAX,
+    }
 }
 
 pub(super) const PRODUCE: i16 = 0;
@@ -40,7 +55,7 @@ pub(super) const API_VERSIONS: i16 = 18;
 /// together.
 pub(super) const APIS: &[Api] = &[
     Api {
-        advertised_from: 0,
+        advertised_version_min: 0,
         bytes_max: PRODUCE_BYTES_MAX,
         ..api(PRODUCE, "Kafka/Produce", 3, 13, 9)
     },
@@ -90,10 +105,10 @@ pub(super) fn find(key: i16) -> Option<&'static Api> {
 
 impl Api {
     pub(super) fn is_flexible(&self, version: i16) -> bool {
-        version >= self.flexible_from
+        version >= self.first_flexible_version
     }
 
-    pub(super) fn serves(&self, version: i16) -> bool {
-        (self.from..=self.to).contains(&version)
+    pub(super) fn supports(&self, version: i16) -> bool {
+        (self.version_min..=self.version_max).contains(&version)
     }
 }

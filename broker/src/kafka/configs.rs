@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::wire::{Malformed, Reader, Writer};
+use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::error::BrokerError;
 use crate::service::topic_config::{Setting, ValueKind};
@@ -17,7 +17,7 @@ const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
 /// Config sources: a per-topic override, or the default.
-const SET: i8 = 1;
+const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 const DEFAULT: i8 = 5;
 
 /// An error code and its message.
@@ -25,7 +25,7 @@ type Failure = (i16, String);
 
 /// One resource of an alter request, with its changes.
 #[derive(Default)]
-struct Change {
+struct ResourceChange {
     kind: i8,
     name: String,
     config: ConfigChange,
@@ -45,7 +45,7 @@ fn config_type(kind: ValueKind) -> i8 {
 
 /// Returns Kafka's config source for a setting.
 pub(super) fn source(setting: &Setting) -> i8 {
-    if setting.is_set { SET } else { DEFAULT }
+    if setting.is_set { DYNAMIC_TOPIC_CONFIG } else { DEFAULT }
 }
 
 fn resource(kind: i8, name: &str) -> Result<ConfigResource<'_>, Failure> {
@@ -61,9 +61,9 @@ fn resource(kind: i8, name: &str) -> Result<ConfigResource<'_>, Failure> {
 /// Converts an error. The code of an authorization failure depends on the resource type.
 fn failure(resource: ConfigResource<'_>, error: &BrokerError) -> Failure {
     let code = match resource {
-        ConfigResource::Topic(_) => errors::of(error),
-        ConfigResource::Group(_) => errors::of_group(error),
-        ConfigResource::Broker(_) | ConfigResource::Other => errors::of_cluster(error),
+        ConfigResource::Topic(_) => errors::code_for(error),
+        ConfigResource::Group(_) => errors::code_for_group(error),
+        ConfigResource::Broker(_) | ConfigResource::Other => errors::code_for_cluster(error),
     };
     (code, error.to_string())
 }
@@ -74,7 +74,7 @@ impl Kafka {
         version: i16,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let resources = body.list(|body| {
             let resource = (body.i8()?, body.string()?, body.nullable_list(Reader::string)?);
             body.tags().map(|()| resource)
@@ -101,8 +101,9 @@ impl Kafka {
                 out.i8(source(&setting));
                 out.boolean(false);
                 // The synonyms: the value from every source, highest precedence first.
-                let own = setting.is_set.then_some((setting.value.as_str(), SET));
-                let values = own.into_iter().chain([(setting.default_value, DEFAULT)]);
+                let topic_override =
+                    setting.is_set.then_some((setting.value.as_str(), DYNAMIC_TOPIC_CONFIG));
+                let values = topic_override.into_iter().chain([(setting.default_value, DEFAULT)]);
                 let values: Vec<_> = values.filter(|_| with_synonyms).collect();
                 out.list(values, |out, (value, source)| {
                     out.string(&setting.name);
@@ -133,7 +134,7 @@ impl Kafka {
         &self,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let changes = body.list(|body| {
             let (kind, name) = (body.i8()?, body.string()?);
             let pairs = body.list(|body| {
@@ -142,19 +143,19 @@ impl Kafka {
             })?;
             body.tags()?;
             let set = pairs.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
-            Ok(Change { kind, name, config: ConfigChange::replacing(set), rejection: None })
+            Ok(ResourceChange { kind, name, config: ConfigChange::replacing(set), rejection: None })
         })?;
-        self.change(changes, body, out).await
+        self.apply_config_changes(changes, body, out).await
     }
 
     pub(super) async fn incremental_alter_configs(
         &self,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let changes = body.list(|body| {
             let (kind, name) = (body.i8()?, body.string()?);
-            let mut change = Change { kind, name, ..Change::default() };
+            let mut change = ResourceChange { kind, name, ..ResourceChange::default() };
             let mut seen = BTreeSet::new();
             body.list(|body| {
                 let (key, operation, value) = (body.string()?, body.i8()?, body.nullable_string()?);
@@ -178,20 +179,20 @@ impl Kafka {
             })?;
             body.tags().map(|()| change)
         })?;
-        self.change(changes, body, out).await
+        self.apply_config_changes(changes, body, out).await
     }
 
-    async fn change(
+    async fn apply_config_changes(
         &self,
-        changes: Vec<Change>,
+        changes: Vec<ResourceChange>,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let validate_only = body.boolean()?;
         let mut outcomes = Vec::with_capacity(changes.len());
         for change in changes {
             let (kind, name) = (change.kind, change.name.clone());
-            let (code, message) = match self.change_one(change, validate_only).await {
+            let (code, message) = match self.apply_config_change(change, validate_only).await {
                 Ok(()) => (errors::NONE, None),
                 Err((code, message)) => (code, Some(message)),
             };
@@ -208,7 +209,11 @@ impl Kafka {
         Ok(())
     }
 
-    async fn change_one(&self, change: Change, validate_only: bool) -> Result<(), Failure> {
+    async fn apply_config_change(
+        &self,
+        change: ResourceChange,
+        validate_only: bool,
+    ) -> Result<(), Failure> {
         if let Some((code, message)) = change.rejection {
             return Err((code, message.to_owned()));
         }

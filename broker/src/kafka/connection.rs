@@ -16,13 +16,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 
 use super::apis::{self, API_VERSIONS, APIS, PRODUCE};
-use super::login::{Login, SASL_AUTHENTICATE, SASL_HANDSHAKE};
 use super::request::{Request, ResponseResult};
-use super::wire::{Malformed, Writer};
+use super::sasl::{SASL_AUTHENTICATE, SASL_HANDSHAKE, SaslState};
+use super::wire::{ProtocolError, Writer};
 use super::{CALL, Client, Kafka, errors, throttle};
 use crate::access::Principal;
 use crate::error::BrokerError;
-use crate::net::{self, Socket, turned_on};
+use crate::net::{self, Socket, wait_until_set};
 use crate::service::Throttle;
 
 /// The limit on requests in flight. At the limit, the connection stops reading.
@@ -43,20 +43,21 @@ const LARGE_READ_BYTES: usize = 1 << 20;
 pub(super) struct Connection {
     kafka: Arc<Kafka>,
     client: Arc<Client>,
-    login: Login,
+    sasl: SaslState,
     socket: Socket,
     buffer: BytesMut,
     responses: VecDeque<BoxFuture<'static, ResponseResult>>,
     /// The request being admitted, which may wait for a quota or for in-flight memory.
-    admitting: Option<BoxFuture<'static, Result<BoxFuture<'static, ResponseResult>, Malformed>>>,
+    admitting:
+        Option<BoxFuture<'static, Result<BoxFuture<'static, ResponseResult>, ProtocolError>>>,
 }
 
 impl Connection {
     pub(super) fn new(kafka: Arc<Kafka>, info: net::Connection, socket: Socket) -> Self {
-        let caller = kafka.service.identify_connection(&info, CALL);
-        let caller = caller.unwrap_or_else(|_| Principal::anonymous().from(&info.host));
+        let caller = kafka.service.authenticate_connection(&info, CALL);
+        let caller = caller.unwrap_or_else(|_| Principal::anonymous().with_host(&info.host));
         let accepts_secrets = kafka.service.accepts_secrets(&info);
-        let login = Login::new(info.clone());
+        let sasl = SaslState::new(info.clone());
         let net::Connection { in_flight, slot, host, .. } = info;
         Self {
             kafka: Arc::new(Kafka {
@@ -65,7 +66,7 @@ impl Connection {
                 session: Arc::default(),
                 ..(*kafka).clone()
             }),
-            login,
+            sasl,
             client: Arc::new(Client { host, slot, in_flight, sequences: Default::default() }),
             socket,
             buffer: BytesMut::new(),
@@ -88,16 +89,16 @@ impl Connection {
 
     async fn serve(&mut self, mut closing: watch::Receiver<bool>) -> io::Result<()> {
         loop {
-            if let Some(error) = self.login.failure().filter(|_| self.responses.is_empty()) {
+            if let Some(error) = self.sasl.failure().filter(|_| self.responses.is_empty()) {
                 return Err(io::Error::other(format!("the login failed: {error}")));
             }
             let kafka = Arc::clone(&self.kafka);
             let is_unauthenticated = self.kafka.service.must_authenticate(&self.kafka.caller);
             let bytes_max = if is_unauthenticated { UNAUTHENTICATED_BYTES_MAX } else { usize::MAX };
             let may_read = self.admitting.is_none()
-                && !self.login.blocks_reading()
+                && !self.sasl.blocks_reading()
                 && self.responses.len() < IN_FLIGHT_MAX;
-            let is_raw = self.login.expects_raw_token();
+            let is_raw = self.sasl.expects_raw_token();
             tokio::select! {
                 biased;
                 response = next_response(&mut self.responses), if !self.responses.is_empty() => {
@@ -110,7 +111,7 @@ impl Connection {
                     self.admitting = None;
                     self.responses.push_back(admitting.map_err(invalid)?);
                 }
-                (response, principal) = self.login.response() => {
+                (response, principal) = self.sasl.response() => {
                     if let Some(principal) = principal {
                         self.set_caller(principal);
                     }
@@ -119,15 +120,15 @@ impl Connection {
                 frame = read_frame(&mut self.socket, &mut self.buffer, bytes_max, is_raw), if may_read => {
                     let Some(frame) = frame? else { return Ok(()) };
                     // Clients retry after a closed connection, but not after a failed login.
-                    kafka.service.check_confirmed(&kafka.caller).map_err(io::Error::other)?;
+                    kafka.service.check_access_is_current(&kafka.caller).map_err(io::Error::other)?;
                     if is_raw {
-                        self.login.begin_raw(&self.kafka, frame);
+                        self.sasl.begin_raw(&self.kafka, frame);
                         continue;
                     }
                     let request = Request::read(frame).map_err(invalid)?;
                     match request.api.key {
                         SASL_HANDSHAKE | SASL_AUTHENTICATE => {
-                            self.login.begin(&self.kafka, request).map_err(invalid)?;
+                            self.sasl.begin(&self.kafka, request).map_err(invalid)?;
                         }
                         key => {
                             if key != API_VERSIONS {
@@ -140,7 +141,7 @@ impl Connection {
                 () = kafka.service.access_revoked(&kafka.caller) => {
                     return Err(io::Error::other("the client's credentials are no longer valid"));
                 }
-                () = turned_on(&mut closing) => return Ok(()),
+                () = wait_until_set(&mut closing) => return Ok(()),
                 () = tokio::time::sleep(IDLE_TIMEOUT), if self.responses.is_empty() => return Ok(()),
             }
         }
@@ -153,7 +154,7 @@ impl Connection {
     }
 
     fn set_caller(&mut self, principal: Principal) {
-        let caller = principal.from(&self.client.host).with_call(CALL);
+        let caller = principal.with_host(&self.client.host).with_call(CALL);
         self.kafka = Arc::new(Kafka { caller, session: Arc::default(), ..(*self.kafka).clone() });
     }
 
@@ -185,7 +186,7 @@ impl Connection {
     }
 }
 
-fn invalid(error: Malformed) -> io::Error {
+fn invalid(error: ProtocolError) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
@@ -219,7 +220,7 @@ async fn read_frame(
             Err(missing) => missing,
         };
         if buffer.len() + missing > bytes_max {
-            return Err(invalid(Malformed(
+            return Err(invalid(ProtocolError(
                 "the request is too large for an unauthenticated client",
             )));
         }
@@ -237,21 +238,21 @@ async fn read_frame(
 }
 
 /// Splits off the first request if it is complete, or returns how many bytes are missing.
-fn split_request(buffer: &mut BytesMut) -> Result<Result<Bytes, usize>, Malformed> {
+fn split_request(buffer: &mut BytesMut) -> Result<Result<Bytes, usize>, ProtocolError> {
     let Some(head) = buffer.first_chunk::<6>() else { return Ok(Err(6 - buffer.len())) };
     let [a, b, c, d, e, f] = *head;
     if matches!(head, [b'G', b'E', b'T', ..] | [b'P', b'O', b'S', ..] | [b'P', b'R', b'I', ..]) {
-        return Err(Malformed("the client sent HTTP to the Kafka listener"));
+        return Err(ProtocolError("the client sent HTTP to the Kafka listener"));
     }
     if [a, b] == [0x16, 0x03] {
-        return Err(Malformed("the client sent a TLS handshake to a plaintext listener"));
+        return Err(ProtocolError("the client sent a TLS handshake to a plaintext listener"));
     }
     let length = usize::try_from(i32::from_be_bytes([a, b, c, d]));
     let api = apis::find(i16::from_be_bytes([e, f]));
     // Reject an unsupported API or an invalid length before buffering the body.
-    let api = api.ok_or(Malformed("the requested API is not supported"))?;
+    let api = api.ok_or(ProtocolError("the requested API is not supported"))?;
     let length = length.ok().filter(|length| (8..=api.bytes_max).contains(length));
-    let length = length.ok_or(Malformed("the request length is out of range"))?;
+    let length = length.ok_or(ProtocolError("the request length is out of range"))?;
     if buffer.len() < 4 + length {
         return Ok(Err(4 + length - buffer.len()));
     }
@@ -260,11 +261,11 @@ fn split_request(buffer: &mut BytesMut) -> Result<Result<Bytes, usize>, Malforme
 }
 
 /// Splits off the SASL token that follows SaslHandshake v0, or returns how many bytes are missing.
-fn split_token(buffer: &mut BytesMut) -> Result<Result<Bytes, usize>, Malformed> {
+fn split_token(buffer: &mut BytesMut) -> Result<Result<Bytes, usize>, ProtocolError> {
     let Some(prefix) = buffer.first_chunk() else { return Ok(Err(4 - buffer.len())) };
     let length = u32::from_be_bytes(*prefix) as usize;
     if length > UNAUTHENTICATED_BYTES_MAX {
-        return Err(Malformed("a SASL token is longer than 512 KiB"));
+        return Err(ProtocolError("a SASL token is longer than 512 KiB"));
     }
     if buffer.len() < 4 + length {
         return Ok(Err(4 + length - buffer.len()));
@@ -279,11 +280,11 @@ fn begin(
     kafka: &Arc<Kafka>,
     client: &Arc<Client>,
     request: Request,
-) -> BoxFuture<'static, Result<BoxFuture<'static, ResponseResult>, Malformed>> {
+) -> BoxFuture<'static, Result<BoxFuture<'static, ResponseResult>, ProtocolError>> {
     let (kafka, client) = (Arc::clone(kafka), Arc::clone(client));
     let (name, clock) = (request.api.name, Arc::clone(&kafka.service.clock));
     let metrics = Arc::clone(&kafka.service.metrics);
-    let began = clock.monotonic();
+    let started = clock.monotonic();
     async move {
         let (api, version) = (request.api, request.version);
         let wait_max = throttle::request_wait_max(api);
@@ -295,7 +296,7 @@ fn begin(
         };
         let counted = async move {
             let mut response = response.await;
-            let elapsed = clock.monotonic().saturating_sub(began);
+            let elapsed = clock.monotonic().saturating_sub(started);
             if admitted.is_throttled()
                 && let Ok(Some(frame)) = &mut response
             {
@@ -353,7 +354,7 @@ async fn dispatch(kafka: &Kafka, client: &Client, mut request: Request) -> Respo
         50 => kafka.describe_scram(body, out_ref)?,
         51 => kafka.alter_scram(body, out_ref).await?,
         60 => kafka.describe_cluster(version, body, out_ref)?,
-        _ => return Err(Malformed("the requested API is not supported")),
+        _ => return Err(ProtocolError("the requested API is not supported")),
     }
     out.tags();
     Ok(Some(out.into_frame()))
@@ -362,15 +363,15 @@ async fn dispatch(kafka: &Kafka, client: &Client, mut request: Request) -> Respo
 /// Builds the ApiVersions response. An unsupported version gets the full list in version 0, so that
 /// the client can retry.
 fn api_versions(request: &Request) -> Vec<Bytes> {
-    let is_known = request.api.serves(request.version);
+    let is_known = request.api.supports(request.version);
     let version = if is_known { request.version } else { 0 };
     let mut out = Writer::new(request.api.is_flexible(version));
     out.i32(request.correlation_id);
     out.i16(if is_known { errors::NONE } else { errors::UNSUPPORTED_VERSION });
     out.list(APIS, |out, api| {
         out.i16(api.key);
-        out.i16(api.advertised_from);
-        out.i16(api.to);
+        out.i16(api.advertised_version_min);
+        out.i16(api.version_max);
         out.tags();
     });
     if version >= 1 {
@@ -409,10 +410,11 @@ mod tests {
 
     #[test]
     fn http_and_tls_clients_are_recognized() {
-        for (bytes, word) in [(&b"GET / HTTP/1.1\r\n"[..], "HTTP"), (&[0x16, 3, 1, 2, 0, 1], "TLS")]
+        for (bytes, protocol) in
+            [(&b"GET / HTTP/1.1\r\n"[..], "HTTP"), (&[0x16, 3, 1, 2, 0, 1], "TLS")]
         {
             let error = split_request(&mut BytesMut::from(bytes)).unwrap_err();
-            assert!(error.to_string().contains(word), "{error}");
+            assert!(error.to_string().contains(protocol), "{error}");
         }
     }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use litemap::LiteMap;
 use uuid::Uuid;
 
-use super::wire::{Malformed, Reader, Writer};
+use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::groups::{HeartbeatRequest, TopicPartition};
 use crate::service::{ASSIGNORS, ConsumerHeartbeat, HeartbeatError};
@@ -35,7 +35,7 @@ impl Kafka {
         client_id: &str,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let (group, member_id, epoch) = (body.string()?, body.string()?, body.i32()?);
         let static_id = body.nullable_string()?;
         // The rack and the rebalance timeout are ignored: revocation is bounded by the session
@@ -92,7 +92,7 @@ impl Kafka {
                     format!("unknown assignor; the supported ones are {}", ASSIGNORS.join(" and "));
                 HeartbeatResponse::error(errors::UNSUPPORTED_ASSIGNOR, message)
             }
-            Err(HeartbeatError::Member(error)) => match errors::of_member(&error) {
+            Err(HeartbeatError::Member(error)) => match errors::code_for_member(&error) {
                 code @ errors::GROUP_AUTHORIZATION_FAILED => {
                     HeartbeatResponse { code, ..HeartbeatResponse::default() }
                 }

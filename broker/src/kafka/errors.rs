@@ -74,34 +74,34 @@ pub(super) const INVALID_REGULAR_EXPRESSION: i16 = 128;
 const ATTRIBUTE_CONTROL: i16 = 1 << 5;
 
 /// Returns the code for a request that reads, writes or changes topics.
-pub(super) fn of(error: &BrokerError) -> i16 {
-    match (error, Argument::of(error)) {
-        (BrokerError::InvalidBatch(error), _) => of_batch(error),
+pub(super) fn code_for(error: &BrokerError) -> i16 {
+    match (error, Argument::from_error(error)) {
+        (BrokerError::InvalidBatch(error), _) => code_for_batch(error),
         (_, Some(Argument::TopicName)) => INVALID_TOPIC_EXCEPTION,
         (_, Some(Argument::TopicConfig)) => INVALID_CONFIG,
         (_, Some(Argument::Partitions)) => INVALID_PARTITIONS,
         (_, Some(Argument::ReplicationFactor)) => INVALID_REPLICATION_FACTOR,
-        _ => of_reason(error.reason()),
+        _ => code_for_reason(error.reason()),
     }
 }
 
-/// Like [`of`], for an error that may come from another node.
-pub(super) fn of_call(error: &CallError) -> i16 {
+/// Like [`code_for`], for an error that may come from another node.
+pub(super) fn code_for_call(error: &CallError) -> i16 {
     match error {
-        CallError::Local(error) => of(error),
-        CallError::Remote { reason, .. } => of_reason(reason),
+        CallError::Local(error) => code_for(error),
+        CallError::Remote { reason, .. } => code_for_reason(reason),
     }
 }
 
 /// The code for a request that needs a permission on the cluster.
-pub(super) fn of_cluster(error: &BrokerError) -> i16 {
-    match of(error) {
+pub(super) fn code_for_cluster(error: &BrokerError) -> i16 {
+    match code_for(error) {
         TOPIC_AUTHORIZATION_FAILED => CLUSTER_AUTHORIZATION_FAILED,
         code => code,
     }
 }
 
-fn of_reason(reason: &str) -> i16 {
+fn code_for_reason(reason: &str) -> i16 {
     match reason {
         "UNKNOWN_TOPIC" | "UNKNOWN_PARTITION" => UNKNOWN_TOPIC_OR_PARTITION,
         "TOPIC_ID_MISMATCH" => UNKNOWN_TOPIC_ID,
@@ -129,7 +129,7 @@ fn of_reason(reason: &str) -> i16 {
     }
 }
 
-fn of_batch(error: &BatchError) -> i16 {
+fn code_for_batch(error: &BatchError) -> i16 {
     match error {
         // Corrupted in transit, so a retry can succeed. A batch that is too short would fail again.
         BatchError::ChecksumMismatch { .. } => CORRUPT_MESSAGE,
@@ -153,25 +153,27 @@ pub(super) fn invalid_record(error: &BrokerError) -> Option<i32> {
 
 /// Returns the code for Produce. Overload is transient but has no code that producers know, so it
 /// is reported as a timeout.
-pub(super) fn of_produce(error: &BrokerError) -> i16 {
+pub(super) fn code_for_produce(error: &BrokerError) -> i16 {
     match error {
         BrokerError::Overloaded { .. } => REQUEST_TIMED_OUT,
-        error => of(error),
+        error => code_for(error),
     }
 }
 
 /// Returns the code for a request to a group coordinator.
-pub(super) fn of_group(error: &BrokerError) -> i16 {
+pub(super) fn code_for_group(error: &BrokerError) -> i16 {
     match error {
         BrokerError::NotCoordinator { .. } | BrokerError::NotLeader { .. } => NOT_COORDINATOR,
         BrokerError::Overloaded { .. } => COORDINATOR_LOAD_IN_PROGRESS,
-        _ if Argument::of(error) == Some(Argument::Group) => INVALID_GROUP_ID,
-        _ if Argument::of(error) == Some(Argument::OffsetMetadata) => OFFSET_METADATA_TOO_LARGE,
+        _ if Argument::from_error(error) == Some(Argument::Group) => INVALID_GROUP_ID,
+        _ if Argument::from_error(error) == Some(Argument::OffsetMetadata) => {
+            OFFSET_METADATA_TOO_LARGE
+        }
         BrokerError::TooLarge { .. } => INVALID_REQUEST,
         BrokerError::NotAllowed { .. } | BrokerError::NotAuthenticated { .. } => {
             GROUP_AUTHORIZATION_FAILED
         }
-        error => match of(error) {
+        error => match code_for(error) {
             NOT_LEADER_OR_FOLLOWER | KAFKA_STORAGE_ERROR | REQUEST_TIMED_OUT => {
                 COORDINATOR_NOT_AVAILABLE
             }
@@ -181,9 +183,9 @@ pub(super) fn of_group(error: &BrokerError) -> i16 {
 }
 
 /// Returns the code for a rejection in the classic group protocol.
-pub(super) fn of_classic(error: &ClassicError) -> i16 {
+pub(super) fn code_for_classic(error: &ClassicError) -> i16 {
     match error {
-        ClassicError::NeedsId(_) => MEMBER_ID_REQUIRED,
+        ClassicError::MemberIdRequired(_) => MEMBER_ID_REQUIRED,
         ClassicError::UnknownMember => UNKNOWN_MEMBER_ID,
         ClassicError::IllegalGeneration => ILLEGAL_GENERATION,
         ClassicError::RebalanceInProgress => REBALANCE_IN_PROGRESS,
@@ -194,11 +196,11 @@ pub(super) fn of_classic(error: &ClassicError) -> i16 {
 }
 
 /// Returns the code for a rejected ConsumerGroupHeartbeat (KIP-848).
-pub(super) fn of_member(error: &MemberError) -> i16 {
+pub(super) fn code_for_member(error: &MemberError) -> i16 {
     match error {
         MemberError::Unknown => UNKNOWN_MEMBER_ID,
         MemberError::Replaced => FENCED_INSTANCE_ID,
         MemberError::Fenced => FENCED_MEMBER_EPOCH,
-        MemberError::Refused(error) => of_group(error),
+        MemberError::Broker(error) => code_for_group(error),
     }
 }

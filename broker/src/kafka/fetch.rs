@@ -3,15 +3,15 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use super::names::TopicKey;
 use super::throttle::throttle_time_ms;
-use super::wire::{Malformed, Reader, Writer};
+use super::topic_key::TopicKey;
+use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors, wire_id};
 use crate::error::BrokerError;
-use crate::service::{EpochEnd, FetchTarget, NodeId, PollBounds, Polled, wire_offset};
+use crate::service::{EpochEnd, FetchTarget, NodeId, PollBounds, PolledPartition, wire_offset};
 
 /// The first version that identifies topics by ID.
-const BY_ID: i16 = 13;
+const FIRST_TOPIC_ID_VERSION: i16 = 13;
 /// The response size limit, which is Kafka's default.
 const BYTES_MAX: u64 = 55 << 20;
 /// The tagged field that reports where the client's log diverges from ours (KIP-595).
@@ -25,7 +25,7 @@ impl Kafka {
         version: i16,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         if version < 15 {
             // `replica_id` is ignored: replication does not use Fetch.
             body.i32()?;
@@ -37,7 +37,7 @@ impl Kafka {
         let rack = match version {
             7.. => {
                 body.list(|body| {
-                    self.read_topic_key(version >= BY_ID, body)?;
+                    self.read_topic_key(version >= FIRST_TOPIC_ID_VERSION, body)?;
                     body.list(Reader::i32)?;
                     body.tags()
                 })?;
@@ -63,10 +63,10 @@ impl Kafka {
             rack: &rack,
         };
         let (position, can_reach) = (&self.session.fetch_position, |node| self.can_reach(node));
-        let (polled, throttle) =
+        let (fetched, throttle) =
             self.service.poll(&self.caller, &targets, bounds, position, can_reach).await;
         out.i32(throttle_time_ms(throttle));
-        let mut polled = polled.into_iter();
+        let mut fetched = fetched.into_iter();
         if version >= 7 {
             out.i16(errors::NONE);
             out.i32(0);
@@ -74,8 +74,8 @@ impl Kafka {
         out.list(topics, |out, (topic, targets)| {
             topic.write(out);
             out.list(&targets, |out, target| {
-                let found = polled.next().unwrap_or(Err(BrokerError::NotLeader { leader: None }));
-                write_partition(version, &topic, target, found, reads_committed_only, out);
+                let result = fetched.next().unwrap_or(Err(BrokerError::NotLeader { leader: None }));
+                write_partition(version, &topic, target, result, reads_committed_only, out);
             });
             out.tags();
         });
@@ -91,8 +91,8 @@ impl Kafka {
         &self,
         version: i16,
         body: &mut Reader,
-    ) -> Result<(TopicKey, Vec<FetchTarget>), Malformed> {
-        let topic = self.read_topic_key(version >= BY_ID, body)?;
+    ) -> Result<(TopicKey, Vec<FetchTarget>), ProtocolError> {
+        let topic = self.read_topic_key(version >= FIRST_TOPIC_ID_VERSION, body)?;
         let targets = body.list(|body| {
             let partition = u32::try_from(body.i32()?).unwrap_or(u32::MAX);
             let known_epoch = if version >= 9 { body.i32()? } else { -1 };
@@ -126,16 +126,18 @@ fn write_partition(
     version: i16,
     topic: &TopicKey,
     target: &FetchTarget,
-    found: Result<Polled, BrokerError>,
+    result: Result<PolledPartition, BrokerError>,
     reads_committed_only: bool,
     out: &mut Writer,
 ) {
-    let (code, polled, preferred_replica) = match found {
-        Ok(Polled { preferred_replica: Some(node), .. }) => (errors::NONE, None, wire_id(node)),
-        Ok(polled) => (errors::NONE, Some(polled), None),
-        Err(error) => (topic.code(errors::of(&error)), None, None),
+    let (code, fetched, preferred_replica) = match result {
+        Ok(PolledPartition { preferred_replica: Some(node), .. }) => {
+            (errors::NONE, None, wire_id(node))
+        }
+        Ok(fetched) => (errors::NONE, Some(fetched), None),
+        Err(error) => (topic.code(errors::code_for(&error)), None, None),
     };
-    let known = polled.as_ref();
+    let known = fetched.as_ref();
     // Unknown offsets are -1, because 0 would mean an empty partition.
     let offset = |it: Option<u64>| it.map_or(-1, |it| i64::try_from(it).unwrap_or(i64::MAX));
     let high_watermark = offset(known.map(|it| it.high_watermark));
@@ -154,7 +156,7 @@ fn write_partition(
     if version >= 11 {
         out.i32(preferred_replica.unwrap_or(-1));
     }
-    let Polled { batches, diverging, .. } = polled.unwrap_or_default();
+    let PolledPartition { batches, diverging, .. } = fetched.unwrap_or_default();
     out.records(batches);
     match diverging {
         Some(EpochEnd { leader_epoch, end_offset }) => out.tagged(DIVERGING_EPOCH_TAG, |out| {

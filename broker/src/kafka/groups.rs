@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use super::wire::{Malformed, Reader, Writer};
+use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors, wire_id};
 use crate::error::BrokerError;
 use crate::groups::MemberName;
-use crate::groups::classic::{ClassicError, JoinRequest, Joined, Reply, Synced};
+use crate::groups::classic::{ClassicError, JoinRequest, JoinResponse, Reply, SyncResponse};
 use crate::service::JoinError;
 
 /// The coordinator key type of groups, the only one that is supported.
@@ -29,7 +29,7 @@ impl Kafka {
         version: i16,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let first = if version < 4 { vec![body.string()?] } else { Vec::new() };
         let kind = if version >= 1 { body.i8()? } else { GROUP };
         let keys = if version >= 4 { body.list(Reader::string)? } else { first };
@@ -79,7 +79,7 @@ impl Kafka {
         let (found, node) = match self.service.find_coordinator(&self.caller, &key).await {
             Ok(found) => found,
             Err(error) => {
-                let code = match errors::of_group(&error) {
+                let code = match errors::code_for_group(&error) {
                     code @ (errors::INVALID_GROUP_ID | errors::GROUP_AUTHORIZATION_FAILED) => code,
                     _ => errors::COORDINATOR_NOT_AVAILABLE,
                 };
@@ -107,7 +107,7 @@ impl Kafka {
         host: &str,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let group = body.string()?;
         let session_ms = body.i32()?;
         let rebalance_ms = if version >= 1 { body.i32()? } else { session_ms };
@@ -121,7 +121,7 @@ impl Kafka {
         let millis = |it: i32| Duration::from_millis(u64::try_from(it).unwrap_or(0));
         let unique = uuid::Uuid::new_v4();
         let request = JoinRequest {
-            new_id: match &instance_id {
+            generated_id: match &instance_id {
                 Some(instance) => format!("{instance}-{unique}"),
                 None => format!("{client_id}-{unique}"),
             },
@@ -133,14 +133,15 @@ impl Kafka {
             rebalance_timeout: millis(rebalance_ms),
             protocol_type,
             protocols,
-            needs_id_first: version >= 4,
+            requires_known_member_id: version >= 4,
             may_skip_assignment: version >= 9,
         };
         let joined = match self.service.join_classic(&self.caller, &group, request).await {
             Ok(Reply::Joined(joined)) => joined,
-            Ok(Reply::Refused(error)) => {
-                let id = if let ClassicError::NeedsId(id) = &error { id } else { &member_id };
-                return write_join_error(version, errors::of_classic(&error), id, out);
+            Ok(Reply::Error(error)) => {
+                let id =
+                    if let ClassicError::MemberIdRequired(id) = &error { id } else { &member_id };
+                return write_join_error(version, errors::code_for_classic(&error), id, out);
             }
             Ok(Reply::Synced(_)) => {
                 return write_join_error(version, errors::UNKNOWN_SERVER_ERROR, &member_id, out);
@@ -149,7 +150,7 @@ impl Kafka {
                 let code = match error {
                     JoinError::InvalidSessionTimeout => errors::INVALID_SESSION_TIMEOUT,
                     JoinError::HiddenTopic => errors::TOPIC_AUTHORIZATION_FAILED,
-                    JoinError::Group(error) => errors::of_group(&error),
+                    JoinError::Group(error) => errors::code_for_group(&error),
                 };
                 let id = if code == errors::GROUP_AUTHORIZATION_FAILED { "" } else { &member_id };
                 return write_join_error(version, code, id, out);
@@ -164,7 +165,7 @@ impl Kafka {
         version: i16,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let (group, generation) = (body.string()?, body.i32()?);
         let member_id = body.string()?;
         let instance_id = if version >= 3 { body.nullable_string()? } else { None };
@@ -180,9 +181,9 @@ impl Kafka {
             .await;
         let (code, synced) = match outcome {
             Ok(Reply::Synced(synced)) => (errors::NONE, synced),
-            Ok(Reply::Refused(error)) => (errors::of_classic(&error), Synced::default()),
-            Ok(Reply::Joined(_)) => (errors::UNKNOWN_SERVER_ERROR, Synced::default()),
-            Err(error) => (errors::of_group(&error), Synced::default()),
+            Ok(Reply::Error(error)) => (errors::code_for_classic(&error), SyncResponse::default()),
+            Ok(Reply::Joined(_)) => (errors::UNKNOWN_SERVER_ERROR, SyncResponse::default()),
+            Err(error) => (errors::code_for_group(&error), SyncResponse::default()),
         };
         if version >= 1 {
             out.i32(0);
@@ -203,7 +204,7 @@ impl Kafka {
         version: i16,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let (group, generation) = (body.string()?, body.i32()?);
         let member_id = body.string()?;
         let instance_id = if version >= 3 { body.nullable_string()? } else { None };
@@ -222,7 +223,7 @@ impl Kafka {
         version: i16,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let group = body.string()?;
         let members: Vec<MemberName> = match version {
             ..3 => vec![(body.string()?, None)],
@@ -238,7 +239,7 @@ impl Kafka {
         let outcome = self.service.leave_classic(&self.caller, &group, members.clone()).await;
         let (group_code, member_results) = match outcome {
             Ok(member_results) => (errors::NONE, member_results),
-            Err(error) => (errors::of_group(&error), Vec::new()),
+            Err(error) => (errors::code_for_group(&error), Vec::new()),
         };
         let codes: Vec<i16> = member_results.into_iter().map(|outcome| code(Ok(outcome))).collect();
         if version >= 1 {
@@ -266,8 +267,8 @@ impl Kafka {
 fn code(outcome: Result<Result<(), ClassicError>, BrokerError>) -> i16 {
     match outcome {
         Ok(Ok(())) => errors::NONE,
-        Ok(Err(error)) => errors::of_classic(&error),
-        Err(error) => errors::of_group(&error),
+        Ok(Err(error)) => errors::code_for_classic(&error),
+        Err(error) => errors::code_for_group(&error),
     }
 }
 
@@ -276,13 +277,14 @@ fn write_join_error(
     code: i16,
     member_id: &str,
     out: &mut Writer,
-) -> Result<(), Malformed> {
-    let joined = Joined { generation: -1, member_id: member_id.to_owned(), ..Joined::default() };
+) -> Result<(), ProtocolError> {
+    let joined =
+        JoinResponse { generation: -1, member_id: member_id.to_owned(), ..JoinResponse::default() };
     write_joined(version, code, &joined, out);
     Ok(())
 }
 
-fn write_joined(version: i16, code: i16, joined: &Joined, out: &mut Writer) {
+fn write_joined(version: i16, code: i16, joined: &JoinResponse, out: &mut Writer) {
     if version >= 2 {
         out.i32(0);
     }

@@ -1,6 +1,6 @@
 //! OffsetForLeaderEpoch (KIP-320): a consumer validates its position after a leader change.
 
-use super::wire::{Malformed, Reader, Writer};
+use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::service::{EpochEnd, wire_offset};
 
@@ -25,7 +25,7 @@ impl Kafka {
         version: i16,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         if version >= 3 {
             let _replica_id = body.i32()?;
         }
@@ -79,7 +79,7 @@ impl Kafka {
                 ..undefined(errors::NONE)
             },
             Ok(None) => undefined(errors::NONE),
-            Err(error) => undefined(errors::of(&error)),
+            Err(error) => undefined(errors::code_for(&error)),
         }
     }
 }

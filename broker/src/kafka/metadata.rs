@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::wire::{Malformed, Reader, Writer};
-use super::{Kafka, errors, names, wire_id};
+use super::wire::{ProtocolError, Reader, Writer};
+use super::{Kafka, errors, topic_key, wire_id};
 use crate::service::{NodeId, PartitionView, TopicView, VisibleCluster, is_internal};
 
 /// The value of an authorized-operations field that the client did not request.
@@ -30,7 +30,7 @@ struct MetadataRequest {
 }
 
 impl MetadataRequest {
-    fn read(version: i16, body: &mut Reader) -> Result<Self, Malformed> {
+    fn read(version: i16, body: &mut Reader) -> Result<Self, ProtocolError> {
         let topics = body.nullable_list(|body| {
             let id = if version >= 10 { body.uuid()? } else { Uuid::nil() };
             let name = body.nullable_string()?;
@@ -60,7 +60,7 @@ impl Kafka {
         version: i16,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let request = MetadataRequest::read(version, body)?;
         let cluster = self.caught_up_cluster().await?;
         let mut results = Vec::new();
@@ -84,7 +84,7 @@ impl Kafka {
         // A topic that was just created has leaders that the earlier snapshot lacks.
         let cluster = self.service.visible_cluster(&self.caller);
         self.write_nodes(version, &cluster, out);
-        let served = self.served_nodes(&cluster);
+        let reachable = self.reachable_nodes(&cluster);
         out.list(results, |out, TopicResult { name, id, topic }| {
             let code = topic.as_ref().err().copied().unwrap_or(errors::NONE);
             let authorized = name.as_deref().filter(|_| code != errors::TOPIC_AUTHORIZATION_FAILED);
@@ -101,7 +101,7 @@ impl Kafka {
                 out.boolean(authorized.is_some_and(is_internal));
             }
             let partitions = topic.as_ref().map_or(&[][..], |topic| &topic.partitions[..]);
-            Self::write_partitions(version, &cluster, &served, partitions, out);
+            Self::write_partitions(version, &cluster, &reachable, partitions, out);
             if version >= 8 {
                 let name = authorized.filter(|_| request.include_topic_operations);
                 let operations = |name| self.service.topic_operations(&self.caller, name);
@@ -123,7 +123,7 @@ impl Kafka {
     }
 
     /// Waits until this node has caught up. Until then, newer topics would appear deleted.
-    async fn caught_up_cluster(&self) -> Result<VisibleCluster<'_>, Malformed> {
+    async fn caught_up_cluster(&self) -> Result<VisibleCluster<'_>, ProtocolError> {
         let deadline = self.service.clock.monotonic() + CATCH_UP_MAX;
         loop {
             match self.service.current_cluster(&self.caller) {
@@ -132,7 +132,7 @@ impl Kafka {
                     tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
                 }
                 Err(_) => {
-                    return Err(Malformed("this node has not caught up with the cluster yet"));
+                    return Err(ProtocolError("this node has not caught up with the cluster yet"));
                 }
             }
         }
@@ -143,7 +143,7 @@ impl Kafka {
             true => self.service.topic_or_create(&self.caller, &name).await,
             false => self.service.topic_for(&self.caller, &name),
         };
-        let topic = found.map_err(|error| match errors::of(&error) {
+        let topic = found.map_err(|error| match errors::code_for(&error) {
             errors::NOT_LEADER_OR_FOLLOWER => errors::LEADER_NOT_AVAILABLE,
             code => code,
         });
@@ -158,7 +158,7 @@ impl Kafka {
                 // is denied.
                 TopicResult { name: name.filter(|_| topic.is_ok()), id, topic }
             }
-            Err(error) => TopicResult { name: None, id, topic: Err(names::code_of(error)) },
+            Err(error) => TopicResult { name: None, id, topic: Err(topic_key::code_of(error)) },
         }
     }
 
@@ -166,41 +166,40 @@ impl Kafka {
     fn write_partitions(
         version: i16,
         cluster: &VisibleCluster<'_>,
-        served: &BTreeSet<NodeId>,
+        reachable: &BTreeSet<NodeId>,
         partitions: &[PartitionView],
         out: &mut Writer,
     ) {
         out.list(partitions.iter().zip(0_i32..).collect::<Vec<_>>(), |out, (partition, index)| {
             let leader = cluster.leader(partition);
-            let (leader, epoch) = match leader.filter(|(node, _)| served.contains(node)) {
+            let (leader, epoch) = match leader.filter(|(node, _)| reachable.contains(node)) {
                 Some((node, epoch)) => (wire_id(node), i32::try_from(epoch).ok()),
                 None => (None, None),
             };
-            let none = errors::LEADER_NOT_AVAILABLE;
-            out.i16(if leader.is_some() { errors::NONE } else { none });
+            out.i16(if leader.is_some() { errors::NONE } else { errors::LEADER_NOT_AVAILABLE });
             out.i32(index);
             out.i32(leader.unwrap_or(-1));
             if version >= 7 {
                 out.i32(epoch.unwrap_or(-1));
             }
-            let on = |is_wanted: &dyn Fn(NodeId) -> bool| -> Vec<i32> {
+            let replicas_where = |is_wanted: &dyn Fn(NodeId) -> bool| -> Vec<i32> {
                 let nodes = partition.replicas.iter().map(|(_, node)| *node);
                 nodes.filter(|node| is_wanted(*node)).filter_map(wire_id).collect()
             };
             let is_alive = |node| cluster.is_alive(node);
-            out.list(on(&|_| true), Writer::i32);
+            out.list(replicas_where(&|_| true), Writer::i32);
             // Report the live replicas as the ISR: only leaders know the real one, and this request
             // is frequent.
-            out.list(on(&is_alive), Writer::i32);
+            out.list(replicas_where(&is_alive), Writer::i32);
             if version >= 5 {
-                out.list(on(&|node| !is_alive(node)), Writer::i32);
+                out.list(replicas_where(&|node| !is_alive(node)), Writer::i32);
             }
             out.tags();
         });
     }
 
     /// The nodes that clients of this listener can reach now.
-    fn served_nodes(&self, cluster: &VisibleCluster<'_>) -> BTreeSet<NodeId> {
+    fn reachable_nodes(&self, cluster: &VisibleCluster<'_>) -> BTreeSet<NodeId> {
         let alive = cluster.nodes().filter(|node| cluster.is_alive(node.id));
         alive.filter(|node| self.address_of(node).is_some()).map(|node| node.id).collect()
     }

@@ -6,23 +6,23 @@
 mod acls;
 mod admin;
 mod apis;
+mod committed_offsets;
 mod configs;
 mod connection;
 mod consumer_groups;
 mod errors;
 mod fetch;
+mod group_admin;
 mod groups;
 mod leader_epochs;
-mod listing;
-mod login;
 mod metadata;
-mod names;
 mod offsets;
 mod produce;
-mod progress;
 mod request;
+mod sasl;
 mod sequences;
 mod throttle;
+mod topic_key;
 mod topics;
 mod users;
 mod wire;
@@ -36,7 +36,7 @@ use tokio::sync::watch;
 use crate::access::Principal;
 use crate::config::{DEFAULT_LISTENER, KAFKA_PREFIX};
 use crate::net::{
-    Certificates, ConnectionLimits, ConnectionSlot, InFlight, ProtocolStart, from_clients,
+    Certificates, ConnectionLimits, ConnectionSlot, InFlight, ProtocolStart, accept_clients,
     serve_each,
 };
 use crate::service::{NodeId, NodeView, PublishCache, QueuePosition, Service};
@@ -68,7 +68,7 @@ pub(crate) struct Kafka {
 /// Per-connection state that is valid for one principal only.
 #[derive(Default)]
 struct Session {
-    allowed: Mutex<PublishCache>,
+    publish_cache: Mutex<PublishCache>,
     fetch_position: QueuePosition,
 }
 
@@ -100,10 +100,10 @@ pub(crate) async fn serve(
         session: Arc::default(),
         accepts_secrets: false,
     });
-    let until = closing.clone();
+    let shutdown = closing.clone();
     let serve =
-        |(info, socket)| Connection::new(Arc::clone(&kafka), info, socket).run(until.clone());
-    serve_each(from_clients(socket, limits, tls, PROTOCOL_START), closing, serve).await;
+        |(info, socket)| Connection::new(Arc::clone(&kafka), info, socket).run(shutdown.clone());
+    serve_each(accept_clients(socket, limits, tls, PROTOCOL_START), closing, serve).await;
 }
 
 /// The call name in audit records.

@@ -1,6 +1,6 @@
 //! ListOffsets and InitProducerId.
 
-use super::wire::{Malformed, Reader, Writer};
+use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::error::BrokerError;
 use crate::join::join_all;
@@ -15,7 +15,7 @@ struct PartitionRequest {
 }
 
 /// One partition of the response: index, error code, timestamp, offset, leader epoch.
-type Row = (i32, i16, i64, i64, i32);
+type PartitionResponse = (i32, i16, i64, i64, i32);
 
 impl Kafka {
     pub(super) async fn list_offsets(
@@ -23,7 +23,7 @@ impl Kafka {
         version: i16,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let _replica = body.i32()?;
         if version >= 2 {
             // `isolation_level` is ignored: only committed records are ever visible.
@@ -65,7 +65,12 @@ impl Kafka {
         Ok(())
     }
 
-    async fn offset(&self, version: i16, topic: &str, request: PartitionRequest) -> Row {
+    async fn offset(
+        &self,
+        version: i16,
+        topic: &str,
+        request: PartitionRequest,
+    ) -> PartitionResponse {
         let PartitionRequest { index, known_epoch, time } = request;
         let query = match time {
             0.. => OffsetQuery::Time(time),
@@ -78,14 +83,14 @@ impl Kafka {
             _ => return (index, errors::UNSUPPORTED_VERSION, -1, -1, -1),
         };
         let partition = u32::try_from(index).unwrap_or(u32::MAX);
-        match self.service.locate(&self.caller, topic, partition, query, known_epoch).await {
+        match self.service.find_offset(&self.caller, topic, partition, query, known_epoch).await {
             Ok(Some(FoundOffset { offset, timestamp_ms, leader_epoch })) => {
                 let offset = i64::try_from(offset).unwrap_or(i64::MAX);
                 let epoch = i32::try_from(leader_epoch).unwrap_or(-1);
                 (index, errors::NONE, timestamp_ms.unwrap_or(-1), offset, epoch)
             }
             Ok(None) => (index, errors::NONE, -1, -1, -1),
-            Err(error) => (index, errors::of(&error), -1, -1, -1),
+            Err(error) => (index, errors::code_for(&error), -1, -1, -1),
         }
     }
 
@@ -94,7 +99,7 @@ impl Kafka {
         version: i16,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let is_transactional = body.nullable_string()?.is_some();
         let _timeout = body.i32()?;
         // From version 3, a client may send its previous id. It always gets a new one, and restarts
@@ -107,7 +112,7 @@ impl Kafka {
                 Err(BrokerError::NotAllowed { .. } | BrokerError::NotAuthenticated { .. }) => {
                     (errors::CLUSTER_AUTHORIZATION_FAILED, -1, -1)
                 }
-                Err(error) => (errors::of_group(&error), -1, -1),
+                Err(error) => (errors::code_for_group(&error), -1, -1),
             },
         };
         out.i32(0);

@@ -8,19 +8,19 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use highwater_proto::v1;
 
-use super::names::TopicKey;
 use super::request::{Request, ResponseResult};
-use super::sequences::Received;
-use super::wire::Malformed;
+use super::sequences::ReceivedBatch;
+use super::topic_key::TopicKey;
+use super::wire::ProtocolError;
 use super::{Client, Kafka, errors, throttle};
 use crate::error::BrokerError;
-use crate::service::{BatchOrigin, Enqueued};
+use crate::service::{BatchOrigin, PendingAppend};
 
 /// The first version that identifies topics by ID.
-const BY_ID: i16 = 13;
+const FIRST_TOPIC_ID_VERSION: i16 = 13;
 
 /// A partition of a request.
-struct Part {
+struct PartitionData {
     index: i32,
     records: Option<Bytes>,
 }
@@ -41,17 +41,17 @@ impl Rejection {
 }
 
 /// A batch that was enqueued or rejected.
-type EnqueueResult = Result<Enqueued, Rejection>;
+type EnqueueResult = Result<PendingAppend, Rejection>;
 
-struct PendingPart {
+struct PendingPartition {
     index: i32,
     log_start_offset: i64,
-    received: Option<Received>,
+    received: Option<ReceivedBatch>,
     pending: EnqueueResult,
 }
 
 /// One partition of the response.
-struct Outcome {
+struct PartitionResponse {
     index: i32,
     log_start_offset: i64,
     written: Result<i64, Rejection>,
@@ -62,18 +62,18 @@ pub(super) async fn begin(
     kafka: Arc<Kafka>,
     client: Arc<Client>,
     mut request: Request,
-) -> Result<BoxFuture<'static, ResponseResult>, Malformed> {
+) -> Result<BoxFuture<'static, ResponseResult>, ProtocolError> {
     let version = request.version;
     let body = &mut request.body;
     let is_transactional = body.nullable_string()?.is_some();
     let (acks, timeout_ms) = (body.i16()?, body.i32()?);
     let topics = body.list(|body| {
-        let name = kafka.read_topic_key(version >= BY_ID, body)?;
-        let parts = body.list(|body| {
-            let part = Part { index: body.i32()?, records: body.nullable_bytes()? };
-            body.tags().map(|()| part)
+        let name = kafka.read_topic_key(version >= FIRST_TOPIC_ID_VERSION, body)?;
+        let partitions = body.list(|body| {
+            let entry = PartitionData { index: body.i32()?, records: body.nullable_bytes()? };
+            body.tags().map(|()| entry)
         })?;
-        body.tags().map(|()| (name, parts))
+        body.tags().map(|()| (name, partitions))
     })?;
     let level = match acks {
         _ if is_transactional => {
@@ -83,7 +83,8 @@ pub(super) async fn begin(
         0 | 1 => Ok(v1::Acks::Leader),
         _ => Err(Rejection::new(errors::INVALID_REQUIRED_ACKS, "acks must be 0, 1 or all")),
     };
-    let bytes = topics.iter().flat_map(|(_, parts)| parts).filter_map(|it| it.records.as_ref());
+    let bytes =
+        topics.iter().flat_map(|(_, partitions)| partitions).filter_map(|it| it.records.as_ref());
     let bytes = bytes.map(|it| it.len() as u64).sum();
     let admitted = kafka.service.throttle_publish(&kafka.caller, bytes);
     let admitted = match throttle::produce_wait_max(acks, timeout_ms) {
@@ -95,12 +96,12 @@ pub(super) async fn begin(
     let throttle_ms = throttle::throttle_time_ms(admitted.map_err(|_| throttle::ACCESS_CHANGED)?);
     let now = kafka.service.clock.monotonic();
     // A connection admits one request at a time, so no other needs the cache meanwhile.
-    let mut allowed = std::mem::take(&mut *kafka.session.allowed.lock());
+    let mut publish_cache = std::mem::take(&mut *kafka.session.publish_cache.lock());
     let mut seen = BTreeSet::new();
     let mut pending = Vec::with_capacity(topics.len());
-    for (topic, parts) in topics {
-        let mut pending_parts = Vec::with_capacity(parts.len());
-        for Part { index, records } in parts {
+    for (topic, partitions) in topics {
+        let mut pending_partitions = Vec::with_capacity(partitions.len());
+        for PartitionData { index, records } in partitions {
             let records = records.unwrap_or_default();
             let received = client.sequences.receive(&topic.name, index, &records, now);
             let partition = u32::try_from(index).unwrap_or(u32::MAX);
@@ -123,7 +124,7 @@ pub(super) async fn begin(
                     let origin = BatchOrigin::Kafka { may_resume };
                     let appended = kafka.service.append(
                         &kafka.caller,
-                        &mut allowed,
+                        &mut publish_cache,
                         &client.in_flight,
                         batch,
                         origin,
@@ -138,13 +139,18 @@ pub(super) async fn begin(
                 Ok(enqueued) => enqueued.log_start_offset(),
                 Err(_) => kafka.log_start(&topic.name, partition),
             };
-            pending_parts.push(PendingPart { index, log_start_offset, received, pending: outcome });
+            pending_partitions.push(PendingPartition {
+                index,
+                log_start_offset,
+                received,
+                pending: outcome,
+            });
         }
-        pending.push((topic, pending_parts));
+        pending.push((topic, pending_partitions));
     }
-    *kafka.session.allowed.lock() = allowed;
-    let mut parts = pending.iter().flat_map(|(_, parts)| parts);
-    if parts.any(|part| part.pending.as_ref().is_ok_and(Enqueued::is_done)) {
+    *kafka.session.publish_cache.lock() = publish_cache;
+    let mut partitions = pending.iter().flat_map(|(_, partitions)| partitions);
+    if partitions.any(|entry| entry.pending.as_ref().is_ok_and(PendingAppend::is_done)) {
         // This thread wrote the batch and woke its readers. Yield to them, or a producer that
         // always has a request ready would starve them.
         tokio::task::yield_now().await;
@@ -158,25 +164,29 @@ async fn finish(
     request: &Request,
     acks: i16,
     throttle_ms: i32,
-    pending: Vec<(TopicKey, Vec<PendingPart>)>,
+    pending: Vec<(TopicKey, Vec<PendingPartition>)>,
 ) -> ResponseResult {
-    let topics = pending.into_iter().map(|(topic, parts)| async {
-        let waits = parts.into_iter().map(|part| {
+    let topics = pending.into_iter().map(|(topic, partitions)| async {
+        let waits = partitions.into_iter().map(|entry| {
             let topic = topic.name.clone();
             async move {
-                let written = match part.pending {
+                let written = match entry.pending {
                     Err(rejection) => Err(rejection),
                     Ok(enqueued) => {
-                        let partition = u32::try_from(part.index).unwrap_or(u32::MAX);
+                        let partition = u32::try_from(entry.index).unwrap_or(u32::MAX);
                         let ack =
                             kafka.service.wait_for_append(enqueued, 0, topic, partition).await;
                         ack.map(|ack| ack.base_offset).map_err(|error| kafka.rejection(&error))
                     }
                 };
-                if let (Ok(_), Some(batch)) = (&written, part.received) {
+                if let (Ok(_), Some(batch)) = (&written, entry.received) {
                     client.sequences.acknowledge(batch, kafka.service.clock.monotonic());
                 }
-                Outcome { index: part.index, log_start_offset: part.log_start_offset, written }
+                PartitionResponse {
+                    index: entry.index,
+                    log_start_offset: entry.log_start_offset,
+                    written,
+                }
             }
         });
         let outcomes = join_all(waits).await;
@@ -188,7 +198,7 @@ async fn finish(
         // to report an error.
         let has_failed = topics.iter().flat_map(|(_, all)| all).any(|it| it.written.is_err());
         return match has_failed {
-            true => Err(Malformed("a batch with acks=0 could not be written")),
+            true => Err(ProtocolError("a batch with acks=0 could not be written")),
             false => Ok(None),
         };
     }
@@ -196,7 +206,7 @@ async fn finish(
     let mut out = request.start_response();
     out.list(topics, |out, (topic, outcomes)| {
         topic.write(out);
-        out.list(outcomes, |out, Outcome { index, log_start_offset, written }| {
+        out.list(outcomes, |out, PartitionResponse { index, log_start_offset, written }| {
             let (code, base_offset, message, invalid_record) = match written {
                 Ok(base_offset) => (errors::NONE, base_offset, None, None),
                 Err(Rejection { code, message, invalid_record }) => {
@@ -231,7 +241,8 @@ async fn finish(
 impl Kafka {
     fn rejection(&self, error: &BrokerError) -> Rejection {
         self.service.metrics.produce_failed(error.reason());
-        let (code, invalid_record) = (errors::of_produce(error), errors::invalid_record(error));
+        let (code, invalid_record) =
+            (errors::code_for_produce(error), errors::invalid_record(error));
         Rejection { code, message: error.to_string(), invalid_record }
     }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::apis::{self, API_VERSIONS, Api, PRODUCE};
-use super::wire::{Malformed, Reader, Writer};
+use super::wire::{ProtocolError, Reader, Writer};
 
 /// A request whose header has been read.
 pub(super) struct Request {
@@ -16,20 +16,20 @@ pub(super) struct Request {
 
 impl Request {
     /// Parses the header of a frame.
-    pub(super) fn read(frame: Bytes) -> Result<Self, Malformed> {
+    pub(super) fn read(frame: Bytes) -> Result<Self, ProtocolError> {
         // The client id never uses the compact encoding.
         let mut header = Reader::new(frame, false);
         let (key, version, correlation_id) = (header.i16()?, header.i16()?, header.i32()?);
         let client_id = header.string()?;
-        let api = apis::find(key).ok_or(Malformed("the requested API is not supported"))?;
+        let api = apis::find(key).ok_or(ProtocolError("the requested API is not supported"))?;
         let mut body = header.with_encoding(api.is_flexible(version));
         body.tags()?;
-        if !api.serves(version) && key != API_VERSIONS {
+        if !api.supports(version) && key != API_VERSIONS {
             return Err(match key {
-                PRODUCE if version < api.from => Malformed(
+                PRODUCE if version < api.version_min => ProtocolError(
                     "the client is configured for a protocol from before 2017 (api.version.request=false, or a fixed old version); remove that setting",
                 ),
-                _ => Malformed("the requested API version is not supported"),
+                _ => ProtocolError("the requested API version is not supported"),
             });
         }
         Ok(Self { api, version, correlation_id, client_id, body })
@@ -47,4 +47,4 @@ impl Request {
 }
 
 /// The response frame, if any. An error closes the connection.
-pub(super) type ResponseResult = Result<Option<Vec<Bytes>>, Malformed>;
+pub(super) type ResponseResult = Result<Option<Vec<Bytes>>, ProtocolError>;

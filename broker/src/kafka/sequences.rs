@@ -27,20 +27,20 @@ pub(super) struct Sequences {
 #[derive(Debug, Default)]
 struct State {
     /// Keyed by a hash of producer id, producer epoch, topic and partition.
-    expected: HashMap<u64, Expected>,
+    expected: HashMap<u64, ExpectedSequence>,
     /// When a full table may be searched for expired entries again.
     prune_at: Duration,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Expected {
+struct ExpectedSequence {
     sequence: i32,
     expires_at: Duration,
 }
 
 /// A batch of an idempotent producer that the connection has received.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Received {
+pub(super) struct ReceivedBatch {
     key: u64,
     next_sequence: i32,
     /// No earlier batch on this connection is in flight or was rejected.
@@ -55,7 +55,7 @@ impl Sequences {
         partition: i32,
         batch: &[u8],
         now: Duration,
-    ) -> Option<Received> {
+    ) -> Option<ReceivedBatch> {
         let header = BatchHeader::read(batch).ok().filter(BatchHeader::is_idempotent)?;
         let key =
             self.hasher.hash_one((header.producer_id, header.producer_epoch, topic, partition));
@@ -66,17 +66,21 @@ impl Sequences {
         if is_oldest {
             state.expect(key, header.base_sequence, now);
         }
-        Some(Received { key, next_sequence: sequence_add(header.last_sequence(), 1), is_oldest })
+        Some(ReceivedBatch {
+            key,
+            next_sequence: sequence_add(header.last_sequence(), 1),
+            is_oldest,
+        })
     }
 
-    pub(super) fn acknowledge(&self, batch: Received, now: Duration) {
+    pub(super) fn acknowledge(&self, batch: ReceivedBatch, now: Duration) {
         self.state.lock().expect(batch.key, batch.next_sequence, now);
     }
 }
 
 impl State {
     fn expect(&mut self, key: u64, sequence: i32, now: Duration) {
-        let expected = Expected { sequence, expires_at: now + UNACKNOWLEDGED_MAX };
+        let expected = ExpectedSequence { sequence, expires_at: now + UNACKNOWLEDGED_MAX };
         if let Some(known) = self.expected.get_mut(&key) {
             *known = expected;
             return;
@@ -102,7 +106,12 @@ mod tests {
 
     use super::*;
 
-    fn receive(sequences: &Sequences, partition: i32, sequence: i32, now: Duration) -> Received {
+    fn receive(
+        sequences: &Sequences,
+        partition: i32,
+        sequence: i32,
+        now: Duration,
+    ) -> ReceivedBatch {
         let mut builder = BatchBuilder::new(Compression::None);
         builder.set_producer(7, 0, sequence);
         builder.push(0, None, Some(b"v"), &[]).unwrap();

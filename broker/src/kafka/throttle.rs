@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 
 use super::apis::{API_VERSIONS, Api, PRODUCE};
-use super::wire::Malformed;
+use super::wire::ProtocolError;
 use crate::service::Throttle;
 
 /// The cap on the reported time. The Java client pauses for that long, so a larger value would
@@ -34,10 +34,11 @@ const LIST_GROUPS: i16 = 16;
 const OFFSET_DELETE: i16 = 47;
 const CONSUMER_GROUP_HEARTBEAT: i16 = 68;
 
-pub(super) const ACCESS_CHANGED: Malformed =
-    Malformed("the client's credentials or permissions changed while a quota delayed its request");
-pub(super) const PRODUCE_EXPIRED: Malformed =
-    Malformed("a Produce request waited for publish_bytes_per_s until its timeout");
+pub(super) const ACCESS_CHANGED: ProtocolError = ProtocolError(
+    "the client's credentials or permissions changed while a quota delayed its request",
+);
+pub(super) const PRODUCE_EXPIRED: ProtocolError =
+    ProtocolError("a Produce request waited for publish_bytes_per_s until its timeout");
 
 /// The value of `throttle_time_ms`; positive if the request was throttled at all.
 pub(super) fn throttle_time_ms(throttle: Throttle) -> i32 {
@@ -73,7 +74,7 @@ pub(super) fn report(api: &Api, version: i16, frame: &mut [Bytes], throttle: Thr
     let header_bytes = 8 + tags_bytes;
     let frame_bytes: usize = frame.iter().map(Bytes::len).sum();
     let position = match api.key {
-        _ if !api.serves(version) || version < first_version_with_field(api.key) => return,
+        _ if !api.supports(version) || version < first_version_with_field(api.key) => return,
         PRODUCE | API_VERSIONS => frame_bytes - tags_bytes - 4,
         OFFSET_DELETE => header_bytes + 2,
         _ => header_bytes,

@@ -6,12 +6,12 @@ use highwater_proto::v1;
 use uuid::Uuid;
 use v1::position::{At, End};
 
-use super::wire::{Malformed, Reader, Writer};
+use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::error::BrokerError;
 use crate::service::{NewTopic, summary, topic_config, wire_offset};
 
-const REPEATED: &str = "the topic appears more than once in the request";
+const DUPLICATE_TOPIC: &str = "the topic appears more than once in the request";
 /// The tagged field `TopicConfigErrorCode` of CreateTopics.
 const CONFIG_ERROR_TAG: u32 = 0;
 
@@ -26,7 +26,7 @@ struct CreatableTopic {
 }
 
 /// A topic that was created, or would be.
-struct Created {
+struct CreatedTopic {
     topic: v1::TopicSummary,
     may_describe_configs: bool,
 }
@@ -42,17 +42,20 @@ struct TopicRef {
 type Outcome<T = ()> = (String, Result<T, (i16, String)>);
 
 fn failure(error: &BrokerError) -> (i16, String) {
-    (errors::of(error), error.to_string())
+    (errors::code_for(error), error.to_string())
 }
 
 /// Separates out the topics that appear more than once, which are ambiguous and fail.
-fn split_duplicates<T, U>(wanted: Vec<T>, name: impl Fn(&T) -> &str) -> (Vec<T>, Vec<Outcome<U>>) {
+fn split_duplicates<T, U>(
+    requested: Vec<T>,
+    name: impl Fn(&T) -> &str,
+) -> (Vec<T>, Vec<Outcome<U>>) {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    for it in &wanted {
+    for it in &requested {
         *counts.entry(name(it).to_owned()).or_default() += 1;
     }
-    let rest = wanted.into_iter().filter(|it| counts.get(name(it)) == Some(&1)).collect();
-    let message = || (errors::INVALID_REQUEST, REPEATED.to_owned());
+    let rest = requested.into_iter().filter(|it| counts.get(name(it)) == Some(&1)).collect();
+    let message = || (errors::INVALID_REQUEST, DUPLICATE_TOPIC.to_owned());
     let repeated = counts.into_iter().filter(|(_, count)| *count > 1);
     (rest, repeated.map(|(name, _)| (name, Err(message()))).collect())
 }
@@ -66,7 +69,7 @@ fn count_or_default(number: i32, code: i16) -> Result<u32, (i16, String)> {
     }
 }
 
-fn read_creatable_topic(body: &mut Reader) -> Result<CreatableTopic, Malformed> {
+fn read_creatable_topic(body: &mut Reader) -> Result<CreatableTopic, ProtocolError> {
     let name = body.string()?;
     let (partitions, replicas) = (body.i32()?, body.i16()?);
     let assignments = body.list(|body| {
@@ -111,10 +114,10 @@ impl Kafka {
 
     async fn create(
         &self,
-        wanted: CreatableTopic,
+        requested: CreatableTopic,
         validate_only: bool,
-    ) -> Result<Created, (i16, String)> {
-        let CreatableTopic { name, partitions, replicas, mut assignments, config } = wanted;
+    ) -> Result<CreatedTopic, (i16, String)> {
+        let CreatableTopic { name, partitions, replicas, mut assignments, config } = requested;
         let creation = self.service.begin_topic_creation(&self.caller, &name).await;
         let creation = creation.map_err(|error| failure(&error))?;
         let mut request = NewTopic { config, ..NewTopic::default() };
@@ -141,7 +144,7 @@ impl Kafka {
             false => creation.create(request).await.map(|topic| summary(&topic)),
         };
         let topic = topic.map_err(|error| failure(&error))?;
-        Ok(Created { topic, may_describe_configs: creation.may_describe_configs() })
+        Ok(CreatedTopic { topic, may_describe_configs: creation.may_describe_configs() })
     }
 
     pub(super) async fn create_topics(
@@ -149,12 +152,12 @@ impl Kafka {
         version: i16,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
-        let wanted = body.list(read_creatable_topic)?;
+    ) -> Result<(), ProtocolError> {
+        let requested = body.list(read_creatable_topic)?;
         let (_timeout, validate_only) = (body.i32()?, body.boolean()?);
-        let (wanted, mut outcomes) = split_duplicates(wanted, |it| &it.name);
-        for wanted in wanted {
-            outcomes.push((wanted.name.clone(), self.create(wanted, validate_only).await));
+        let (requested, mut outcomes) = split_duplicates(requested, |it| &it.name);
+        for requested in requested {
+            outcomes.push((requested.name.clone(), self.create(requested, validate_only).await));
         }
         out.i32(0);
         out.list(outcomes, |out, (name, outcome)| {
@@ -181,7 +184,7 @@ impl Kafka {
         version: i16,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let topics = body.list(|body| match version {
             ..6 => Ok(TopicRef { name: Some(body.string()?), id: Uuid::nil() }),
             _ => {
@@ -198,7 +201,7 @@ impl Kafka {
             let invalid =
                 |message: &str| (topic.clone(), Err((errors::INVALID_REQUEST, message.into())));
             outcomes.push(match (&topic.name, topic.id.is_nil()) {
-                _ if count > 1 => invalid(REPEATED),
+                _ if count > 1 => invalid(DUPLICATE_TOPIC),
                 (Some(name), true) => self.delete_by_name(name).await,
                 (None, false) => self.delete_by_id(topic.id).await,
                 _ => invalid("give either the topic's name or its ID"),
@@ -247,7 +250,7 @@ impl Kafka {
         &self,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let topics = body.list(|body| {
             let (name, count) = (body.string()?, body.i32()?);
             let assignments = body.nullable_list(|body| {
@@ -259,7 +262,7 @@ impl Kafka {
         let (_timeout, validate_only) = (body.i32()?, body.boolean()?);
         let (topics, mut outcomes) = split_duplicates(topics, |(name, ..)| name);
         for (name, count, assignments) in topics {
-            let grown = self.grow(&name, count, assignments, validate_only).await;
+            let grown = self.add_partitions(&name, count, assignments, validate_only).await;
             outcomes.push((name, grown));
         }
         out.i32(0);
@@ -274,7 +277,7 @@ impl Kafka {
         Ok(())
     }
 
-    async fn grow(
+    async fn add_partitions(
         &self,
         name: &str,
         count: i32,
@@ -311,7 +314,7 @@ impl Kafka {
         &self,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let topics = body.list(|body| {
             let topic = body.string()?;
             let partitions = body.list(|body| {
@@ -331,9 +334,10 @@ impl Kafka {
                 self.service.trim_led_partitions(&self.caller, &topic, positions.collect());
             let trimmed: Vec<_> = match starts.await {
                 Ok(starts) => partitions.into_iter().zip(starts).map(trim_result).collect(),
-                Err(error) => {
-                    partitions.iter().map(|(index, _)| (*index, -1, errors::of(&error))).collect()
-                }
+                Err(error) => partitions
+                    .iter()
+                    .map(|(index, _)| (*index, -1, errors::code_for(&error)))
+                    .collect(),
             };
             rows.push((topic, trimmed));
         }
@@ -366,14 +370,14 @@ fn trim_result(
         }
         // Compacted topics cannot be trimmed: their records are deleted with tombstones.
         Err(BrokerError::InvalidArgument { .. }) => (index, -1, errors::POLICY_VIOLATION),
-        Err(error) => (index, -1, errors::of(&error)),
+        Err(error) => (index, -1, errors::code_for(&error)),
     }
 }
 
 /// Writes the fields that version 5 adds to a topic's result: partitions, replicas, configuration
 /// and tags.
-fn write_created(created: Option<Created>, out: &mut Writer) {
-    let Some(Created { topic, may_describe_configs: true }) = &created else {
+fn write_created(created: Option<CreatedTopic>, out: &mut Writer) {
+    let Some(CreatedTopic { topic, may_describe_configs: true }) = &created else {
         let (partitions, replication_factor, configs) = (-1, -1, [(); 0]);
         out.i32(partitions);
         out.i16(replication_factor);

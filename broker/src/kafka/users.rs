@@ -6,7 +6,7 @@ use highwater_proto::internal::{AlterQuota, ScramImage};
 use highwater_proto::v1;
 
 use super::acls::{Failure, cluster_failure, write_error};
-use super::wire::{Malformed, Reader, Writer};
+use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::access::MISSING_CREDENTIAL;
 use crate::access::secrets::Hash;
@@ -40,7 +40,7 @@ struct QuotaEntry {
 }
 
 impl QuotaEntry {
-    fn read(body: &mut Reader) -> Result<Self, Malformed> {
+    fn read(body: &mut Reader) -> Result<Self, ProtocolError> {
         let entity = body.list(|body| {
             let entity = (body.string()?, body.nullable_string()?);
             body.tags().map(|()| entity)
@@ -98,9 +98,9 @@ struct ScramChange {
 impl ScramChange {
     /// Returns the mechanism's hash and its bits. Records a failure if the mechanism is unknown or
     /// already part of this change.
-    fn claim(&mut self, mechanism: i8) -> Option<(Hash, u32)> {
+    fn add_mechanism(&mut self, mechanism: i8) -> Option<(Hash, u32)> {
         let bits = MECHANISMS.iter().find(|it| it.0 == mechanism).map(|it| it.1);
-        let Some((hash, bits)) = bits.and_then(Hash::of_bits).zip(bits) else {
+        let Some((hash, bits)) = bits.and_then(Hash::from_bits).zip(bits) else {
             let why = "the mechanism must be SCRAM-SHA-256 or SCRAM-SHA-512".to_owned();
             self.failure = Some((errors::UNSUPPORTED_SASL_MECHANISM, why));
             return None;
@@ -131,7 +131,7 @@ impl Kafka {
         &self,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let filters = body.list(|body| {
             let filter = (body.string()?, body.i8()?, body.nullable_string()?);
             body.tags().map(|()| filter)
@@ -177,7 +177,7 @@ impl Kafka {
         &self,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let entries = body.list(QuotaEntry::read)?;
         let validate_only = body.boolean()?;
         let mut results = Vec::new();
@@ -203,7 +203,7 @@ impl Kafka {
         &self,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let names = body.nullable_list(|body| {
             let name = body.string()?;
             body.tags().map(|()| name)
@@ -239,12 +239,12 @@ impl Kafka {
         &self,
         body: &mut Reader,
         out: &mut Writer,
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), ProtocolError> {
         let mut changes: BTreeMap<String, ScramChange> = BTreeMap::new();
         body.list(|body| {
             let (name, mechanism) = (body.string()?, body.i8()?);
             let change = changes.entry(name).or_default();
-            if let Some((_, bits)) = change.claim(mechanism) {
+            if let Some((_, bits)) = change.add_mechanism(mechanism) {
                 change.deleted_bits.push(bits);
             }
             body.tags()
@@ -253,7 +253,7 @@ impl Kafka {
             let (name, mechanism, iterations) = (body.string()?, body.i8()?, body.i32()?);
             let (salt, salted_password) = (body.bytes()?, body.bytes()?);
             let change = changes.entry(name).or_default();
-            if let Some((hash, _)) = change.claim(mechanism) {
+            if let Some((hash, _)) = change.add_mechanism(mechanism) {
                 let iterations = u32::try_from(iterations).unwrap_or(0);
                 change.set.push(hash.stored_credential(&salted_password, &salt, iterations));
             }

@@ -9,9 +9,9 @@ use uuid::Uuid;
 /// A protocol error. It closes the connection, because the following bytes cannot be trusted.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct Malformed(pub(super) &'static str);
+pub(super) struct ProtocolError(pub(super) &'static str);
 
-const ENDS_EARLY: Malformed = Malformed("the request is truncated");
+const TRUNCATED: ProtocolError = ProtocolError("the request is truncated");
 
 /// Reads a request. Flexible versions encode lengths as varints, and have tagged fields after each
 /// structure.
@@ -23,8 +23,8 @@ pub(super) struct Reader {
 
 macro_rules! number {
     ($name:ident, $type:ty, $get:ident) => {
-        pub(super) fn $name(&mut self) -> Result<$type, Malformed> {
-            self.rest.$get().map_err(|_| ENDS_EARLY)
+        pub(super) fn $name(&mut self) -> Result<$type, ProtocolError> {
+            self.rest.$get().map_err(|_| TRUNCATED)
         }
     };
 }
@@ -45,79 +45,80 @@ impl Reader {
     number!(i64, i64, try_get_i64);
     number!(f64, f64, try_get_f64);
 
-    pub(super) fn boolean(&mut self) -> Result<bool, Malformed> {
+    pub(super) fn boolean(&mut self) -> Result<bool, ProtocolError> {
         Ok(self.i8()? != 0)
     }
 
-    pub(super) fn uuid(&mut self) -> Result<Uuid, Malformed> {
+    pub(super) fn uuid(&mut self) -> Result<Uuid, ProtocolError> {
         let (high, low) = (self.i64()?, self.i64()?);
         Ok(Uuid::from_u64_pair(high.cast_unsigned(), low.cast_unsigned()))
     }
 
-    fn take(&mut self, length: usize) -> Result<Bytes, Malformed> {
+    fn take(&mut self, length: usize) -> Result<Bytes, ProtocolError> {
         if length > self.rest.len() {
-            return Err(ENDS_EARLY);
+            return Err(TRUNCATED);
         }
         Ok(self.rest.split_to(length))
     }
 
-    fn varint(&mut self) -> Result<u32, Malformed> {
+    fn varint(&mut self) -> Result<u32, ProtocolError> {
         let mut value = 0_u32;
         for shift in (0..35).step_by(7) {
-            let byte = self.rest.try_get_u8().map_err(|_| ENDS_EARLY)?;
+            let byte = self.rest.try_get_u8().map_err(|_| TRUNCATED)?;
             let bits = u32::from(byte & 0x7f);
-            value |= bits.checked_shl(shift).filter(|it| it >> shift == bits).ok_or(TOO_LONG)?;
+            value |=
+                bits.checked_shl(shift).filter(|it| it >> shift == bits).ok_or(VARINT_TOO_LONG)?;
             if byte & 0x80 == 0 {
                 return Ok(value);
             }
         }
-        Err(TOO_LONG)
+        Err(VARINT_TOO_LONG)
     }
 
     /// A length; `None` is null.
     fn length(
         &mut self,
-        fixed: impl Fn(&mut Self) -> Result<i32, Malformed>,
-    ) -> Result<Option<usize>, Malformed> {
+        fixed: impl Fn(&mut Self) -> Result<i32, ProtocolError>,
+    ) -> Result<Option<usize>, ProtocolError> {
         if self.is_flexible {
             return Ok(self.varint()?.checked_sub(1).map(|length| length as usize));
         }
         match fixed(self)? {
             -1 => Ok(None),
             length => {
-                usize::try_from(length).map(Some).map_err(|_| Malformed("a length is negative"))
+                usize::try_from(length).map(Some).map_err(|_| ProtocolError("a length is negative"))
             }
         }
     }
 
-    pub(super) fn nullable_string(&mut self) -> Result<Option<String>, Malformed> {
+    pub(super) fn nullable_string(&mut self) -> Result<Option<String>, ProtocolError> {
         let Some(length) = self.length(|it| it.i16().map(i32::from))? else { return Ok(None) };
         let text = String::from_utf8(self.take(length)?.into());
-        text.map(Some).map_err(|_| Malformed("text is not UTF-8"))
+        text.map(Some).map_err(|_| ProtocolError("text is not UTF-8"))
     }
 
     /// Reads a string, treating null as empty.
-    pub(super) fn string(&mut self) -> Result<String, Malformed> {
+    pub(super) fn string(&mut self) -> Result<String, ProtocolError> {
         self.nullable_string().map(Option::unwrap_or_default)
     }
 
-    pub(super) fn nullable_bytes(&mut self) -> Result<Option<Bytes>, Malformed> {
+    pub(super) fn nullable_bytes(&mut self) -> Result<Option<Bytes>, ProtocolError> {
         let length = self.length(Self::i32)?;
         length.map(|length| self.take(length)).transpose()
     }
 
-    pub(super) fn bytes(&mut self) -> Result<Bytes, Malformed> {
+    pub(super) fn bytes(&mut self) -> Result<Bytes, ProtocolError> {
         self.nullable_bytes().map(Option::unwrap_or_default)
     }
 
     /// Reads a nullable array. Memory grows with the items read, not with the declared length.
     pub(super) fn nullable_list<T>(
         &mut self,
-        mut item: impl FnMut(&mut Self) -> Result<T, Malformed>,
-    ) -> Result<Option<Vec<T>>, Malformed> {
+        mut item: impl FnMut(&mut Self) -> Result<T, ProtocolError>,
+    ) -> Result<Option<Vec<T>>, ProtocolError> {
         let Some(length) = self.length(Self::i32)? else { return Ok(None) };
         if length > self.rest.len() {
-            return Err(Malformed("an array's length exceeds the remaining bytes"));
+            return Err(ProtocolError("an array's length exceeds the remaining bytes"));
         }
         let mut items = Vec::new();
         for _ in 0..length {
@@ -129,13 +130,13 @@ impl Reader {
     /// Reads an array, treating null as empty.
     pub(super) fn list<T>(
         &mut self,
-        item: impl FnMut(&mut Self) -> Result<T, Malformed>,
-    ) -> Result<Vec<T>, Malformed> {
+        item: impl FnMut(&mut Self) -> Result<T, ProtocolError>,
+    ) -> Result<Vec<T>, ProtocolError> {
         self.nullable_list(item).map(Option::unwrap_or_default)
     }
 
     /// Skips the tagged fields at the end of a structure.
-    pub(super) fn tags(&mut self) -> Result<(), Malformed> {
+    pub(super) fn tags(&mut self) -> Result<(), ProtocolError> {
         if self.is_flexible {
             for _ in 0..self.varint()? {
                 self.varint()?;
@@ -147,28 +148,28 @@ impl Reader {
     }
 }
 
-const TOO_LONG: Malformed = Malformed("a varint is too long");
+const VARINT_TOO_LONG: ProtocolError = ProtocolError("a varint is too long");
 
 /// Writes a response.
 #[derive(Debug)]
 pub(super) struct Writer {
     /// The finished parts: encoded fields, with slices of the log between them.
     parts: Vec<Bytes>,
-    last: BytesMut,
+    buffer: BytesMut,
     is_flexible: bool,
 }
 
 macro_rules! put_number {
     ($name:ident, $type:ty, $put:ident) => {
         pub(super) fn $name(&mut self, value: $type) {
-            self.last.$put(value);
+            self.buffer.$put(value);
         }
     };
 }
 
 impl Writer {
     pub(super) fn new(is_flexible: bool) -> Self {
-        Self { parts: Vec::new(), last: BytesMut::with_capacity(256), is_flexible }
+        Self { parts: Vec::new(), buffer: BytesMut::with_capacity(256), is_flexible }
     }
 
     put_number!(i8, i8, put_i8);
@@ -178,19 +179,19 @@ impl Writer {
     put_number!(f64, f64, put_f64);
 
     pub(super) fn boolean(&mut self, value: bool) {
-        self.last.put_u8(value.into());
+        self.buffer.put_u8(value.into());
     }
 
     pub(super) fn uuid(&mut self, id: Uuid) {
-        self.last.put_slice(id.as_bytes());
+        self.buffer.put_slice(id.as_bytes());
     }
 
     fn varint(&mut self, mut value: u32) {
         while value >= 0x80 {
-            self.last.put_u8(value.to_le_bytes()[0] | 0x80);
+            self.buffer.put_u8(value.to_le_bytes()[0] | 0x80);
             value >>= 7;
         }
-        self.last.put_u8(value.to_le_bytes()[0]);
+        self.buffer.put_u8(value.to_le_bytes()[0]);
     }
 
     fn length(&mut self, length: Option<usize>) {
@@ -198,7 +199,7 @@ impl Writer {
         let length = length.map(|length| i32::try_from(length).unwrap_or(i32::MAX));
         match self.is_flexible {
             true => self.varint(length.map_or(0, |length| length.unsigned_abs() + 1)),
-            false => self.last.put_i32(length.unwrap_or(-1)),
+            false => self.buffer.put_i32(length.unwrap_or(-1)),
         }
     }
 
@@ -209,10 +210,10 @@ impl Writer {
         match self.is_flexible {
             true => self.length(text.map(str::len)),
             false => self
-                .last
+                .buffer
                 .put_i16(text.map_or(-1, |text| i16::try_from(text.len()).unwrap_or(i16::MAX))),
         }
-        self.last.put_slice(text.unwrap_or_default().as_bytes());
+        self.buffer.put_slice(text.unwrap_or_default().as_bytes());
     }
 
     pub(super) fn string(&mut self, text: &str) {
@@ -221,14 +222,14 @@ impl Writer {
 
     pub(super) fn bytes(&mut self, bytes: &[u8]) {
         self.length(Some(bytes.len()));
-        self.last.put_slice(bytes);
+        self.buffer.put_slice(bytes);
     }
 
     /// Writes stored batches without copying them.
     pub(super) fn records(&mut self, batches: Vec<Bytes>) {
         self.length(Some(batches.iter().map(Bytes::len).sum()));
         if !batches.is_empty() {
-            self.parts.push(self.last.split().freeze());
+            self.parts.push(self.buffer.split().freeze());
             self.parts.extend(batches);
         }
     }
@@ -250,7 +251,7 @@ impl Writer {
     /// Ends a structure without tagged fields.
     pub(super) fn tags(&mut self) {
         if self.is_flexible {
-            self.last.put_u8(0);
+            self.buffer.put_u8(0);
         }
     }
 
@@ -264,13 +265,13 @@ impl Writer {
         debug_assert!(field.parts.is_empty(), "a tagged field holds no records");
         self.varint(1);
         self.varint(tag);
-        self.varint(u32::try_from(field.last.len()).unwrap_or(u32::MAX));
-        self.last.put_slice(&field.last);
+        self.varint(u32::try_from(field.buffer.len()).unwrap_or(u32::MAX));
+        self.buffer.put_slice(&field.buffer);
     }
 
     /// Returns the frame, with its length prefix.
     pub(super) fn into_frame(mut self) -> Vec<Bytes> {
-        self.parts.push(self.last.freeze());
+        self.parts.push(self.buffer.freeze());
         let length: usize = self.parts.iter().map(Bytes::len).sum();
         let length = i32::try_from(length).unwrap_or(i32::MAX);
         let mut frame = vec![Bytes::copy_from_slice(&length.to_be_bytes())];
@@ -339,8 +340,8 @@ mod tests {
         let mut read = Reader::new(Bytes::from_static(&[2, 7, 1, 9, 8, 0, 42]), true);
         read.tags().unwrap();
         assert_eq!(read.i8().unwrap(), 42);
-        for endless in [&[0xff; 9][..], &[0x80, 0x80, 0x80, 0x80, 0x10]] {
-            assert!(Reader::new(Bytes::copy_from_slice(endless), true).tags().is_err());
+        for overlong in [&[0xff; 9][..], &[0x80, 0x80, 0x80, 0x80, 0x10]] {
+            assert!(Reader::new(Bytes::copy_from_slice(overlong), true).tags().is_err());
         }
     }
 }

@@ -52,9 +52,9 @@ impl AccessSeries {
 
 impl Metrics {
     /// Counts a pause imposed by a quota.
-    pub fn throttled(&self, pause: Duration) {
-        if !pause.is_zero() {
-            self.access.throttled.inc_by(pause.as_secs_f64());
+    pub fn throttled(&self, delay: Duration) {
+        if !delay.is_zero() {
+            self.access.throttled.inc_by(delay.as_secs_f64());
         }
     }
 

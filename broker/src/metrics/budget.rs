@@ -35,7 +35,7 @@ impl Metrics {
     }
 
     /// Counts a batch that was decompressed into the cache.
-    pub(crate) fn batch_split(&self, decompressed_bytes: usize) {
+    pub(crate) fn batch_decompressed(&self, decompressed_bytes: usize) {
         self.budget.decompressed_bytes.inc_by(decompressed_bytes as u64);
     }
 }

@@ -49,7 +49,7 @@ impl GroupSeries {
 pub struct GroupGauges {
     groups: Gauge,
     members: Gauge,
-    shown: (i64, i64),
+    reported: (i64, i64),
 }
 
 impl GroupGauges {
@@ -57,9 +57,9 @@ impl GroupGauges {
     pub fn set(&mut self, groups: usize, members: usize) {
         let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
         let new = (count(groups), count(members));
-        self.groups.inc_by(new.0 - self.shown.0);
-        self.members.inc_by(new.1 - self.shown.1);
-        self.shown = new;
+        self.groups.inc_by(new.0 - self.reported.0);
+        self.members.inc_by(new.1 - self.reported.1);
+        self.reported = new;
     }
 }
 
@@ -73,7 +73,7 @@ impl Metrics {
     /// Returns a handle through which one coordinator reports its groups.
     pub fn group_gauges(&self) -> GroupGauges {
         let GroupSeries { groups, members, .. } = &self.groups;
-        GroupGauges { groups: groups.clone(), members: members.clone(), shown: (0, 0) }
+        GroupGauges { groups: groups.clone(), members: members.clone(), reported: (0, 0) }
     }
 
     /// Counts a change of a group's members or partition owners.

@@ -24,9 +24,9 @@ const OTHER: &str = "other";
 /// A label value that is escaped when encoded, because group names may contain quotes and
 /// backslashes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Name(String);
+struct EscapedLabel(String);
 
-impl EncodeLabelValue for Name {
+impl EncodeLabelValue for EscapedLabel {
     fn encode(&self, encoder: &mut LabelValueEncoder<'_>) -> Result<(), fmt::Error> {
         self.0.chars().try_for_each(|c| match c {
             '\\' => encoder.write_str("\\\\"),
@@ -39,13 +39,13 @@ impl EncodeLabelValue for Name {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct TopicLabels {
-    topic: Name,
+    topic: EscapedLabel,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct GroupLabels {
-    group: Name,
-    topic: Name,
+    group: EscapedLabel,
+    topic: EscapedLabel,
 }
 
 /// The bytes produced to and fetched from a topic on this node.
@@ -86,14 +86,14 @@ pub(super) struct TopicSeries {
     by_name: Mutex<LiteMap<String, Arc<TopicTraffic>>>,
     /// The counters of topics over the limit. A topic never moves in or out, which would look like
     /// traffic.
-    rest: Arc<TopicTraffic>,
+    overflow: Arc<TopicTraffic>,
     series_max: usize,
 }
 
 impl TopicSeries {
     pub(super) fn new(series_max: u32) -> Self {
         let series_max = usize::try_from(series_max).unwrap_or(usize::MAX);
-        Self { by_name: Mutex::default(), rest: Arc::default(), series_max }
+        Self { by_name: Mutex::default(), overflow: Arc::default(), series_max }
     }
 
     fn find(&self, topic: &str) -> Arc<TopicTraffic> {
@@ -102,7 +102,7 @@ impl TopicSeries {
             return Arc::clone(known);
         }
         if topic == OTHER || by_name.len() >= self.series_max {
-            return Arc::clone(&self.rest);
+            return Arc::clone(&self.overflow);
         }
         Arc::clone(by_name.entry(topic.to_owned()).or_default())
     }
@@ -113,10 +113,13 @@ impl TopicSeries {
         let fetched = Family::<TopicLabels, Counter>::default();
         let by_name = self.by_name.lock();
         // The overflow counters are in use once a caller holds them.
-        let has_rest = Arc::strong_count(&self.rest) > 1 || self.rest.produced.get() > 0;
-        let rest = has_rest.then_some((OTHER, &self.rest));
-        for (name, traffic) in by_name.iter().map(|(name, it)| (name.as_str(), it)).chain(rest) {
-            let labels = TopicLabels { topic: Name(name.to_owned()) };
+        let has_overflow =
+            Arc::strong_count(&self.overflow) > 1 || self.overflow.produced.get() > 0;
+        let overflow = has_overflow.then_some((OTHER, &self.overflow));
+        for (name, traffic) in
+            by_name.iter().map(|(name, traffic)| (name.as_str(), traffic)).chain(overflow)
+        {
+            let labels = TopicLabels { topic: EscapedLabel(name.to_owned()) };
             produced.get_or_create(&labels).inc_by(traffic.produced.get());
             fetched.get_or_create(&labels).inc_by(traffic.fetched.get());
         }
@@ -131,10 +134,10 @@ impl TopicSeries {
             "Bytes of records sent to consumers, by topic",
             fetched,
         );
-        let is_cut = lags.len() > self.series_max;
-        register_lags(registry, &bounded(lags, self.series_max));
+        let exceeds_limit = lags.len() > self.series_max;
+        register_lags(registry, &limit_lags(lags, self.series_max));
         let summed = Gauge::<i64>::default();
-        summed.set(i64::from(has_rest || is_cut));
+        summed.set(i64::from(has_overflow || exceeds_limit));
         registry.register(
             "series_summed",
             "1 while topics or groups are summed as 'other', because there are more than metrics.series_max",
@@ -147,7 +150,10 @@ fn register_lags(registry: &mut Registry, lags: &[GroupLag]) {
     let records = Family::<GroupLabels, Gauge>::default();
     let seconds = Family::<GroupLabels, Gauge<f64, AtomicU64>>::default();
     for lag in lags {
-        let labels = GroupLabels { group: Name(lag.group.clone()), topic: Name(lag.topic.clone()) };
+        let labels = GroupLabels {
+            group: EscapedLabel(lag.group.clone()),
+            topic: EscapedLabel(lag.topic.clone()),
+        };
         records.get_or_create(&labels).set(gauge_value(lag.records));
         if let Some(age) = lag.seconds {
             seconds.get_or_create(&labels).set(age);
@@ -162,19 +168,19 @@ fn register_lags(registry: &mut Registry, lags: &[GroupLag]) {
 }
 
 /// Keeps the largest lags, and sums the others.
-fn bounded(lags: &[GroupLag], series_max: usize) -> Vec<GroupLag> {
+fn limit_lags(lags: &[GroupLag], series_max: usize) -> Vec<GroupLag> {
     let mut kept = lags.to_vec();
     if kept.len() <= series_max {
         return kept;
     }
     let is_other = |lag: &GroupLag| lag.group == OTHER && lag.topic == OTHER;
     kept.sort_by_key(|lag| (is_other(lag), std::cmp::Reverse(lag.records)));
-    let rest = kept.split_off(series_max);
-    let oldest = rest.iter().filter_map(|lag| lag.seconds).reduce(f64::max);
+    let overflow = kept.split_off(series_max);
+    let oldest = overflow.iter().filter_map(|lag| lag.seconds).reduce(f64::max);
     kept.push(GroupLag {
         group: OTHER.to_owned(),
         topic: OTHER.to_owned(),
-        records: rest.iter().map(|lag| lag.records).sum(),
+        records: overflow.iter().map(|lag| lag.records).sum(),
         seconds: oldest,
     });
     kept
@@ -209,14 +215,14 @@ mod tests {
     }
 
     #[test]
-    fn a_name_cannot_end_its_label() {
+    fn label_values_are_escaped() {
         let name = "a\"} 1 \\ ";
         let found = lines(&Metrics::new(), vec![lag(name, 7)], "highwater_group_lag_records{");
         assert_eq!(found, [r#"group="a\"} 1 \\ ",topic="orders"} 7"#]);
     }
 
     #[test]
-    fn beyond_the_limit_the_largest_groups_stay_and_the_rest_is_summed() {
+    fn groups_over_the_limit_are_summed_and_largest_are_kept() {
         let metrics = Metrics::with_series_max(2);
         let summed = |metrics: &Metrics, lags| lines(metrics, lags, "highwater_series_summed ");
         assert_eq!(summed(&metrics, vec![lag("a", 1), lag("b", 9)]), ["0"]);
@@ -232,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_beyond_the_limit_is_counted_and_no_counter_ever_falls() {
+    fn topics_over_the_limit_are_summed_and_counters_never_decrease() {
         let metrics = Metrics::with_series_max(1);
         let (first, second) = (metrics.topic("first"), metrics.topic("second"));
         first.produced(5);

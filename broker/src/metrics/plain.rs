@@ -13,7 +13,9 @@ pub fn plain(openmetrics: &str) -> String {
             help = Some(described);
             continue;
         }
-        if let Some((name, kind)) = line.strip_prefix("# TYPE ").and_then(|it| it.split_once(' ')) {
+        if let Some((name, kind)) =
+            line.strip_prefix("# TYPE ").and_then(|rest| rest.split_once(' '))
+        {
             let suffix = if kind == "counter" { "_total" } else { "" };
             let description = help.take().and_then(|help| help.strip_prefix(name));
             for (what, rest) in [("HELP", description), ("TYPE", Some(kind))] {
@@ -42,17 +44,17 @@ mod tests {
     /// Parses a page like a scraper of the older format: the type and samples of each family.
     fn parse(page: &str) -> BTreeMap<&str, (&str, BTreeSet<&str>)> {
         let mut families = BTreeMap::new();
-        let mut open: Option<&str> = None;
+        let mut current_family: Option<&str> = None;
         for line in page.lines() {
             match line.split(' ').collect::<Vec<_>>()[..] {
-                ["#", "HELP", name, ..] => open = Some(name),
+                ["#", "HELP", name, ..] => current_family = Some(name),
                 ["#", "TYPE", name, kind] => {
-                    assert_eq!(open, Some(name), "HELP precedes TYPE");
+                    assert_eq!(current_family, Some(name), "HELP precedes TYPE");
                     assert!(["counter", "gauge", "histogram"].contains(&kind), "{line}");
                     assert!(families.insert(name, (kind, BTreeSet::new())).is_none(), "{line}");
                 }
                 [sample, value] => {
-                    let family = open.expect("a family");
+                    let family = current_family.expect("a family");
                     let name = sample.split('{').next().unwrap();
                     let rest = name.strip_prefix(family).expect("a sample of its family");
                     let (kind, samples) = families.get_mut(family).unwrap();
@@ -69,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scraper_of_the_older_format_finds_every_figure() {
+    fn older_format_contains_every_sample() {
         let metrics = Metrics::new();
         metrics.group_committed();
         metrics.sync_done(0.001, 3);

@@ -43,7 +43,7 @@ impl Usage {
 }
 
 /// Returns the boot time, in seconds since the Unix epoch.
-fn machine_started() -> Option<f64> {
+fn boot_time() -> Option<f64> {
     let stat = fs::read_to_string("/proc/stat").ok()?;
     stat.lines().find_map(|line| line.strip_prefix("btime "))?.trim().parse().ok()
 }
@@ -54,16 +54,16 @@ pub(super) fn registry() -> Registry {
     let ticks_per_second = rustix::param::clock_ticks_per_second();
     let page_bytes = rustix::param::page_size() as u64;
     let stat = fs::read_to_string("/proc/self/stat").ok();
-    if let Some(usage) = stat.and_then(|it| Usage::read(&it, ticks_per_second, page_bytes)) {
+    if let Some(usage) = stat.and_then(|stat| Usage::read(&stat, ticks_per_second, page_bytes)) {
         let cpu = Counter::<f64, AtomicU64>::default();
         cpu.inc_by(usage.cpu_seconds);
         registry.register("cpu_seconds", "Processor time of this process", cpu);
         let resident = Gauge::<i64>::default();
         resident.set(gauge_value(usage.resident_bytes));
         registry.register("resident_memory_bytes", "Memory that this process occupies", resident);
-        if let Some(machine_started) = machine_started() {
+        if let Some(boot_time) = boot_time() {
             let started = Gauge::<f64, AtomicU64>::default();
-            started.set(machine_started + usage.start_seconds);
+            started.set(boot_time + usage.start_seconds);
             registry.register("start_time_seconds", "When this process was started", started);
         }
     }
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_may_have_any_name() {
+    fn stat_is_parsed_with_spaces_and_parentheses_in_the_name() {
         let stat = "7 (a) b (c) S 1 7 7 0 -1 4194560 100 0 0 0 150 50 0 0 20 0 9 0 3000 1000000 25 18446744073709551615 1 1";
         let usage = Usage::read(stat, 100, 4_096).unwrap();
         let expected = Usage { cpu_seconds: 2.0, start_seconds: 30.0, resident_bytes: 25 * 4_096 };

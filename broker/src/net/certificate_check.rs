@@ -34,7 +34,7 @@ pub(super) fn rejection_reasons(
     let usage = KeyUsage::server_auth();
     let verified =
         parsed.verify_for_usage(algorithms, &anchors, intermediates, now, usage, None, None);
-    let mut found = match verified {
+    let mut reasons = match verified {
         // A missing CA shows up as a bad signature if a certificate in the chain has the same name.
         Ok(_) | Err(Error::UnknownIssuer | Error::InvalidSignatureForPublicKey) => Vec::new(),
         Err(error) => vec![describe_error(&error)],
@@ -43,18 +43,18 @@ pub(super) fn rejection_reasons(
         let Ok(name) = ServerName::try_from(host.as_str()) else { continue };
         match parsed.verify_is_valid_for_subject_name(&name) {
             Err(Error::CertNotValidForName(names)) if names.presented.is_empty() => {
-                found.push(
+                reasons.push(
                     "has no subject alternative name, and clients ignore the common name: issue it with subjectAltName=DNS:HOST or IP:ADDRESS".to_owned(),
                 );
                 break;
             }
-            Err(_) => found.push(format!(
+            Err(_) => reasons.push(format!(
                 "is not valid for {host}, which {key} advertises to clients: issue it for that host too, or advertise another host"
             )),
             Ok(()) => {}
         }
     }
-    found
+    reasons
 }
 
 /// Describes a problem that does not depend on the host name.
@@ -114,11 +114,10 @@ mod tests {
 
     #[test]
     fn chain_may_omit_its_ca() {
-        let authority = CertificateParams::new(Vec::new()).unwrap();
-        let authority =
-            rcgen::CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap()).unwrap();
+        let ca = CertificateParams::new(Vec::new()).unwrap();
+        let ca = rcgen::CertifiedIssuer::self_signed(ca, KeyPair::generate().unwrap()).unwrap();
         let params = CertificateParams::new(vec!["broker-1".to_owned()]).unwrap();
-        let certificate = params.signed_by(&KeyPair::generate().unwrap(), &authority).unwrap();
+        let certificate = params.signed_by(&KeyPair::generate().unwrap(), &ca).unwrap();
         let chain = [certificate.der().clone()];
         assert_eq!(rejection_reasons(&chain, &[advertised("broker-1")], UnixTime::now()), [""; 0]);
     }

@@ -41,13 +41,13 @@ fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     Some((tag, content, rest))
 }
 
-fn expect(der: &[u8], wanted: u8) -> Option<(&[u8], &[u8])> {
-    element(der).filter(|(tag, _, _)| *tag == wanted).map(|(_, content, rest)| (content, rest))
+fn expect(der: &[u8], expected: u8) -> Option<(&[u8], &[u8])> {
+    element(der).filter(|(tag, _, _)| *tag == expected).map(|(_, content, rest)| (content, rest))
 }
 
 /// Returns the content of the next element, which must have this tag, and advances `der` past it.
-fn take<'a>(der: &mut &'a [u8], wanted: u8) -> Option<&'a [u8]> {
-    let (content, rest) = expect(der, wanted)?;
+fn take<'a>(der: &mut &'a [u8], expected: u8) -> Option<&'a [u8]> {
+    let (content, rest) = expect(der, expected)?;
     *der = rest;
     Some(content)
 }
@@ -89,10 +89,10 @@ mod tests {
     use super::not_after;
 
     fn certificate(year: i32, month: u8, day: u8) -> Vec<u8> {
-        let mut wanted = rcgen::CertificateParams::new(vec!["broker".to_owned()]).unwrap();
-        wanted.not_after = rcgen::date_time_ymd(year, month, day);
+        let mut params = rcgen::CertificateParams::new(vec!["broker".to_owned()]).unwrap();
+        params.not_after = rcgen::date_time_ymd(year, month, day);
         let key = rcgen::KeyPair::generate().unwrap();
-        wanted.self_signed(&key).unwrap().der().to_vec()
+        params.self_signed(&key).unwrap().der().to_vec()
     }
 
     #[test]

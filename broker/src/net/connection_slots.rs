@@ -7,24 +7,24 @@ use parking_lot::Mutex;
 
 /// A connection's slot in its user's quota. Dropping it frees the slot.
 #[derive(Debug, Default)]
-pub(crate) struct ConnectionSlot(Mutex<Option<Taken>>);
+pub(crate) struct ConnectionSlot(Mutex<Option<SlotGuard>>);
 
 #[derive(Debug)]
-struct Taken {
+struct SlotGuard {
     user: String,
-    all: Arc<ConnectionCounts>,
+    shared_counts: Arc<ConnectionCounts>,
 }
 
 /// The number of connections of each user that has a limit.
 pub(crate) type ConnectionCounts = Mutex<HashMap<String, u64>>;
 
-impl Drop for Taken {
+impl Drop for SlotGuard {
     fn drop(&mut self) {
-        let mut all = self.all.lock();
-        if let Some(count) = all.get_mut(&self.user) {
+        let mut counts = self.shared_counts.lock();
+        if let Some(count) = counts.get_mut(&self.user) {
             *count -= 1;
             if *count == 0 {
-                all.remove(&self.user);
+                counts.remove(&self.user);
             }
         }
     }
@@ -33,19 +33,25 @@ impl Drop for Taken {
 impl ConnectionSlot {
     /// Takes one of `user`'s `limit` slots, unless this connection already holds one. Returns false
     /// if none is free.
-    pub(crate) fn take(&self, user: &str, all: &Arc<ConnectionCounts>, limit: u64) -> bool {
+    pub(crate) fn take(
+        &self,
+        user: &str,
+        shared_counts: &Arc<ConnectionCounts>,
+        limit: u64,
+    ) -> bool {
         let mut taken = self.0.lock();
         if taken.as_ref().is_some_and(|taken| taken.user == user) {
             return true;
         }
         *taken = None;
-        let mut counts = all.lock();
+        let mut counts = shared_counts.lock();
         let count = counts.get(user).copied().unwrap_or_default();
         if count >= limit {
             return false;
         }
         counts.insert(user.to_owned(), count + 1);
-        *taken = Some(Taken { user: user.to_owned(), all: Arc::clone(all) });
+        *taken =
+            Some(SlotGuard { user: user.to_owned(), shared_counts: Arc::clone(shared_counts) });
         true
     }
 }
@@ -56,15 +62,15 @@ mod tests {
 
     #[test]
     fn connection_over_the_limit_gets_no_slot_until_one_is_freed() {
-        let all = Arc::default();
+        let counts = Arc::default();
         let slots: Vec<ConnectionSlot> = (0..3).map(|_| ConnectionSlot::default()).collect();
-        assert!(slots[0].take("shop", &all, 2) && slots[1].take("shop", &all, 2));
-        assert!(slots[0].take("shop", &all, 2), "it already holds a slot");
-        assert!(!slots[2].take("shop", &all, 2));
-        assert!(slots[2].take("other", &all, 2));
-        assert!(slots[0].take("other", &all, 2), "another user on the same connection");
-        assert!(slots[2].take("shop", &all, 2));
+        assert!(slots[0].take("shop", &counts, 2) && slots[1].take("shop", &counts, 2));
+        assert!(slots[0].take("shop", &counts, 2), "it already holds a slot");
+        assert!(!slots[2].take("shop", &counts, 2));
+        assert!(slots[2].take("other", &counts, 2));
+        assert!(slots[0].take("other", &counts, 2), "another user on the same connection");
+        assert!(slots[2].take("shop", &counts, 2));
         drop(slots);
-        assert!(all.lock().is_empty());
+        assert!(counts.lock().is_empty());
     }
 }

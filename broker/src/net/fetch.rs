@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, rustls};
 
 use super::proxy::Proxy;
-use super::tls::{TlsFileError, trusting};
+use super::tls::{TlsFileError, connector_trusting};
 use super::url::redacted;
 
 /// Timeout of a request.
@@ -57,10 +57,10 @@ trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 impl Fetcher {
-    /// Creates a client that trusts the CAs in the file `authorities`, or else the system's. `key`
+    /// Creates a client that trusts the CAs in the file `ca_file`, or else the system's. `key`
     /// is that file's configuration key, for error messages.
-    pub(crate) fn new(key: &'static str, authorities: Option<&Path>) -> Result<Self, TlsFileError> {
-        Ok(Self { tls: Some(trusting(key, authorities)?), proxy: None })
+    pub(crate) fn new(key: &'static str, ca_file: Option<&Path>) -> Result<Self, TlsFileError> {
+        Ok(Self { tls: Some(connector_trusting(key, ca_file)?), proxy: None })
     }
 
     /// A client for servers without TLS.
@@ -83,7 +83,7 @@ impl Fetcher {
         if let Some(authorization) = authorization {
             request = request.header(header::AUTHORIZATION, authorization);
         }
-        self.send(request, address, Bytes::new()).await.map_err(text)
+        self.send(request, address, Bytes::new()).await.map_err(error_text)
     }
 
     /// Sends a JSON document.
@@ -115,14 +115,14 @@ impl Fetcher {
 
     /// Opens a connection. `host` is written as in a URL, so an IPv6 address has brackets.
     async fn connect(&self, host: &str, port: u16) -> Result<Box<dyn Stream>, String> {
-        let name = unbracketed(host);
+        let name = strip_brackets(host);
         let stream = match self.proxy.as_ref().filter(|proxy| proxy.applies_to(name, port)) {
             Some(proxy) => proxy.connect(&format!("{host}:{port}")).await?,
-            None => TcpStream::connect((name, port)).await.map_err(text)?,
+            None => TcpStream::connect((name, port)).await.map_err(error_text)?,
         };
         let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
-        let name = ServerName::try_from(name.to_owned()).map_err(text)?;
-        Ok(Box::new(tls.connect(name, stream).await.map_err(text)?))
+        let name = ServerName::try_from(name.to_owned()).map_err(error_text)?;
+        Ok(Box::new(tls.connect(name, stream).await.map_err(error_text)?))
     }
 
     async fn exchange(
@@ -138,16 +138,16 @@ impl Fetcher {
         let host_and_port = authority.as_str().rsplit('@').next().unwrap_or_default();
         let stream = self.connect(authority.host(), authority.port_u16().unwrap_or(port)).await?;
         let (mut sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(text)?;
+            http1::handshake(TokioIo::new(stream)).await.map_err(error_text)?;
         let request = request
             .uri(uri.path_and_query().map_or("/", |it| it.as_str()))
             .header(header::HOST, host_and_port)
             .header(header::USER_AGENT, USER_AGENT)
             .header(header::ACCEPT, ACCEPT)
             .body(Full::new(body))
-            .map_err(text)?;
+            .map_err(error_text)?;
         let response = async move {
-            let response = sender.send_request(request).await.map_err(text)?;
+            let response = sender.send_request(request).await.map_err(error_text)?;
             if !response.status().is_success() {
                 let seconds = response.headers().get(header::RETRY_AFTER);
                 let seconds = seconds.and_then(|it| it.to_str().ok()?.parse().ok());
@@ -158,7 +158,7 @@ impl Fetcher {
                 });
             }
             let body = Limited::new(response.into_body(), BYTES_MAX).collect().await;
-            Ok(body.map_err(text)?.to_bytes())
+            Ok(body.map_err(error_text)?.to_bytes())
         };
         // The connection makes progress only while it is polled.
         let (response, _) = tokio::join!(response, connection);
@@ -167,10 +167,10 @@ impl Fetcher {
 }
 
 /// A host without the brackets that an IPv6 address has in a URL.
-pub(super) fn unbracketed(host: &str) -> &str {
+pub(super) fn strip_brackets(host: &str) -> &str {
     host.trim_start_matches('[').trim_end_matches(']')
 }
 
-fn text(error: impl ToString) -> String {
+fn error_text(error: impl ToString) -> String {
     error.to_string()
 }

@@ -24,7 +24,7 @@ impl ByteBudget {
         Self { semaphore: Arc::new(Semaphore::new(permits.min(Semaphore::MAX_PERMITS))), bytes_max }
     }
 
-    fn is_untouched(&self) -> bool {
+    fn is_unused(&self) -> bool {
         u32::try_from(self.semaphore.available_permits()).is_ok_and(|left| left >= self.bytes_max)
     }
 
@@ -75,7 +75,7 @@ impl InFlight {
 
     /// Whether no batch of this connection awaits acknowledgement.
     pub(crate) fn is_idle(&self) -> bool {
-        self.connection.is_untouched()
+        self.connection.is_unused()
     }
 
     /// Waits until `bytes` fit into both limits.

@@ -76,7 +76,7 @@ pub(crate) struct Connection {
     /// The user named in the client certificate.
     pub(crate) user: Option<Arc<str>>,
     /// Whether the client connected through the admin socket in the data directory.
-    pub(crate) is_socket: bool,
+    pub(crate) is_admin_socket: bool,
     /// Whether the connection is safe from eavesdropping: encrypted, or local to the machine.
     pub(crate) is_private: bool,
     /// The password that was last verified on this connection.
@@ -85,14 +85,14 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// A connection to the admin socket of this or another node. It has every permission.
-    pub(crate) fn of_admin_socket(in_flight: Arc<InFlight>) -> Self {
-        let (seat, password, host) = (Arc::default(), Arc::default(), "local".into());
+    pub(crate) fn for_admin_socket(in_flight: Arc<InFlight>) -> Self {
+        let (slot, password, host) = (Arc::default(), Arc::default(), "local".into());
         Self {
             in_flight,
-            slot: seat,
+            slot,
             host,
             user: None,
-            is_socket: true,
+            is_admin_socket: true,
             is_private: true,
             password,
         }
@@ -101,14 +101,14 @@ impl Connection {
 
 /// A stream of accepted connections with their state. Boxed, because the code that serves them is
 /// compiled once per stream type.
-pub(crate) type Accepted<I> = BoxStream<'static, (I, Socket)>;
+pub(crate) type ConnectionStream<I> = BoxStream<'static, (I, Socket)>;
 
 /// An accepted connection. Dropping it releases its share of the connection limit.
 #[derive(Debug)]
 pub(crate) struct Socket {
     wire: PlainOrTls,
     greeting: Option<Greeting>,
-    _counted: Option<Counted>,
+    _guard: Option<ConnectionGuard>,
 }
 
 impl Socket {
@@ -129,14 +129,14 @@ struct Greeting {
 }
 
 impl Greeting {
-    fn awaited(bytes_left: usize) -> Option<Self> {
+    fn expect_bytes(bytes_left: usize) -> Option<Self> {
         let deadline = Box::pin(tokio::time::sleep(GREETING_TIMEOUT));
         (bytes_left > 0).then_some(Self { bytes_left, deadline })
     }
 }
 
 /// Counts a connection for as long as it is open.
-type Counted = (OwnedSemaphorePermit, GaugeGuard);
+type ConnectionGuard = (OwnedSemaphorePermit, GaugeGuard);
 
 /// The peer of a connection between nodes, available in each request's extensions.
 #[derive(Clone, Copy, Debug)]
@@ -147,25 +147,27 @@ pub(crate) struct Caller {
 
 /// Accepts client connections. The stream never ends, and logs and skips failures. A slow TLS
 /// handshake does not delay other connections.
-pub(crate) fn from_clients(
+pub(crate) fn accept_clients(
     listener: TcpListener,
     limits: Arc<ConnectionLimits>,
     tls: Option<Arc<ClientTls>>,
-    opening: ProtocolStart,
-) -> Accepted<Connection> {
+    protocol_start: ProtocolStart,
+) -> ConnectionStream<Connection> {
     let shared = Arc::clone(&limits);
     let is_plain = tls.is_none();
-    let admitted = accepted(listener)
-        .filter_map(move |stream| std::future::ready(admit(stream, &limits, is_plain, opening)))
-        .map(move |(stream, info, counted)| {
-            let acceptor = tls.as_ref().map(|tls| tls.acceptor(opening.protocol));
+    let admitted = accept_loop(listener)
+        .filter_map(move |stream| {
+            std::future::ready(admit(stream, &limits, is_plain, protocol_start))
+        })
+        .map(move |(stream, info, guard)| {
+            let acceptor = tls.as_ref().map(|tls| tls.acceptor(protocol_start.protocol));
             let limits = Arc::clone(&shared);
             async move {
                 match handshake(stream, acceptor).await {
                     Ok(wire) => {
                         let (user, is_private) = (wire.user(), info.is_private || !is_plain);
-                        let greeting = Greeting::awaited(opening.greeting_bytes);
-                        let socket = Socket { wire, greeting, _counted: Some(counted) };
+                        let greeting = Greeting::expect_bytes(protocol_start.greeting_bytes);
+                        let socket = Socket { wire, greeting, _guard: Some(guard) };
                         Some((Connection { user, is_private, ..info }, socket))
                     }
                     Err(why) => {
@@ -183,11 +185,11 @@ pub(crate) fn from_clients(
 
 /// Accepts connections on the admin socket. The file mode and a check of the peer's UID admit only
 /// root and the broker's user.
-pub(crate) fn from_administrators(
+pub(crate) fn accept_admin_socket(
     listener: UnixListener,
     limits: Arc<ConnectionLimits>,
-) -> Accepted<Connection> {
-    let accepted = futures::stream::unfold(listener, move |listener| {
+) -> ConnectionStream<Connection> {
+    let connections = futures::stream::unfold(listener, move |listener| {
         let limits = Arc::clone(&limits);
         async move {
             loop {
@@ -199,8 +201,8 @@ pub(crate) fn from_administrators(
                         continue;
                     }
                 };
-                let own = rustix::process::geteuid().as_raw();
-                if !stream.peer_cred().is_ok_and(|peer| [0, own].contains(&peer.uid())) {
+                let own_uid = rustix::process::geteuid().as_raw();
+                if !stream.peer_cred().is_ok_and(|peer| [0, own_uid].contains(&peer.uid())) {
                     tracing::warn!("rejected an admin socket connection from another OS user");
                     continue;
                 }
@@ -209,31 +211,31 @@ pub(crate) fn from_administrators(
                     Arc::clone(&limits.node_bytes),
                     Arc::clone(&limits.metrics),
                 );
-                let info = Connection::of_admin_socket(Arc::new(in_flight));
+                let info = Connection::for_admin_socket(Arc::new(in_flight));
                 let wire = PlainOrTls::Unix(stream);
-                let socket = Socket { wire, greeting: None, _counted: None };
+                let socket = Socket { wire, greeting: None, _guard: None };
                 return Some(((info, socket), listener));
             }
         }
     });
-    accepted.boxed()
+    connections.boxed()
 }
 
-/// Accepts connections from other nodes. Like [`from_clients`], it skips failures.
-pub(crate) fn from_nodes(
+/// Accepts connections from other nodes. Like [`accept_clients`], it skips failures.
+pub(crate) fn accept_nodes(
     listener: TcpListener,
     metrics: Arc<Metrics>,
     tls: Option<Arc<NodeTls>>,
-    opening: ProtocolStart,
-) -> Accepted<Caller> {
-    let begun = accepted(listener).map(move |stream| {
+    protocol_start: ProtocolStart,
+) -> ConnectionStream<Caller> {
+    let handshakes = accept_loop(listener).map(move |stream| {
         let acceptor = tls.as_ref().map(|tls| tls.acceptor());
         let metrics = Arc::clone(&metrics);
         async move {
             let identified = handshake(stream, acceptor).await.and_then(|wire| {
                 let node = wire.node()?;
-                let greeting = Greeting::awaited(opening.greeting_bytes);
-                Ok((Caller { node }, Socket { wire, greeting, _counted: None }))
+                let greeting = Greeting::expect_bytes(protocol_start.greeting_bytes);
+                Ok((Caller { node }, Socket { wire, greeting, _guard: None }))
             });
             match identified {
                 Ok(socket) => Some(socket),
@@ -245,16 +247,16 @@ pub(crate) fn from_nodes(
             }
         }
     });
-    begun.buffer_unordered(HANDSHAKES_MAX).filter_map(std::future::ready).boxed()
+    handshakes.buffer_unordered(HANDSHAKES_MAX).filter_map(std::future::ready).boxed()
 }
 
 /// Accepts connections for probes and metrics, without TLS or a connection limit.
-pub(crate) fn from_probes(listener: TcpListener) -> Accepted<()> {
-    let open = |stream| Socket { wire: PlainOrTls::Plain(stream), greeting: None, _counted: None };
-    accepted(listener).map(move |stream| ((), open(stream))).boxed()
+pub(crate) fn accept_probes(listener: TcpListener) -> ConnectionStream<()> {
+    let open = |stream| Socket { wire: PlainOrTls::Plain(stream), greeting: None, _guard: None };
+    accept_loop(listener).map(move |stream| ((), open(stream))).boxed()
 }
 
-fn accepted(listener: TcpListener) -> impl Stream<Item = TcpStream> {
+fn accept_loop(listener: TcpListener) -> impl Stream<Item = TcpStream> {
     futures::stream::unfold(listener, |listener| async move {
         loop {
             match listener.accept().await {
@@ -288,8 +290,8 @@ fn admit(
     stream: TcpStream,
     limits: &ConnectionLimits,
     is_plain: bool,
-    opening: ProtocolStart,
-) -> Option<(TcpStream, Connection, Counted)> {
+    protocol_start: ProtocolStart,
+) -> Option<(TcpStream, Connection, ConnectionGuard)> {
     let Ok(permit) = Arc::clone(&limits.connections).try_acquire_owned() else {
         limits.metrics.connection_refused();
         limits.limit_log.log(|refused| {
@@ -300,7 +302,7 @@ fn admit(
         });
         if is_plain && let Ok(mut stream) = stream.into_std() {
             // Best effort: the write does not block.
-            let _ = io::Write::write(&mut stream, &(opening.rejection)());
+            let _ = io::Write::write(&mut stream, &(protocol_start.rejection)());
         }
         return None;
     };
@@ -316,7 +318,7 @@ fn admit(
         slot: Arc::default(),
         host: host.into(),
         user: None,
-        is_socket: false,
+        is_admin_socket: false,
         password: Arc::default(),
         is_private: peer.is_some_and(|peer| peer.is_loopback()),
     };
@@ -332,12 +334,12 @@ impl AsyncRead for Socket {
         let Self { wire, greeting, .. } = &mut *self;
         let before = buffer.filled().len();
         let read = Pin::new(wire).poll_read(context, buffer);
-        if let Some(awaited) = greeting {
+        if let Some(pending) = greeting {
             let more = buffer.filled().len() - before;
-            awaited.bytes_left = awaited.bytes_left.saturating_sub(more);
-            if awaited.bytes_left == 0 {
+            pending.bytes_left = pending.bytes_left.saturating_sub(more);
+            if pending.bytes_left == 0 {
                 *greeting = None;
-            } else if read.is_pending() && awaited.deadline.as_mut().poll(context).is_ready() {
+            } else if read.is_pending() && pending.deadline.as_mut().poll(context).is_ready() {
                 let why =
                     format!("the peer did not start its protocol within {GREETING_TIMEOUT:?}");
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, why)));

@@ -19,8 +19,8 @@ pub(crate) use connection_slots::{ConnectionCounts, ConnectionSlot};
 pub(crate) use fetch::{FetchError, Fetcher};
 pub(crate) use in_flight::{ByteBudget, InFlight, InFlightPermit};
 pub(crate) use incoming::{
-    Accepted, Caller, Connection, ConnectionLimits, ProtocolStart, Socket, from_administrators,
-    from_clients, from_nodes, from_probes,
+    Caller, Connection, ConnectionLimits, ConnectionStream, ProtocolStart, Socket,
+    accept_admin_socket, accept_clients, accept_nodes, accept_probes,
 };
 pub(crate) use log_throttle::KeyedLogThrottle;
 pub(crate) use resolver::CachingResolver;
@@ -32,7 +32,7 @@ pub(crate) use wire::PlainOrTls;
 
 use tokio::sync::watch;
 
-/// Completes when `switch` becomes true or its sender is dropped.
-pub(crate) async fn turned_on(switch: &mut watch::Receiver<bool>) {
-    let _ = switch.wait_for(|is_on| *is_on).await;
+/// Completes when `flag` becomes true or its sender is dropped.
+pub(crate) async fn wait_until_set(flag: &mut watch::Receiver<bool>) {
+    let _ = flag.wait_for(|is_set| *is_set).await;
 }

@@ -9,7 +9,7 @@ use percent_encoding::percent_decode_str;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::fetch::{USER_AGENT, unbracketed};
+use super::fetch::{USER_AGENT, strip_brackets};
 
 /// The maximum size of the status line and headers in the response to CONNECT.
 const HEAD_BYTES_MAX: usize = 16 << 10;
@@ -49,7 +49,7 @@ impl Proxy {
              {authorization}\r\n"
         );
         let exchange = async {
-            let mut stream = TcpStream::connect((unbracketed(host), port)).await?;
+            let mut stream = TcpStream::connect((strip_brackets(host), port)).await?;
             stream.write_all(request.as_bytes()).await?;
             // Read byte by byte, because the bytes after the headers belong to the tunnel.
             let mut head = Vec::new();
@@ -103,7 +103,7 @@ fn matches(exception: &str, host: &str, port: u16) -> bool {
     }
     let is_address = exception.parse::<IpAddr>().is_ok();
     let name = exception.strip_suffix(&format!(":{port}")).filter(|_| !is_address);
-    let name = unbracketed(name.unwrap_or(exception));
+    let name = strip_brackets(name.unwrap_or(exception));
     if name == "*" {
         return true;
     }

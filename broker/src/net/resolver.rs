@@ -20,55 +20,55 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of a lookup for which a cached result exists.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
-type Found = io::Result<Vec<SocketAddr>>;
+type LookupResult = io::Result<Vec<SocketAddr>>;
 
 /// Uses the system's resolver, and falls back to a name's last successful result if a lookup fails.
 #[derive(Clone)]
 pub(crate) struct CachingResolver {
-    look_up: fn(Name) -> BoxFuture<'static, Found>,
-    known: Arc<Mutex<HashMap<String, Vec<SocketAddr>>>>,
+    look_up: fn(Name) -> BoxFuture<'static, LookupResult>,
+    cached: Arc<Mutex<HashMap<String, Vec<SocketAddr>>>>,
 }
 
 impl CachingResolver {
     pub(crate) fn new() -> Self {
-        Self::by(|name| {
-            let found = async move {
-                let found = tokio::net::lookup_host((name.as_str(), 0)).await;
-                found.map(Iterator::collect)
+        Self::with_lookup(|name| {
+            let resolved = async move {
+                let resolved = tokio::net::lookup_host((name.as_str(), 0)).await;
+                resolved.map(Iterator::collect)
             };
-            found.boxed()
+            resolved.boxed()
         })
     }
 
-    fn by(look_up: fn(Name) -> BoxFuture<'static, Found>) -> Self {
-        Self { look_up, known: Arc::default() }
+    fn with_lookup(look_up: fn(Name) -> BoxFuture<'static, LookupResult>) -> Self {
+        Self { look_up, cached: Arc::default() }
     }
 
-    /// Returns a connector that uses this resolver. `time_max` is divided among a name's addresses,
+    /// Returns a connector that uses this resolver. `timeout` is divided among a name's addresses,
     /// and IPv4 and IPv6 are tried in parallel.
-    pub(crate) fn connector(self, time_max: Duration) -> HttpConnector<Self> {
+    pub(crate) fn connector(self, timeout: Duration) -> HttpConnector<Self> {
         let mut connector = HttpConnector::new_with_resolver(self);
         connector.set_nodelay(true);
-        connector.set_connect_timeout(Some(time_max));
+        connector.set_connect_timeout(Some(timeout));
         connector
     }
 
-    async fn find(self, name: Name) -> Found {
+    async fn find(self, name: Name) -> LookupResult {
         let text = name.as_str().to_owned();
-        let known = self.known.lock().get(&text).cloned();
-        let time_max = if known.is_some() { REFRESH_TIMEOUT } else { LOOKUP_TIMEOUT };
-        let found = tokio::time::timeout(time_max, (self.look_up)(name)).await;
-        let found = found.unwrap_or_else(|_| {
-            let why = format!("DNS lookup of '{text}' timed out after {} s", time_max.as_secs());
+        let cached = self.cached.lock().get(&text).cloned();
+        let timeout = if cached.is_some() { REFRESH_TIMEOUT } else { LOOKUP_TIMEOUT };
+        let resolved = tokio::time::timeout(timeout, (self.look_up)(name)).await;
+        let resolved = resolved.unwrap_or_else(|_| {
+            let why = format!("DNS lookup of '{text}' timed out after {} s", timeout.as_secs());
             Err(io::Error::new(io::ErrorKind::TimedOut, why))
         });
-        match (found, known) {
-            (Ok(found), _) if !found.is_empty() => {
-                self.known.lock().insert(text, found.clone());
-                Ok(found)
+        match (resolved, cached) {
+            (Ok(resolved), _) if !resolved.is_empty() => {
+                self.cached.lock().insert(text, resolved.clone());
+                Ok(resolved)
             }
-            (_, Some(known)) => Ok(known),
-            (found, None) => found,
+            (_, Some(cached)) => Ok(cached),
+            (resolved, None) => resolved,
         }
     }
 }
@@ -83,7 +83,7 @@ impl Service<Name> for CachingResolver {
     }
 
     fn call(&mut self, name: Name) -> Self::Future {
-        self.clone().find(name).map(|found| found.map(Vec::into_iter)).boxed()
+        self.clone().find(name).map(|resolved| resolved.map(Vec::into_iter)).boxed()
     }
 }
 
@@ -99,18 +99,18 @@ mod tests {
     const TWO_ADDRESSES: &str = "two-addresses";
 
     /// A resolver that knows only `two-addresses`, as 127.0.0.2 and 127.0.0.3.
-    fn names() -> CachingResolver {
-        CachingResolver::by(|name| {
-            let found = match name.as_str() {
+    fn resolver() -> CachingResolver {
+        CachingResolver::with_lookup(|name| {
+            let resolved = match name.as_str() {
                 TWO_ADDRESSES => Ok(vec![([127, 0, 0, 2], 0).into(), ([127, 0, 0, 3], 0).into()]),
                 _ => Err(io::Error::other("no such name")),
             };
-            std::future::ready(found).boxed()
+            std::future::ready(resolved).boxed()
         })
     }
 
     /// Returns a listener with a full accept queue, so that further connection attempts hang.
-    async fn silent(address: SocketAddr) -> (TcpListener, Vec<TcpStream>) {
+    async fn unresponsive_listener(address: SocketAddr) -> (TcpListener, Vec<TcpStream>) {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(address).unwrap();
         let listener = socket.listen(0).unwrap();
@@ -126,27 +126,27 @@ mod tests {
     #[tokio::test]
     async fn dead_address_does_not_block_the_other() {
         for (good, bad) in [(2, 3), (3, 2)] {
-            let serves = TcpListener::bind((Ipv4Addr::new(127, 0, 0, good), 0)).await.unwrap();
-            let port = serves.local_addr().unwrap().port();
-            let _silent = silent(([127, 0, 0, bad], port).into()).await;
+            let listener = TcpListener::bind((Ipv4Addr::new(127, 0, 0, good), 0)).await.unwrap();
+            let port = listener.local_addr().unwrap().port();
+            let _unresponsive = unresponsive_listener(([127, 0, 0, bad], port).into()).await;
             let to = format!("http://{TWO_ADDRESSES}:{port}").parse().unwrap();
-            let mut connector = names().connector(Duration::from_secs(2));
+            let mut connector = resolver().connector(Duration::from_secs(2));
             let stream = connector.call(to).await.unwrap().into_inner();
-            assert_eq!(stream.peer_addr().unwrap(), serves.local_addr().unwrap());
+            assert_eq!(stream.peer_addr().unwrap(), listener.local_addr().unwrap());
         }
     }
 
     #[tokio::test]
     async fn cached_result_is_used_until_a_lookup_succeeds() {
-        let names = names();
-        let known: Vec<SocketAddr> = vec![([127, 0, 0, 9], 0).into()];
+        let resolver = resolver();
+        let cached: Vec<SocketAddr> = vec![([127, 0, 0, 9], 0).into()];
         let name = |text| Name::from_str(text).unwrap();
-        assert!(names.clone().find(name("gone")).await.is_err());
-        names.known.lock().insert("gone".into(), known.clone());
-        assert_eq!(names.clone().find(name("gone")).await.unwrap(), known);
+        assert!(resolver.clone().find(name("gone")).await.is_err());
+        resolver.cached.lock().insert("gone".into(), cached.clone());
+        assert_eq!(resolver.clone().find(name("gone")).await.unwrap(), cached);
         // A successful lookup replaces the cached result.
-        names.known.lock().insert(TWO_ADDRESSES.into(), known.clone());
-        assert_eq!(names.clone().find(name(TWO_ADDRESSES)).await.unwrap().len(), 2);
-        assert_eq!(names.known.lock()[TWO_ADDRESSES].len(), 2);
+        resolver.cached.lock().insert(TWO_ADDRESSES.into(), cached.clone());
+        assert_eq!(resolver.clone().find(name(TWO_ADDRESSES)).await.unwrap().len(), 2);
+        assert_eq!(resolver.cached.lock()[TWO_ADDRESSES].len(), 2);
     }
 }

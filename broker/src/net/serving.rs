@@ -7,12 +7,12 @@ use hyper_util::server::graceful::GracefulConnection;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::{Accepted, Socket, turned_on};
+use super::{ConnectionStream, Socket, wait_until_set};
 
 /// Serves each connection in its own task. Once `closing` is set, stops accepting and waits for the
 /// open connections. Dropping the future aborts them.
 pub(crate) async fn serve_each<I, F>(
-    mut sockets: Accepted<I>,
+    mut sockets: ConnectionStream<I>,
     mut closing: watch::Receiver<bool>,
     serve: impl Fn((I, Socket)) -> F,
 ) where
@@ -21,7 +21,7 @@ pub(crate) async fn serve_each<I, F>(
     let mut connections = JoinSet::new();
     loop {
         let socket = tokio::select! {
-            () = turned_on(&mut closing) => break,
+            () = wait_until_set(&mut closing) => break,
             // Reap finished tasks.
             Some(_) = connections.join_next() => continue,
             socket = sockets.next() => socket,
@@ -43,14 +43,14 @@ where
     C::Error: std::fmt::Display,
 {
     let mut connection = pin!(connection);
-    let ended = tokio::select! {
-        ended = &mut connection => ended,
-        () = turned_on(&mut closing) => {
+    let outcome = tokio::select! {
+        outcome = &mut connection => outcome,
+        () = wait_until_set(&mut closing) => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
     };
-    if let Err(error) = ended {
+    if let Err(error) = outcome {
         tracing::debug!(%error, "a connection closed with an error");
     }
 }
@@ -63,13 +63,13 @@ mod tests {
 
     use super::*;
     use crate::env::Tasks;
-    use crate::net::from_probes;
+    use crate::net::accept_probes;
 
     #[tokio::test]
     async fn shutdown_refuses_new_connections_and_drains_open_ones() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let (closing, seen) = watch::channel(false);
+        let (closing, is_closing) = watch::channel(false);
         let (begun, mut has_begun) = tokio::sync::mpsc::unbounded_channel();
         let serve = move |connection| {
             begun.send(()).unwrap();
@@ -79,7 +79,7 @@ mod tests {
             }
         };
         let tasks = Tasks::new(tokio::runtime::Handle::current());
-        let serving = tasks.spawn(serve_each(from_probes(listener), seen, serve));
+        let serving = tasks.spawn(serve_each(accept_probes(listener), is_closing, serve));
         let _served = TcpStream::connect(address).await.unwrap();
         has_begun.recv().await.unwrap();
         closing.send_replace(true);

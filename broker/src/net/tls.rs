@@ -54,12 +54,12 @@ impl From<TlsFileError> for StartError {
 
 /// A file and the configuration key that specifies it.
 #[derive(Clone, Debug)]
-struct NamedFile {
+struct ConfiguredFile {
     key: &'static str,
     path: PathBuf,
 }
 
-impl NamedFile {
+impl ConfiguredFile {
     fn new(key: &'static str, path: &Path) -> Self {
         Self { key, path: path.to_owned() }
     }
@@ -105,13 +105,13 @@ impl NamedFile {
 }
 
 /// Returns a connector for external servers that trusts the CAs in a file, or else the system's.
-pub(super) fn trusting(
+pub(super) fn connector_trusting(
     key: &'static str,
-    authorities: Option<&Path>,
+    ca_file: Option<&Path>,
 ) -> Result<TlsConnector, TlsFileError> {
-    let roots = match authorities {
+    let roots = match ca_file {
         Some(path) => {
-            let file = NamedFile::new(key, path);
+            let file = ConfiguredFile::new(key, path);
             file.roots(&file.read()?)?
         }
         None => {
@@ -134,9 +134,9 @@ pub(super) fn trusting(
 /// The files of one TLS configuration.
 #[derive(Clone, Debug)]
 struct Files {
-    certificate: NamedFile,
-    key: NamedFile,
-    authority: Option<NamedFile>,
+    certificate: ConfiguredFile,
+    key: ConfiguredFile,
+    ca: Option<ConfiguredFile>,
 }
 
 /// The contents of [`Files`].
@@ -144,7 +144,7 @@ struct Files {
 struct Contents {
     certificate: Vec<u8>,
     key: Vec<u8>,
-    authority: Option<Vec<u8>>,
+    ca: Option<Vec<u8>>,
 }
 
 impl Files {
@@ -152,12 +152,12 @@ impl Files {
         Ok(Contents {
             certificate: self.certificate.read()?,
             key: self.key.read()?,
-            authority: self.authority.as_ref().map(NamedFile::read).transpose()?,
+            ca: self.ca.as_ref().map(ConfiguredFile::read).transpose()?,
         })
     }
 
     /// Returns the certificate's expiry in Unix seconds.
-    fn expires(&self, contents: &Contents) -> Option<i64> {
+    fn expires_at(&self, contents: &Contents) -> Option<i64> {
         let chain = self.certificate.certificates(&contents.certificate).ok()?;
         not_after(chain.first()?)
     }
@@ -166,7 +166,7 @@ impl Files {
     /// CA.
     fn server(&self, contents: &Contents) -> Result<ServerConfig, TlsFileError> {
         let provider = provider();
-        let roots = match (&self.authority, &contents.authority) {
+        let roots = match (&self.ca, &contents.ca) {
             (Some(file), Some(content)) => Some((file, file.roots(content)?)),
             _ => None,
         };
@@ -199,9 +199,9 @@ fn provider() -> Arc<CryptoProvider> {
 }
 
 /// A value that is built from files and rebuilt when they change. Invalid files leave it unchanged.
-struct Watched<T> {
+struct Reloadable<T> {
     files: Files,
-    make: fn(&Files, &Contents) -> Result<T, TlsFileError>,
+    build_value: fn(&Files, &Contents) -> Result<T, TlsFileError>,
     current: RwLock<T>,
     last: Mutex<LastReload>,
 }
@@ -211,17 +211,22 @@ struct LastReload {
     /// The contents from which the current value was built.
     contents: Contents,
     /// Why the last reload failed, if it did.
-    refused: Option<TlsFileError>,
+    last_error: Option<TlsFileError>,
 }
 
-impl<T: Clone> Watched<T> {
+impl<T: Clone> Reloadable<T> {
     fn load(
         files: Files,
-        make: fn(&Files, &Contents) -> Result<T, TlsFileError>,
+        build_value: fn(&Files, &Contents) -> Result<T, TlsFileError>,
     ) -> Result<Self, TlsFileError> {
         let contents = files.read()?;
-        let current = RwLock::new(make(&files, &contents)?);
-        Ok(Self { files, make, current, last: Mutex::new(LastReload { contents, refused: None }) })
+        let current = RwLock::new(build_value(&files, &contents)?);
+        Ok(Self {
+            files,
+            build_value,
+            current,
+            last: Mutex::new(LastReload { contents, last_error: None }),
+        })
     }
 
     fn current(&self) -> T {
@@ -229,36 +234,36 @@ impl<T: Clone> Watched<T> {
     }
 
     /// Returns the expiry of the certificate in use.
-    fn expires(&self) -> Option<i64> {
-        self.files.expires(&self.last.lock().contents)
+    fn expires_at(&self) -> Option<i64> {
+        self.files.expires_at(&self.last.lock().contents)
     }
 
     /// Reloads the files if they have changed. Rejected files are retried every time, because a
     /// certificate may become valid later.
-    fn reload(&self, fits: impl FnOnce(&T) -> Result<(), TlsFileError>) -> Reload {
+    fn reload(&self, validate: impl FnOnce(&T) -> Result<(), TlsFileError>) -> Reload {
         let mut last = self.last.lock();
         let contents = match self.files.read() {
             Ok(contents) if contents == last.contents => {
-                last.refused = None;
+                last.last_error = None;
                 return Reload::Unchanged;
             }
             read => read,
         };
-        let made = contents.and_then(|contents| {
-            let made = (self.make)(&self.files, &contents)?;
-            fits(&made)?;
-            Ok((made, contents))
+        let built = contents.and_then(|contents| {
+            let built = (self.build_value)(&self.files, &contents)?;
+            validate(&built)?;
+            Ok((built, contents))
         });
-        match made {
-            Ok((made, contents)) => {
-                *self.current.write() = made;
-                *last = LastReload { contents, refused: None };
+        match built {
+            Ok((built, contents)) => {
+                *self.current.write() = built;
+                *last = LastReload { contents, last_error: None };
                 Reload::Changed(self.files.certificate.path.clone())
             }
             Err(why) => {
-                let is_new = last.refused.as_ref() != Some(&why);
-                last.refused = Some(why.clone());
-                Reload::Refused { why, is_new }
+                let is_new = last.last_error.as_ref() != Some(&why);
+                last.last_error = Some(why.clone());
+                Reload::Rejected { why, is_new }
             }
         }
     }
@@ -271,7 +276,7 @@ enum Reload {
     Changed(PathBuf),
     /// The files are invalid and the old value stays in use. `is_new` is false if the last reload
     /// failed in the same way.
-    Refused {
+    Rejected {
         why: TlsFileError,
         is_new: bool,
     },
@@ -312,16 +317,16 @@ impl Certificates {
                 continue;
             };
             metrics.set_tls_files_refused(
-                reloads.iter().any(|reload| matches!(reload, Reload::Refused { .. })),
+                reloads.iter().any(|reload| matches!(reload, Reload::Rejected { .. })),
             );
             for reload in reloads {
                 match reload {
-                    Reload::Unchanged | Reload::Refused { is_new: false, .. } => {}
+                    Reload::Unchanged | Reload::Rejected { is_new: false, .. } => {}
                     Reload::Changed(path) => {
                         tracing::info!(certificate = %path.display(), "new certificates are in use");
                         self.warn();
                     }
-                    Reload::Refused { why, is_new: true } => {
+                    Reload::Rejected { why, is_new: true } => {
                         tracing::error!(%why, "new certificates cannot be used; the old ones remain in use");
                     }
                 }
@@ -337,8 +342,8 @@ impl Certificates {
     }
 
     fn export_expiry(&self, metrics: &Metrics) {
-        let clients = self.clients.as_ref().and_then(|tls| tls.server.expires());
-        let nodes = self.nodes.as_ref().and_then(|tls| tls.configs.expires());
+        let clients = self.clients.as_ref().and_then(|tls| tls.server.expires_at());
+        let nodes = self.nodes.as_ref().and_then(|tls| tls.configs.expires_at());
         for (port, end) in [("clients", clients), ("nodes", nodes)] {
             if let Some(end) = end {
                 metrics.set_tls_certificate_expires(port, end);
@@ -355,7 +360,7 @@ impl Certificates {
 
 /// The TLS configuration for client connections.
 pub(crate) struct ClientTls {
-    server: Watched<Arc<ServerConfig>>,
+    server: Reloadable<Arc<ServerConfig>>,
     /// The hosts that are advertised to clients.
     advertised: Vec<AdvertisedHost>,
 }
@@ -365,13 +370,13 @@ impl ClientTls {
         let TlsSection { cert_file, key_file, client_ca_file, .. } = &config.tls;
         let (Some(certificate), Some(key)) = (cert_file, key_file) else { return Ok(None) };
         let files = Files {
-            certificate: NamedFile::new("tls.cert_file", certificate),
-            key: NamedFile::new("tls.key_file", key),
-            authority: client_ca_file.as_ref().map(|it| NamedFile::new("tls.client_ca_file", it)),
+            certificate: ConfiguredFile::new("tls.cert_file", certificate),
+            key: ConfiguredFile::new("tls.key_file", key),
+            ca: client_ca_file.as_ref().map(|it| ConfiguredFile::new("tls.client_ca_file", it)),
         };
-        let make = |files: &Files, contents: &Contents| files.server(contents).map(Arc::new);
+        let build_value = |files: &Files, contents: &Contents| files.server(contents).map(Arc::new);
         Ok(Some(Arc::new(Self {
-            server: Watched::load(files, make)?,
+            server: Reloadable::load(files, build_value)?,
             advertised: advertised_hosts(config),
         })))
     }
@@ -380,9 +385,9 @@ impl ClientTls {
     fn rejection_reasons(&self) -> Vec<String> {
         let file = &self.server.files.certificate;
         let chain = file.certificates(&self.server.last.lock().contents.certificate);
-        let found =
+        let reasons =
             rejection_reasons(&chain.unwrap_or_default(), &self.advertised, UnixTime::now());
-        found.into_iter().map(|why| file.unusable(why).to_string()).collect()
+        reasons.into_iter().map(|why| file.unusable(why).to_string()).collect()
     }
 
     /// Returns an acceptor with the current certificate that offers `protocol` through ALPN.
@@ -429,7 +434,7 @@ pub fn certificate_warnings(config: &Config) -> Vec<String> {
 /// its node ID.
 pub(crate) struct NodeTls {
     node: NodeId,
-    configs: Watched<NodeConfigs>,
+    configs: Reloadable<NodeConfigs>,
 }
 
 /// This node's server and client configurations.
@@ -444,15 +449,15 @@ struct NodeConfigs {
 impl NodeTls {
     pub(crate) fn load(config: &Config) -> Result<Option<Arc<Self>>, TlsFileError> {
         let InternalTlsSection { cert_file, key_file, ca_file } = &config.internal_tls;
-        let (Some(certificate), Some(key), Some(authority)) = (cert_file, key_file, ca_file) else {
+        let (Some(certificate), Some(key), Some(ca)) = (cert_file, key_file, ca_file) else {
             return Ok(None);
         };
         let files = Files {
-            certificate: NamedFile::new("internal_tls.cert_file", certificate),
-            key: NamedFile::new("internal_tls.key_file", key),
-            authority: Some(NamedFile::new("internal_tls.ca_file", authority)),
+            certificate: ConfiguredFile::new("internal_tls.cert_file", certificate),
+            key: ConfiguredFile::new("internal_tls.key_file", key),
+            ca: Some(ConfiguredFile::new("internal_tls.ca_file", ca)),
         };
-        let configs = Watched::load(files, Files::configs)?;
+        let configs = Reloadable::load(files, Files::configs)?;
         Ok(Some(Arc::new(Self { node: configs.current().node, configs })))
     }
 
@@ -488,7 +493,7 @@ impl Files {
         let server = self.server(contents)?;
         let chain = self.certificate.certificates(&contents.certificate)?;
         let key = self.key.private_key(&contents.key)?;
-        let roots = match (&self.authority, &contents.authority) {
+        let roots = match (&self.ca, &contents.ca) {
             (Some(file), Some(content)) => file.roots(content)?,
             // Unreachable: TLS between nodes always has a CA file.
             _ => Arc::new(RootCertStore::empty()),
@@ -496,17 +501,17 @@ impl Files {
         let unusable = |error: rustls::Error| {
             self.certificate.unusable(format_args!("would be rejected by other nodes: {error}"))
         };
-        let Some((own, intermediates)) = chain.split_first() else {
+        let Some((leaf, intermediates)) = chain.split_first() else {
             return Err(self.certificate.unusable("holds no certificate"));
         };
-        let node = node_of(own).map_err(|why| self.certificate.unusable(why))?;
+        let node = node_of(leaf).map_err(|why| self.certificate.unusable(why))?;
         let verifier = NodeVerifier { roots: Arc::clone(&roots), provider: provider() };
         // Fail early on what other nodes would reject, in the server role and in the client role.
-        verifier.verify_chain(own, intermediates, UnixTime::now()).map_err(unusable)?;
+        verifier.verify_chain(leaf, intermediates, UnixTime::now()).map_err(unusable)?;
         WebPkiClientVerifier::builder_with_provider(roots, provider())
             .build()
             .map_err(|error| self.certificate.unusable(error))?
-            .verify_client_cert(own, intermediates, UnixTime::now())
+            .verify_client_cert(leaf, intermediates, UnixTime::now())
             .map_err(unusable)?;
         let mut client = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()

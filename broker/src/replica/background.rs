@@ -10,7 +10,7 @@ use crate::env;
 
 /// A handle to a background thread, which is started at most once.
 #[derive(Debug, Default)]
-pub(super) struct Background {
+pub(super) struct BackgroundThread {
     stopping: StopSignal,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
@@ -19,7 +19,7 @@ pub(super) struct Background {
 #[derive(Clone, Debug, Default)]
 pub(super) struct StopSignal(Arc<(Mutex<bool>, Condvar)>);
 
-impl Background {
+impl BackgroundThread {
     /// Starts the thread. `body` must return soon after [`StopSignal::wait`] returns true.
     pub(super) fn start(
         &self,
@@ -45,12 +45,12 @@ impl Background {
 }
 
 impl StopSignal {
-    /// Sleeps for up to `pause`. Returns true if the thread should stop.
-    pub(super) fn wait(&self, pause: Duration) -> bool {
+    /// Sleeps for up to `timeout`. Returns true if the thread should stop.
+    pub(super) fn wait(&self, timeout: Duration) -> bool {
         let (stopping, condvar) = &*self.0;
         let mut stopping = stopping.lock();
         if !*stopping {
-            condvar.wait_for(&mut stopping, pause);
+            condvar.wait_for(&mut stopping, timeout);
         }
         *stopping
     }

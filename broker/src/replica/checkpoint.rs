@@ -13,8 +13,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_proto::internal::{ReplicaCheckpoint, ReplicaState};
 use highwater_storage::{
-    Disk, DiskFile, LogReader, Newest, StagedFile, StagedNewest, StorageError, read_small_file,
-    write_small_file,
+    Disk, DiskFile, LatestVersion, LogReader, StagedFile, StagedVersion, StorageError,
+    read_small_file, write_small_file,
 };
 use parking_lot::Mutex;
 use prost::Message;
@@ -27,16 +27,16 @@ const CHECKPOINT_PREFIX: &str = "checkpoint-";
 
 /// The small files of one replica.
 #[derive(Clone, Debug)]
-pub(crate) struct SmallFiles {
+pub(crate) struct ReplicaFiles {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     /// The newest state stored by any clone, ordered by applied index.
-    stored: Arc<Newest>,
+    stored: Arc<LatestVersion>,
     /// Serializes the writing of checkpoints that may already exist.
     write_lock: Arc<Mutex<()>>,
 }
 
-impl SmallFiles {
+impl ReplicaFiles {
     pub(crate) fn new(disk: Arc<dyn Disk>, dir: &Path) -> Self {
         Self { disk, dir: dir.to_owned(), stored: Arc::default(), write_lock: Arc::default() }
     }
@@ -64,7 +64,7 @@ impl SmallFiles {
     pub(crate) fn stage_state(
         &self,
         state: &ReplicaState,
-    ) -> Result<StagedNewest<'_>, StorageError> {
+    ) -> Result<StagedVersion<'_>, StorageError> {
         let (path, body) = (self.dir.join(STATE_FILE), state.encode_to_vec());
         self.stored.stage(state.applied_index, || {
             StagedFile::write(&*self.disk, &path, STATE_MAGIC, VERSION, &body)
@@ -94,24 +94,25 @@ impl SmallFiles {
         let _writing = self.write_lock.lock();
         let (index, term) = (checkpoint.index, checkpoint.term);
         if log.term(index) != Some(term)
-            || self.load_checkpoint(index)?.is_some_and(|there| there.term == term)
+            || self.load_checkpoint(index)?.is_some_and(|existing| existing.term == term)
         {
             return Ok(());
         }
         let path = self.dir.join(checkpoint_name(index));
         let body = checkpoint.encode_to_vec();
-        StagedFile::write(&*self.disk, &path, CHECKPOINT_MAGIC, VERSION, &body)?.place(&*self.disk)
+        StagedFile::write(&*self.disk, &path, CHECKPOINT_MAGIC, VERSION, &body)?
+            .rename_into_place(&*self.disk)
     }
 
     /// Opens a checkpoint's file so that the caller can fsync it.
     pub(crate) fn checkpoint_file(&self, index: u64) -> Result<Arc<dyn DiskFile>, StorageError> {
         let path = self.dir.join(checkpoint_name(index));
-        self.disk.open(&path, 0).map_err(self.failed("open", &path))
+        self.disk.open(&path, 0).map_err(self.io_error("open", &path))
     }
 
     /// Indexes of all checkpoints, ascending.
     pub(crate) fn checkpoints(&self) -> Result<Vec<u64>, StorageError> {
-        let names = self.disk.list(&self.dir).map_err(self.failed("list", &self.dir))?;
+        let names = self.disk.list(&self.dir).map_err(self.io_error("list", &self.dir))?;
         let mut found: Vec<u64> = names
             .iter()
             .filter_map(|name| name.strip_prefix(CHECKPOINT_PREFIX)?.parse().ok())
@@ -135,17 +136,17 @@ impl SmallFiles {
         }
     }
 
-    /// Returns the newest checkpoint in `indexes` that satisfies `fits`. If there is none, the
+    /// Returns the newest checkpoint in `indexes` that satisfies `is_usable`. If there is none, the
     /// state before the log's first entry (`before + 1`) is unknown, which is reported as
     /// corruption.
     pub(crate) fn newest_checkpoint(
         &self,
         indexes: RangeInclusive<u64>,
         before: u64,
-        fits: impl Fn(&ReplicaCheckpoint) -> bool,
+        is_usable: impl Fn(&ReplicaCheckpoint) -> bool,
     ) -> Result<ReplicaCheckpoint, StorageError> {
         for index in self.checkpoints()?.into_iter().rev().filter(|index| indexes.contains(index)) {
-            if let Some(found) = self.load_checkpoint(index)?.filter(&fits) {
+            if let Some(found) = self.load_checkpoint(index)?.filter(&is_usable) {
                 return Ok(found);
             }
         }
@@ -164,7 +165,7 @@ impl SmallFiles {
             match self.disk.remove_file(&path) {
                 // Another thread removed it first.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
-                outcome => outcome.map_err(self.failed("remove", &path))?,
+                outcome => outcome.map_err(self.io_error("remove", &path))?,
             }
         }
         Ok(())
@@ -172,7 +173,7 @@ impl SmallFiles {
 
     /// Fsyncs the directory.
     pub(crate) fn sync_dir(&self) -> Result<(), StorageError> {
-        self.disk.sync_dir(&self.dir).map_err(self.failed("sync", &self.dir))
+        self.disk.sync_dir(&self.dir).map_err(self.io_error("sync", &self.dir))
     }
 
     fn load<M: Message + Default>(
@@ -193,7 +194,7 @@ impl SmallFiles {
         })
     }
 
-    fn failed<'a>(
+    fn io_error<'a>(
         &self,
         operation: &'static str,
         path: &'a Path,
@@ -233,7 +234,7 @@ mod tests {
         disk.create_dir_all(dir).unwrap();
         let start = LogStart { first_index: 6, prev_term: 5, next_offset: 0 };
         let mut log = Log::create(Arc::clone(&disk), dir, start, LogOptions::default()).unwrap();
-        let files = SmallFiles::new(disk, dir);
+        let files = ReplicaFiles::new(disk, dir);
         let checkpoint =
             |term| ReplicaCheckpoint { index: 7, term, ..ReplicaCheckpoint::default() };
         append(&mut log, 6, 6);
@@ -259,7 +260,7 @@ mod tests {
             disk.create_dir_all(dir).unwrap();
             let start = LogStart { first_index: 6, prev_term: 5, next_offset: 0 };
             let log = Log::create(Arc::clone(&disk), dir, start, LogOptions::default()).unwrap();
-            let files = SmallFiles::new(disk, dir);
+            let files = ReplicaFiles::new(disk, dir);
             let checkpoint = ReplicaCheckpoint { index: 5, term: 5, ..Default::default() };
             files.store_checkpoint(&checkpoint).unwrap();
             sim.sync_tree(Path::new("/")).unwrap();

@@ -37,7 +37,7 @@ const WORK_MIN: Duration = Duration::from_millis(2);
 #[derive(Clone, Debug)]
 pub(super) struct CompactorConfig {
     /// Interval between checks for partitions to compact.
-    pub(super) check: Duration,
+    pub(super) check_interval: Duration,
     /// Memory for the keys of one pass, in bytes.
     pub(super) map_bytes_max: u64,
     pub(super) seed: u64,
@@ -54,7 +54,7 @@ pub(super) fn run(
     stopping: &StopSignal,
 ) {
     let mut passes = 0;
-    while !stopping.wait(config.check) {
+    while !stopping.wait(config.check_interval) {
         let Some(replicas) = replicas() else { return };
         for replica in replicas {
             passes += 1;
@@ -94,25 +94,26 @@ fn compact_if_due(
     }
     let reader = &replica.shared.reader;
     // Read this before the segments: entries up to it can no longer be truncated.
-    let settled = replica.shared.settled_index();
+    let durable_applied = replica.shared.durable_applied_index();
     let log = reader.log.segments();
     let sealed = &log[..log.len().saturating_sub(1)];
     // A snapshot may replace the log concurrently, in which case the staged result is dropped.
     // Tombstones expire by age, so skip compaction while the clock is not trusted.
     let Some(now_ms) = config.wall_clock.now_ms() else { return Ok(()) };
-    let is_ripe = |segment: &SegmentInfo| {
+    let is_old_enough = |segment: &SegmentInfo| {
         let age_ms = now_ms.saturating_sub(segment.last_append_time_ms);
         settings.min_compaction_lag_ms == 0 || age_ms >= settings.min_compaction_lag_ms
     };
-    let may_go = |segment: &&SegmentInfo| segment.end_index <= settled + 1 && is_ripe(segment);
-    let count = sealed.iter().take_while(may_go).count();
+    let is_eligible =
+        |segment: &&SegmentInfo| segment.end_index <= durable_applied + 1 && is_old_enough(segment);
+    let count = sealed.iter().take_while(is_eligible).count();
     let log_start = replica.log_start_offset();
-    let plan = Plan::make(reader, &sealed[..count], log_start, now_ms);
+    let plan = CompactionPlan::if_due(reader, &sealed[..count], log_start, now_ms);
     let Some(plan) = plan else { return Ok(()) };
     let secret = [config.seed ^ passes.rotate_left(32), config.seed.rotate_left(17)];
-    let mut pace = Throttle { config, stopping, since: config.clock.monotonic() };
+    let mut throttle = Throttle { config, stopping, since: config.clock.monotonic() };
     let (staged, report) =
-        plan.execute(reader, &settings, config.map_bytes_max, secret, &mut || pace.rest())?;
+        plan.execute(reader, &settings, config.map_bytes_max, secret, &mut || throttle.sleep())?;
     let (group, cleaned_to) = (replica.shared.group, staged.manifest().cleaned_to);
     let (done, installed) = oneshot::channel();
     replica.inbox.push(Input::Compacted { group, staged, done });
@@ -132,7 +133,7 @@ struct Throttle<'a> {
 }
 
 impl Throttle<'_> {
-    fn rest(&mut self) -> Result<(), PassError> {
+    fn sleep(&mut self) -> Result<(), PassError> {
         let worked = self.config.clock.monotonic().saturating_sub(self.since);
         if worked < WORK_MIN {
             return Ok(());
@@ -147,7 +148,7 @@ impl Throttle<'_> {
 
 /// Statistics of one pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Report {
+pub(super) struct PassStats {
     pub(super) bytes_read: u64,
     pub(super) bytes_written: u64,
     pub(super) records_dropped: u64,
@@ -155,7 +156,7 @@ pub(super) struct Report {
 
 /// A pass that is due.
 #[derive(Debug)]
-pub(super) struct Plan<'a> {
+pub(super) struct CompactionPlan<'a> {
     /// Segments of the log that may be compacted.
     sealed: &'a [SegmentInfo],
     /// The current end of the compacted part.
@@ -166,11 +167,11 @@ pub(super) struct Plan<'a> {
     now_ms: i64,
 }
 
-impl<'a> Plan<'a> {
+impl<'a> CompactionPlan<'a> {
     /// Plans a pass over the compacted part and `sealed`. Returns `None` unless at least half of
     /// the bytes are dirty, at least half are below the log start offset, or tombstones have
     /// expired.
-    pub(super) fn make(
+    pub(super) fn if_due(
         reader: &PartitionReader,
         sealed: &'a [SegmentInfo],
         log_start: u64,
@@ -180,48 +181,49 @@ impl<'a> Plan<'a> {
         let end_offset = manifest.as_ref().map_or(0, |manifest| manifest.end.next_offset);
         let cleaned_to = manifest.as_ref().map_or(0, |manifest| manifest.cleaned_to);
         // Skip segments that are already compacted and about to leave the log.
-        let passed = sealed.partition_point(|segment| segment.end_offset <= end_offset);
-        let sealed = &sealed[passed..];
-        let of_log: u64 = sealed.iter().map(|segment| segment.bytes).sum();
+        let already_compacted = sealed.partition_point(|segment| segment.end_offset <= end_offset);
+        let sealed = &sealed[already_compacted..];
+        let log_bytes: u64 = sealed.iter().map(|segment| segment.bytes).sum();
         let segments = manifest.as_ref().map_or(&[][..], |manifest| &manifest.segments);
         let unclean = segments.iter().filter(|segment| segment.end_offset > cleaned_to);
-        let dirty = of_log + unclean.map(|segment| segment.bytes).sum::<u64>();
-        let all = of_log + segments.iter().map(|segment| segment.bytes).sum::<u64>();
+        let dirty = log_bytes + unclean.map(|segment| segment.bytes).sum::<u64>();
+        let total = log_bytes + segments.iter().map(|segment| segment.bytes).sum::<u64>();
         let horizon_ms = manifest.as_ref().map(|manifest| manifest.next_horizon_ms);
         let horizon_passed = horizon_ms.is_some_and(|horizon_ms| horizon_ms <= now_ms);
         let has_new = sealed.last().map_or(end_offset, |last| last.end_offset) > cleaned_to;
-        let gone_of_log = sealed.iter().filter(|segment| segment.end_offset <= log_start);
-        let gone = segments.iter().filter(|segment| segment.end_offset <= log_start);
-        let gone = gone.map(|segment| segment.bytes).sum::<u64>()
-            + gone_of_log.map(|segment| segment.bytes).sum::<u64>();
-        let is_worth_it = (has_new && dirty >= all - dirty) || (gone > 0 && gone >= all - gone);
-        let due = is_worth_it || horizon_passed;
+        let deleted_log_segments = sealed.iter().filter(|segment| segment.end_offset <= log_start);
+        let deleted = segments.iter().filter(|segment| segment.end_offset <= log_start);
+        let deleted = deleted.map(|segment| segment.bytes).sum::<u64>()
+            + deleted_log_segments.map(|segment| segment.bytes).sum::<u64>();
+        let is_worthwhile =
+            (has_new && dirty >= total - dirty) || (deleted > 0 && deleted >= total - deleted);
+        let due = is_worthwhile || horizon_passed;
         due.then_some(Self { sealed, end_offset, cleaned_to, log_start, now_ms })
     }
 
-    /// Stages the new compacted part, calling `rest` between steps.
+    /// Stages the new compacted part, calling `throttle` between steps.
     pub(super) fn execute(
         &self,
         reader: &PartitionReader,
         settings: &PartitionSettings,
         map_bytes_max: u64,
         secret: [u64; 2],
-        rest: &mut dyn FnMut() -> Result<(), PassError>,
-    ) -> Result<(StagedCompaction, Report), PassError> {
+        throttle: &mut dyn FnMut() -> Result<(), PassError>,
+    ) -> Result<(StagedCompaction, PassStats), PassError> {
         // Create the writer first, so that installation detects any replacement from now on.
         let mut writer = reader.compacted.writer(settings.segment_bytes);
-        let mut report = Report::default();
+        let mut report = PassStats::default();
         let last = self.sealed.last().map_or(self.end_offset, |segment| segment.end_offset);
         let mut map = KeyMap::new(last - self.cleaned_to, map_bytes_max, secret);
-        let cleaned_to = self.fill(reader, &mut map, last, &mut report, rest)?;
+        let cleaned_to = self.build_key_map(reader, &mut map, last, &mut report, throttle)?;
         // Include only the segments whose keys were at least partly collected.
-        let taken = self.sealed.partition_point(|segment| segment.base_offset < cleaned_to);
-        let end = match taken.checked_sub(1).and_then(|at| self.sealed.get(at)) {
+        let included = self.sealed.partition_point(|segment| segment.base_offset < cleaned_to);
+        let end = match included.checked_sub(1).and_then(|at| self.sealed.get(at)) {
             Some(segment) => segment_end(reader, segment)?,
             None => reader.compacted.manifest().map(|manifest| manifest.end),
         };
         let Some(end) = end else { return Err(log_replaced(reader)) };
-        let mut cleaning = Cleaner {
+        let mut cleaner = Cleaner {
             map: &map,
             cleaned_to,
             end_offset: end.next_offset,
@@ -236,29 +238,29 @@ impl<'a> Plan<'a> {
                 return Err(log_replaced(reader));
             }
             for entry in stored.entries {
-                rest_if_compressed(&entry, rest)?;
+                throttle_if_compressed(&entry, throttle)?;
                 report.bytes_read += entry.payload.len() as u64;
-                if let Some(entry) = cleaning.clean(entry, &mut report.records_dropped)? {
+                if let Some(entry) = cleaner.clean(entry, &mut report.records_dropped)? {
                     report.bytes_written += entry.payload.len() as u64;
                     writer.append(&entry)?;
                 }
             }
             from = stored.next_offset;
-            rest()?;
+            throttle()?;
         }
         let cleaned_to = cleaned_to.min(end.next_offset);
-        Ok((writer.finish(end, cleaned_to, cleaning.next_horizon_ms)?, report))
+        Ok((writer.finish(end, cleaned_to, cleaner.next_horizon_ms)?, report))
     }
 
     /// Collects the keys from `cleaned_to` up to `to`, or until the map is full. Returns the offset
     /// reached.
-    fn fill(
+    fn build_key_map(
         &self,
         reader: &PartitionReader,
         map: &mut KeyMap,
         to: u64,
-        report: &mut Report,
-        rest: &mut dyn FnMut() -> Result<(), PassError>,
+        report: &mut PassStats,
+        throttle: &mut dyn FnMut() -> Result<(), PassError>,
     ) -> Result<u64, PassError> {
         let mut from = self.cleaned_to.max(self.log_start);
         while from < to {
@@ -267,13 +269,13 @@ impl<'a> Plan<'a> {
                 return Err(log_replaced(reader));
             }
             for entry in &stored.entries {
-                rest_if_compressed(entry, rest)?;
+                throttle_if_compressed(entry, throttle)?;
                 report.bytes_read += entry.payload.len() as u64;
                 let mut full_at = None;
                 visit(entry, |offset, record| {
-                    let known = offset < self.cleaned_to;
+                    let is_cleaned = offset < self.cleaned_to;
                     let fits = |key| map.insert(key, offset);
-                    if !known && !record.key.is_none_or(fits) {
+                    if !is_cleaned && !record.key.is_none_or(fits) {
                         full_at = Some(offset);
                     }
                     full_at.is_none()
@@ -283,20 +285,20 @@ impl<'a> Plan<'a> {
                 }
             }
             from = stored.next_offset;
-            rest()?;
+            throttle()?;
         }
         Ok(to)
     }
 }
 
 /// Throttles after every compressed batch, because one read of them can expand to gigabytes.
-fn rest_if_compressed(
+fn throttle_if_compressed(
     entry: &StoredEntry,
-    rest: &mut dyn FnMut() -> Result<(), PassError>,
+    throttle: &mut dyn FnMut() -> Result<(), PassError>,
 ) -> Result<(), PassError> {
     match BatchHeader::read(&entry.payload).and_then(|header| header.compression()) {
         Ok(Compression::None) => Ok(()),
-        _ => rest(),
+        _ => throttle(),
     }
 }
 
@@ -361,20 +363,20 @@ impl Cleaner<'_> {
         let expired = batch.header().delete_horizon_ms().is_some_and(|at| at <= self.now_ms);
         let mut tombstones = false;
         let keep = |record: CompactRecord<'_>| {
-            let stays = self.stays(offset_of(&entry, record), record, expired);
-            *dropped += u64::from(!stays);
+            let is_retained = self.retains(offset_of(&entry, record), record, expired);
+            *dropped += u64::from(!is_retained);
             let is_last = offset_of(&entry, record) + 1 == self.end_offset;
-            tombstones |= stays && record.is_tombstone && !(is_last && expired);
-            stays
+            tombstones |= is_retained && record.is_tombstone && !(is_last && expired);
+            is_retained
         };
         match batch.compact(keep, Some(self.delete_horizon_ms)).map_err(failed)? {
             Compacted::Empty => return Ok(None),
             Compacted::Unchanged => {
-                self.note_horizon(tombstones, batch.header().delete_horizon_ms());
+                self.update_next_horizon(tombstones, batch.header().delete_horizon_ms());
             }
             Compacted::Rebuilt(bytes) => {
                 let rebuilt = BatchView::parse(bytes).map_err(failed)?;
-                self.note_horizon(tombstones, rebuilt.header().delete_horizon_ms());
+                self.update_next_horizon(tombstones, rebuilt.header().delete_horizon_ms());
                 entry.meta.max_timestamp_ms = rebuilt.header().max_timestamp_ms;
                 entry.payload = rebuilt.bytes().clone();
             }
@@ -382,7 +384,7 @@ impl Cleaner<'_> {
         Ok(Some(entry))
     }
 
-    fn stays(&self, offset: u64, record: CompactRecord<'_>, expired: bool) -> bool {
+    fn retains(&self, offset: u64, record: CompactRecord<'_>, expired: bool) -> bool {
         // A keyless record predates compaction on this topic, and is never superseded.
         let Some(key) = record.key else { return true };
         if offset >= self.cleaned_to {
@@ -391,11 +393,11 @@ impl Cleaner<'_> {
         let superseded = self.map.get(key).is_some_and(|last| last > offset);
         // Older records with this key were dropped by the pass that first saw the tombstone, or are
         // dropped by this one.
-        let goes = expired && record.is_tombstone && offset + 1 < self.end_offset;
-        !superseded && !goes
+        let is_removable = expired && record.is_tombstone && offset + 1 < self.end_offset;
+        !superseded && !is_removable
     }
 
-    fn note_horizon(&mut self, has_tombstones: bool, horizon_ms: Option<i64>) {
+    fn update_next_horizon(&mut self, has_tombstones: bool, horizon_ms: Option<i64>) {
         if let Some(horizon_ms) = horizon_ms.filter(|_| has_tombstones) {
             self.next_horizon_ms = self.next_horizon_ms.min(horizon_ms);
         }

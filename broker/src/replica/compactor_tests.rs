@@ -10,7 +10,7 @@ use highwater_storage::{
     Compacted, Disk, EntryMeta, Log, LogOptions, LogStart, OpenSealed, SimDisk,
 };
 
-use super::compactor::{Plan, Report};
+use super::compactor::{CompactionPlan, PassStats};
 use super::envelope;
 use super::options::PartitionSettings;
 use super::partition_reader::PartitionReader;
@@ -67,13 +67,14 @@ impl Partition {
     fn is_due(&self, now_ms: i64) -> bool {
         let segments = self.log.segments();
         let sealed = &segments[..segments.len() - 1];
-        Plan::make(&self.reader(), sealed, self.log_start, now_ms).is_some()
+        CompactionPlan::if_due(&self.reader(), sealed, self.log_start, now_ms).is_some()
     }
 
-    fn pass(&mut self, now_ms: i64) -> Report {
+    fn pass(&mut self, now_ms: i64) -> PassStats {
         let (reader, segments) = (self.reader(), self.log.segments());
         let sealed = &segments[..segments.len() - 1];
-        let plan = Plan::make(&reader, sealed, self.log_start, now_ms).expect("a pass is due");
+        let plan =
+            CompactionPlan::if_due(&reader, sealed, self.log_start, now_ms).expect("a pass is due");
         let settings = PartitionSettings {
             compact: true,
             delete_retention_ms: RETENTION_MS,
@@ -125,16 +126,16 @@ fn the_last_record_of_each_key_stays_at_its_offset_with_every_codec() {
         partition.append(codec, 40, &[("a", Some("4"))]);
         let report = partition.pass(100);
         assert_eq!(report.records_dropped, 3);
-        let stays = |offset, time, key: &str, value: &str| {
+        let record = |offset, time, key: &str, value: &str| {
             (offset, time, key.to_owned(), Some(value.to_owned()))
         };
         // The active segment is not scanned, so the records that it supersedes remain.
         let expected = [
-            stays(2, 10, "c", "1"),
-            stays(4, 20, "d", "1"),
-            stays(5, 30, "a", "3"),
-            stays(6, 30, "b", "2"),
-            stays(7, 40, "a", "4"),
+            record(2, 10, "c", "1"),
+            record(4, 20, "d", "1"),
+            record(5, 30, "a", "3"),
+            record(6, 30, "b", "2"),
+            record(7, 40, "a", "4"),
         ];
         assert_eq!(partition.records(), expected);
         let reader = partition.reader();

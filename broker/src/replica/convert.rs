@@ -18,11 +18,11 @@ const ENTRIES_MAX: usize = 1 << 17;
 
 /// Larger terms and indexes must be forged: at one increment per nanosecond, reaching this takes a
 /// century. The raft crate does not check for overflow.
-const NUMBER_MAX: u64 = 1 << 62;
+const TERM_OR_INDEX_MAX: u64 = 1 << 62;
 
 /// The message types accepted from peers. Local types and forwarded proposals are excluded: a
 /// forwarded batch would get its offsets from the wrong node.
-pub(super) const FROM_PEERS: [MessageType; 10] = [
+pub(super) const PEER_MESSAGE_TYPES: [MessageType; 10] = [
     MessageType::MsgAppend,
     MessageType::MsgAppendResponse,
     MessageType::MsgRequestVote,
@@ -97,7 +97,7 @@ pub(crate) fn from_wire(wire: RaftMessage) -> Result<Message, InvalidMessage> {
         wire.request_snapshot,
         wire.reject_hint,
     ];
-    if let Some(number) = numbers.into_iter().find(|number| *number > NUMBER_MAX) {
+    if let Some(number) = numbers.into_iter().find(|number| *number > TERM_OR_INDEX_MAX) {
         return Err(InvalidMessage(format!(
             "{msg_type:?} has an out-of-range term or index: {number}"
         )));
@@ -153,7 +153,7 @@ pub(crate) fn from_wire(wire: RaftMessage) -> Result<Message, InvalidMessage> {
 }
 
 fn message_type(number: i32) -> Result<MessageType, InvalidMessage> {
-    FROM_PEERS
+    PEER_MESSAGE_TYPES
         .into_iter()
         .find(|known| *known as i32 == number)
         .ok_or_else(|| InvalidMessage(format!("message type {number} is not accepted from peers")))
@@ -183,9 +183,8 @@ fn entry_from_wire(wire: RaftEntry) -> Result<Entry, InvalidMessage> {
         context: wire.context,
         ..Entry::default()
     };
-    let described =
-        envelope::describe(&entry, 0).map_err(|error| InvalidMessage(error.to_string()))?;
-    if described.meta.kind == EntryKind::Batch as u8 {
+    let parsed = envelope::parse(&entry, 0).map_err(|error| InvalidMessage(error.to_string()))?;
+    if parsed.meta.kind == EntryKind::Batch as u8 {
         // Network checksums are weak, and this replica may one day hold the only copy.
         batch::check_stored(&entry.data, &batch::BatchLimits::default())
             .map_err(|error| InvalidMessage(format!("entry {}: {error}", entry.index)))?;
@@ -207,8 +206,8 @@ fn snapshot_to_wire(snapshot: Snapshot) -> RaftSnapshot {
 
 fn snapshot_from_wire(wire: RaftSnapshot) -> Result<Snapshot, InvalidMessage> {
     let metadata = wire.metadata.unwrap_or_default();
-    let made_up = |number: u64| number == 0 || number > NUMBER_MAX;
-    if made_up(metadata.index) || made_up(metadata.term) {
+    let is_out_of_range = |number: u64| number == 0 || number > TERM_OR_INDEX_MAX;
+    if is_out_of_range(metadata.index) || is_out_of_range(metadata.term) {
         return Err(InvalidMessage(format!(
             "snapshot has an out-of-range index or term: index {}, term {}",
             metadata.index, metadata.term

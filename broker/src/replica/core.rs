@@ -12,9 +12,9 @@
 
 mod discard;
 #[cfg(test)]
-mod full_disk_tests;
+mod forged_message_tests;
 #[cfg(test)]
-mod hostile_tests;
+mod full_disk_tests;
 #[cfg(test)]
 mod install_tests;
 mod members;
@@ -64,10 +64,10 @@ pub(crate) use waiters::CoreResponse;
 
 use self::quiesce::Quiescence;
 use self::reads::Reads;
-use self::ready::RoomFor;
+use self::ready::AppendKind;
 use self::state::PartitionState;
 use self::waiters::Waiters;
-use super::checkpoint::SmallFiles;
+use super::checkpoint::ReplicaFiles;
 use super::convert;
 use super::envelope;
 use super::partition_reader::PartitionReader;
@@ -80,7 +80,7 @@ pub(crate) const UNCOMMITTED_BYTES_MAX: u64 = 512 << 20;
 /// Above this many uncommitted bytes, every batch is acknowledged only on commit, regardless of its
 /// acks. A producer with weaker acks than `quorum-fsync` can thus run this far ahead of the disks,
 /// and is then limited to their speed.
-pub(crate) const AHEAD_BYTES_MAX: u64 = 32 << 20;
+pub(crate) const EARLY_ACK_BYTES_MAX: u64 = 32 << 20;
 /// Maximum entry bytes per append message. A larger entry is sent alone.
 pub(crate) const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 /// Append messages in flight per peer and group.
@@ -100,7 +100,7 @@ pub trait StateMachine: Send {
     /// Applies a committed command. Must depend on nothing but the state and the command.
     fn apply(&mut self, index: u64, command: &Bytes) -> Bytes;
     /// Replaces the state with a snapshot taken after the command at `index`.
-    fn restore(&mut self, index: u64, image: &Bytes) -> Result<(), String>;
+    fn restore(&mut self, index: u64, snapshot: &Bytes) -> Result<(), String>;
     /// Returns a snapshot of the whole state.
     fn image(&self) -> Bytes;
 }
@@ -110,7 +110,7 @@ pub trait StateMachine: Send {
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     /// State to fsync before calling [`Core::persisted`]. A later request covers all earlier ones.
-    pub(crate) persist: Option<Persist>,
+    pub(crate) persist: Option<PersistRequest>,
     /// Checkpoints of derived state to write in the background.
     pub(crate) checkpoints: Vec<ReplicaCheckpoint>,
     /// State to store in the background before calling [`Core::discard`].
@@ -118,7 +118,7 @@ pub(crate) struct Effects {
     /// Segments whose files can be removed in the background.
     pub(crate) discarded: Vec<DiscardedSegments>,
     /// Raft messages to send immediately.
-    pub(crate) messages: Vec<Outbound>,
+    pub(crate) messages: Vec<OutboundMessage>,
     /// Acknowledgements of entries that are appended but not yet fsynced, to send immediately.
     pub(crate) appended: Vec<AppendedAck>,
     /// Quiescence messages to send immediately.
@@ -132,7 +132,7 @@ pub(crate) struct Effects {
 
 /// A Raft message to another replica of the group.
 #[derive(Debug)]
-pub(crate) struct Outbound {
+pub(crate) struct OutboundMessage {
     pub(crate) message: Message,
     /// A producer is waiting with `acks=quorum`, so the receiver should acknowledge as soon as it
     /// has appended.
@@ -141,7 +141,7 @@ pub(crate) struct Outbound {
 
 /// A request to make the log and the hard state durable.
 #[derive(Debug)]
-pub(crate) struct Persist {
+pub(crate) struct PersistRequest {
     /// The `Ready` number to pass back to [`Core::persisted`].
     pub(crate) number: u64,
     /// The log files to fsync.
@@ -155,10 +155,10 @@ pub(crate) struct Persist {
 pub(crate) struct ReplicaView {
     pub(crate) is_leader: bool,
     /// The replica is in service, so committed records can be read from it.
-    pub(crate) serves: bool,
+    pub(crate) is_in_service: bool,
     /// The leader has committed an entry in its own term, so its high watermark is at least that of
     /// any earlier leader.
-    pub(crate) is_settled: bool,
+    pub(crate) is_established_leader: bool,
     /// On the leader: a membership change is in the log but not yet applied.
     pub(crate) is_changing_members: bool,
     /// Replica id of the leader; 0 if none is known.
@@ -181,7 +181,7 @@ pub struct Quarantine {
 }
 
 /// A `Ready` that is being persisted, with the messages to send once it is durable.
-struct Unpersisted {
+struct UnpersistedReady {
     number: u64,
     /// The current term at the time of the `Ready`.
     term: u64,
@@ -214,7 +214,7 @@ pub(crate) struct Core {
     compacted: Compacted,
     /// The fetched segments of the snapshot that is currently being stepped.
     received: Option<StagedCompaction>,
-    files: SmallFiles,
+    files: ReplicaFiles,
     reserve: Arc<DiskReserve>,
     /// The state that is stored in the `replica` file.
     state: ReplicaState,
@@ -222,13 +222,13 @@ pub(crate) struct Core {
     derived: PartitionState,
     /// State derived from the committed entries. Only the metadata group has one.
     machine: Option<Box<dyn StateMachine>>,
-    unpersisted: VecDeque<Unpersisted>,
+    unpersisted: VecDeque<UnpersistedReady>,
     /// The highest term that is durable.
     durable_term: u64,
     /// The hard state last submitted to the journal.
-    saved: HardState,
+    saved_hard_state: HardState,
     /// End offsets of appended entries above `committed`, by index.
-    ends: VecDeque<(u64, u64)>,
+    end_offsets: VecDeque<(u64, u64)>,
     committed: u64,
     high_watermark: u64,
     waiters: Waiters,
@@ -245,7 +245,7 @@ pub(crate) struct Core {
     early_campaign_ticks: u32,
     /// The last two samples of the commit index, one election timeout apart. A follower that has
     /// reached the older one is in sync.
-    committed_before: [u64; 2],
+    commit_samples: [u64; 2],
     ticks: u64,
     elections: u64,
     /// `state` is newer than the `replica` file.
@@ -254,7 +254,7 @@ pub(crate) struct Core {
     stored_applied: u64,
     /// While a discard is in progress: the log's first index when it started.
     discarding: Option<u64>,
-    broken: Option<Quarantine>,
+    quarantined: Option<Quarantine>,
     /// The nodes of replicas that have sent messages but are not known members, by replica ID.
     unknown_senders: BTreeMap<u64, u64>,
     /// The membership has changed since the last `take_changed_members`.
@@ -281,7 +281,7 @@ impl Core {
 
     /// Advances time by one tick. `live` holds the other nodes that are reachable.
     pub(crate) fn tick(&mut self, live: &BTreeSet<u64>, effects: &mut Effects) {
-        if self.broken.is_some() || self.is_asleep() {
+        if self.quarantined.is_some() || self.is_asleep() {
             return;
         }
         if self.tick_towards_sleep(live, effects) {
@@ -289,11 +289,11 @@ impl Core {
         }
         self.ticks += 1;
         if self.ticks.is_multiple_of(self.election_ticks as u64) {
-            self.committed_before = [self.committed_before[1], self.committed];
+            self.commit_samples = [self.commit_samples[1], self.committed];
         }
-        if self.committed_before[0] == 0 && self.raw.raft.commit_to_current_term() {
+        if self.commit_samples[0] == 0 && self.raw.raft.commit_to_current_term() {
             // The first commit in this term gives the leader a baseline to compare followers with.
-            self.committed_before = [self.committed; 2];
+            self.commit_samples = [self.committed; 2];
         }
         if !self.must_not_campaign() {
             self.raw.tick();
@@ -341,7 +341,7 @@ impl Core {
 
     /// Returns the compacted segments to fetch before `message` can be stepped, if it is a snapshot
     /// that this replica needs.
-    pub(crate) fn files_wanted(&self, message: &Message) -> Option<CompactedManifest> {
+    pub(crate) fn segments_to_fetch(&self, message: &Message) -> Option<CompactedManifest> {
         if message.get_msg_type() != MessageType::MsgSnapshot {
             return None;
         }
@@ -366,7 +366,7 @@ impl Core {
         self.step_inner(message, wants_appended, None, effects)
     }
 
-    /// Steps a snapshot message after the segments listed by [`Core::files_wanted`] have been
+    /// Steps a snapshot message after the segments listed by [`Core::segments_to_fetch`] have been
     /// fetched.
     pub(crate) fn step_snapshot(
         &mut self,
@@ -384,7 +384,7 @@ impl Core {
         received: Option<StagedCompaction>,
         effects: &mut Effects,
     ) -> Result<(), String> {
-        if self.broken.is_some() {
+        if self.quarantined.is_some() {
             return Ok(());
         }
         if received.as_ref().is_some_and(|staged| !self.compacted.accepts(staged)) {
@@ -392,7 +392,7 @@ impl Core {
                 "the compacted segments were fetched for a replica that no longer exists".into()
             );
         }
-        if received.is_none() && self.files_wanted(&message).is_some() {
+        if received.is_none() && self.segments_to_fetch(&message).is_some() {
             return Err("the snapshot's compacted segments must be fetched first".into());
         }
         if let Err(why) = self.check_message(&message) {
@@ -408,12 +408,12 @@ impl Core {
             // Detect a full disk now, while the message can still be dropped. The leader will
             // resend it.
             let bytes = message.entries.iter().map(|entry| entry.data.len() as u64).sum();
-            let brings_batches = message.entries.iter().any(envelope::is_batch);
-            let room_for = match brings_batches {
-                true => RoomFor::ReplicatedBatches,
-                false => RoomFor::Control,
+            let has_batches = message.entries.iter().any(envelope::is_batch);
+            let append_kind = match has_batches {
+                true => AppendKind::ReplicatedBatches,
+                false => AppendKind::Control,
             };
-            self.make_room(bytes, message.entries.len(), room_for, effects)
+            self.reserve_space(bytes, message.entries.len(), append_kind, effects)
                 .map_err(|error| format!("cannot reserve log space for the append: {error}"))?;
         }
         let last = message.entries.last();
@@ -517,9 +517,9 @@ impl Core {
         }
     }
 
-    /// Notifies the core that everything up to the [`Persist`] with this number is durable.
+    /// Notifies the core that everything up to the [`PersistRequest`] with this number is durable.
     pub(crate) fn persisted(&mut self, number: u64, point: &SyncPoint, effects: &mut Effects) {
-        if self.broken.is_some() {
+        if self.quarantined.is_some() {
             return;
         }
         self.log.mark_durable(point);
@@ -534,7 +534,7 @@ impl Core {
 
     /// Notifies raft that the last message to `replica` may have been lost.
     pub(crate) fn peer_unreachable(&mut self, replica: u64) {
-        if self.broken.is_none() {
+        if self.quarantined.is_none() {
             self.raw.report_unreachable(replica);
         }
     }
@@ -545,8 +545,8 @@ impl Core {
     /// few ticks unless a message from the leader arrives first. The other followers do the same,
     /// so a majority is ready to vote.
     pub(crate) fn leader_lost(&mut self, node: u64, effects: &mut Effects) {
-        let follows = self.raw.raft.state == StateRole::Follower && self.broken.is_none();
-        if follows && self.leader_node() == Some(node) {
+        let is_follower = self.raw.raft.state == StateRole::Follower && self.quarantined.is_none();
+        if is_follower && self.leader_node() == Some(node) {
             self.wake(effects);
             // Randomize the timeout to avoid a split vote.
             let ticks_max = LOST_LEADER_TICKS_MAX.min(self.election_ticks - 1);
@@ -563,7 +563,7 @@ impl Core {
         to: Option<u64>,
         effects: &mut Effects,
     ) -> Option<u64> {
-        if !self.is_leader() || self.broken.is_some() {
+        if !self.is_leader() || self.quarantined.is_some() {
             return None;
         }
         let own = self.replica;
@@ -589,7 +589,7 @@ impl Core {
 
     /// Fails all pending requests before the replica is removed.
     pub(crate) fn abandon(&mut self, effects: &mut Effects) {
-        self.wake_others(effects);
+        self.wake_followers(effects);
         self.waiters.fail_all(effects, || BrokerError::OutcomeUnknown {
             why: "the replica was removed; was its topic deleted?",
         });
@@ -603,16 +603,16 @@ impl Core {
     }
 
     /// Quarantines the replica because its data on disk is corrupt.
-    pub(crate) fn damaged(&mut self, why: String, effects: &mut Effects) {
+    pub(crate) fn quarantine_corrupt(&mut self, why: String, effects: &mut Effects) {
         self.enter_quarantine(Quarantine { why, is_damage: true });
         self.advance(effects);
     }
 
     fn enter_quarantine(&mut self, quarantine: Quarantine) {
-        if self.broken.is_none() {
+        if self.quarantined.is_none() {
             let why = &quarantine.why;
             tracing::error!(group = self.group, replica = self.replica, %why, "replica quarantined");
-            self.broken = Some(quarantine);
+            self.quarantined = Some(quarantine);
         }
     }
 
@@ -622,8 +622,8 @@ impl Core {
         self.handle_role_change(effects);
         self.handle_ready(effects);
         self.handle_role_change(effects);
-        if self.broken.is_some() {
-            self.wake_others(effects);
+        if self.quarantined.is_some() {
+            self.wake_followers(effects);
             // These entries are in the log, and the next leader may still commit them.
             self.waiters.fail_all(effects, || BrokerError::OutcomeUnknown {
                 why: "the replica was quarantined before the batch was committed",
@@ -634,9 +634,9 @@ impl Core {
 
     /// Quarantines the replica if raft failed to read the log.
     fn check_read_errors(&mut self) {
-        let damage = self.raw.store().damage.borrow_mut().take();
-        if let Some(damage) = damage {
-            let why = format!("the log cannot be read: {damage}");
+        let read_error = self.raw.store().read_error.borrow_mut().take();
+        if let Some(read_error) = read_error {
+            let why = format!("the log cannot be read: {read_error}");
             self.enter_quarantine(Quarantine { why, is_damage: true });
         }
     }
@@ -659,7 +659,7 @@ impl Core {
             }
             self.appended.clear();
             // No follower has responded to a new leader yet, so all start out as in sync.
-            self.committed_before = [0; 2];
+            self.commit_samples = [0; 2];
             self.timeout_ticks =
                 self.random.random_range(self.election_ticks..2 * self.election_ticks);
         }
@@ -675,7 +675,7 @@ impl Core {
         let last_index = self.log.last_index();
         let prs = self.raw.raft.prs();
         let appended = &self.appended;
-        let reached = |voters: &[u64]| {
+        let quorum_index = |voters: &[u64]| {
             let mut indexes: Vec<u64> = voters
                 .iter()
                 .map(|id| {
@@ -692,7 +692,7 @@ impl Core {
         let members = &self.raw.store().members;
         // A joint configuration needs a majority of both halves. An empty outgoing half yields
         // `u64::MAX`.
-        let index = reached(&members.voters).min(reached(&members.voters_outgoing));
+        let index = quorum_index(&members.voters).min(quorum_index(&members.voters_outgoing));
         self.waiters.acknowledge_quorum(index, effects);
     }
 
@@ -724,7 +724,7 @@ impl Core {
         journal_key(&self.state)
     }
 
-    pub(crate) fn files(&self) -> &SmallFiles {
+    pub(crate) fn files(&self) -> &ReplicaFiles {
         &self.files
     }
 
@@ -733,8 +733,8 @@ impl Core {
         self.machine.is_some()
     }
 
-    pub(crate) fn broken(&self) -> Option<&Quarantine> {
-        self.broken.as_ref()
+    pub(crate) fn quarantined(&self) -> Option<&Quarantine> {
+        self.quarantined.as_ref()
     }
 
     /// Returns the number of elections that this replica has started.
@@ -753,7 +753,7 @@ impl Core {
 
     /// Returns the last index that is both applied and durable. Raft never overwrites entries up to
     /// it.
-    pub(crate) fn settled_index(&self) -> u64 {
+    pub(crate) fn durable_applied_index(&self) -> u64 {
         self.raw.raft.raft_log.applied.min(self.log.durable_index())
     }
 
@@ -761,12 +761,12 @@ impl Core {
         &mut self.log
     }
 
-    pub(crate) fn visible(&self) -> ReplicaView {
-        let is_leader = self.is_leader() && self.broken.is_none();
+    pub(crate) fn view(&self) -> ReplicaView {
+        let is_leader = self.is_leader() && self.quarantined.is_none();
         ReplicaView {
             is_leader,
-            serves: self.broken.is_none(),
-            is_settled: is_leader && self.raw.raft.commit_to_current_term(),
+            is_in_service: self.quarantined.is_none(),
+            is_established_leader: is_leader && self.raw.raft.commit_to_current_term(),
             is_changing_members: is_leader && self.is_changing_members(),
             leader: self.raw.raft.leader_id,
             term: self.raw.raft.term,

@@ -21,14 +21,14 @@ const BATCH_MAX: usize = 1_000;
 impl Engine {
     /// Creates partition replicas and puts them into service. Returns the groups that failed, with
     /// their errors.
-    pub fn create_many(&self, news: Vec<NewReplica>) -> Vec<(u64, ReplicaError)> {
+    pub fn create_many(&self, replicas: Vec<NewReplica>) -> Vec<(u64, ReplicaError)> {
         let mut failures = Vec::new();
-        let mut news = news.into_iter().peekable();
-        while news.peek().is_some() {
-            let some: Vec<NewReplica> = news.by_ref().take(BATCH_MAX).collect();
-            let outcome = match some.len() < BATCH_MIN {
-                true => Ok(some),
-                false => self.create_together(some, &mut failures),
+        let mut replicas = replicas.into_iter().peekable();
+        while replicas.peek().is_some() {
+            let batch: Vec<NewReplica> = replicas.by_ref().take(BATCH_MAX).collect();
+            let outcome = match batch.len() < BATCH_MIN {
+                true => Ok(batch),
+                false => self.create_together(batch, &mut failures),
             };
             match outcome {
                 Ok(one_by_one) => failures.extend(one_by_one.into_iter().filter_map(|new| {
@@ -48,7 +48,7 @@ impl Engine {
     /// created individually.
     fn create_together(
         &self,
-        news: Vec<NewReplica>,
+        replicas: Vec<NewReplica>,
         failures: &mut Vec<(u64, ReplicaError)>,
     ) -> Result<Vec<NewReplica>, (Vec<u64>, StorageError)> {
         let groups = self.groups_dir();
@@ -56,7 +56,7 @@ impl Engine {
         let unsynced: Arc<dyn Disk> = Arc::new(UnsyncedDisk::new(Arc::clone(disk)));
         let staging = |group: u64| groups.join(format!("{STAGING_PREFIX}{group}"));
         let mut staged = Vec::new();
-        for new in news {
+        for new in replicas {
             let dir = staging(new.group);
             match self.stage(&unsynced, &dir, &new) {
                 Ok(()) => staged.push(new),
@@ -68,8 +68,9 @@ impl Engine {
         }
         let ids = |staged: &[NewReplica]| staged.iter().map(|new| new.group).collect();
         // The directories must be durable before they get their final names.
-        let settled = SyncedTree::below(&**disk, &groups).map_err(|error| (ids(&staged), error))?;
-        if !settled.covers(&groups) {
+        let synced_tree =
+            SyncedTree::below(&**disk, &groups).map_err(|error| (ids(&staged), error))?;
+        if !synced_tree.covers(&groups) {
             for new in &staged {
                 let _ = disk.remove_dir_all(&staging(new.group));
             }
@@ -77,15 +78,15 @@ impl Engine {
         }
         staged.retain(|new| {
             let (from, to) = (staging(new.group), self.group_dir(new.group));
-            let named = clear(&**disk, &to)
+            let renamed = clear(&**disk, &to)
                 .and_then(|()| disk.rename(&from, &to).map_err(io("rename", &from)));
-            named.map_err(|error| failures.push((new.group, error.into()))).is_ok()
+            renamed.map_err(|error| failures.push((new.group, error.into()))).is_ok()
         });
         disk.sync_dir(&groups).map_err(|error| (ids(&staged), io("sync", &groups)(error)))?;
-        let settled = Arc::new(settled);
+        let synced_tree = Arc::new(synced_tree);
         for new in staged {
             let config = self.core_config(new.group, &new.settings, None);
-            let config = CoreConfig { settled: Some(Arc::clone(&settled)), ..config };
+            let config = CoreConfig { synced_tree: Some(Arc::clone(&synced_tree)), ..config };
             match Core::open_new(config, new.preferred) {
                 Ok(core) => drop(self.add(core, new.settings)),
                 Err(error) => failures.push((new.group, error.into())),

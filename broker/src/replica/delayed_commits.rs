@@ -9,28 +9,28 @@ use std::time::Duration;
 
 use raft::eraftpb::MessageType;
 
-use super::core::Outbound;
+use super::core::OutboundMessage;
 
 /// Maximum delay of a commit message.
-const HOLD: Duration = Duration::from_millis(10);
+const DELAY_MAX: Duration = Duration::from_millis(10);
 
 /// The delayed commit messages of one worker.
 #[derive(Debug, Default)]
 pub(super) struct DelayedCommits {
     /// The latest one by group and replica.
-    messages: BTreeMap<(u64, u64), Outbound>,
+    messages: BTreeMap<(u64, u64), OutboundMessage>,
     /// When the oldest message was queued, or `None` if there are none.
     since: Option<Duration>,
 }
 
 impl DelayedCommits {
     /// Returns the message if it must be sent now, and otherwise queues it.
-    pub(super) fn pass(
+    pub(super) fn delay_if_commit_only(
         &mut self,
         group: u64,
-        outbound: Outbound,
+        outbound: OutboundMessage,
         now: Duration,
-    ) -> Option<Outbound> {
+    ) -> Option<OutboundMessage> {
         let message = &outbound.message;
         if message.get_msg_type() != MessageType::MsgAppend {
             return Some(outbound);
@@ -48,11 +48,11 @@ impl DelayedCommits {
 
     /// Returns when the queued messages are due.
     pub(super) fn due_at(&self) -> Option<Duration> {
-        self.since.map(|since| since + HOLD)
+        self.since.map(|since| since + DELAY_MAX)
     }
 
     /// Takes all queued messages, with their groups, if they are due.
-    pub(super) fn take_due(&mut self, now: Duration) -> Vec<(u64, Outbound)> {
+    pub(super) fn take_due(&mut self, now: Duration) -> Vec<(u64, OutboundMessage)> {
         if self.due_at().is_none_or(|due_at| due_at > now) {
             return Vec::new();
         }
@@ -68,43 +68,51 @@ mod tests {
 
     use super::*;
 
-    fn append(to: u64, commit: u64, entries: usize) -> Outbound {
+    fn append(to: u64, commit: u64, entries: usize) -> OutboundMessage {
         let mut message = Message { to, commit, ..Message::default() };
         message.set_msg_type(MessageType::MsgAppend);
         message.mut_entries().extend(vec![Entry::default(); entries]);
-        Outbound { message, wants_appended: false }
+        OutboundMessage { message, wants_appended: false }
     }
 
-    fn commits(outbound: impl IntoIterator<Item = (u64, Outbound)>) -> Vec<(u64, u64, u64)> {
-        let commit = |(group, sent): (u64, Outbound)| (group, sent.message.to, sent.message.commit);
+    fn commits(outbound: impl IntoIterator<Item = (u64, OutboundMessage)>) -> Vec<(u64, u64, u64)> {
+        let commit =
+            |(group, sent): (u64, OutboundMessage)| (group, sent.message.to, sent.message.commit);
         outbound.into_iter().map(commit).collect()
     }
 
     #[test]
     fn commit_is_sent_with_the_next_entries_or_after_the_delay() {
-        let mut held = DelayedCommits::default();
-        assert!(held.pass(1, append(2, 5, 0), Duration::ZERO).is_none());
-        assert!(held.pass(1, append(3, 5, 0), Duration::ZERO).is_none());
-        assert!(held.pass(9, append(2, 70, 0), Duration::ZERO).is_none(), "another group");
+        let mut delayed = DelayedCommits::default();
+        assert!(delayed.delay_if_commit_only(1, append(2, 5, 0), Duration::ZERO).is_none());
+        assert!(delayed.delay_if_commit_only(1, append(3, 5, 0), Duration::ZERO).is_none());
         assert!(
-            held.pass(1, append(2, 5, 1), Duration::ZERO).is_some(),
+            delayed.delay_if_commit_only(9, append(2, 70, 0), Duration::ZERO).is_none(),
+            "another group"
+        );
+        assert!(
+            delayed.delay_if_commit_only(1, append(2, 5, 1), Duration::ZERO).is_some(),
             "entries are sent immediately"
         );
-        assert!(held.pass(1, append(3, 6, 0), HOLD / 2).is_none());
-        assert!(held.take_due(HOLD / 2).is_empty());
-        assert_eq!(commits(held.take_due(HOLD)), [(1, 3, 6), (9, 2, 70)], "the latest of each");
-        assert_eq!(held.due_at(), None);
+        assert!(delayed.delay_if_commit_only(1, append(3, 6, 0), DELAY_MAX / 2).is_none());
+        assert!(delayed.take_due(DELAY_MAX / 2).is_empty());
+        assert_eq!(
+            commits(delayed.take_due(DELAY_MAX)),
+            [(1, 3, 6), (9, 2, 70)],
+            "the latest of each"
+        );
+        assert_eq!(delayed.due_at(), None);
     }
 
     #[test]
     fn awaited_messages_are_not_delayed() {
-        let mut held = DelayedCommits::default();
+        let mut delayed = DelayedCommits::default();
         let mut heartbeat = Message::default();
         heartbeat.set_msg_type(MessageType::MsgHeartbeat);
-        let heartbeat = Outbound { message: heartbeat, wants_appended: false };
-        assert!(held.pass(1, heartbeat, Duration::ZERO).is_some());
-        let wanted = Outbound { wants_appended: true, ..append(2, 5, 0) };
-        assert!(held.pass(1, wanted, Duration::ZERO).is_some());
-        assert!(held.take_due(HOLD).is_empty());
+        let heartbeat = OutboundMessage { message: heartbeat, wants_appended: false };
+        assert!(delayed.delay_if_commit_only(1, heartbeat, Duration::ZERO).is_some());
+        let wanted = OutboundMessage { wants_appended: true, ..append(2, 5, 0) };
+        assert!(delayed.delay_if_commit_only(1, wanted, Duration::ZERO).is_some());
+        assert!(delayed.take_due(DELAY_MAX).is_empty());
     }
 }

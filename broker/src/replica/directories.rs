@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use highwater_proto::internal::ReplicaState;
-use highwater_storage::{Saved, StorageError};
+use highwater_storage::{SavedState, StorageError};
 
-use super::checkpoint::SmallFiles;
+use super::checkpoint::ReplicaFiles;
 use super::core::{joined_key, journal_key};
 use super::engine::{Engine, NewReplica, ReplicaError};
 
@@ -67,7 +67,7 @@ impl Engine {
     /// Takes a replica out of service and moves its directory to `set-aside/GROUP-REPLICA`. Its
     /// hard state is deleted, because the replica will never run again.
     pub(crate) async fn set_aside(&self, group: u64) -> Result<PathBuf, StorageError> {
-        self.take_out(group).await;
+        self.take_out_of_service(group).await;
         let state = self.state_of(group).ok().flatten();
         let replica = match &state {
             Some(state) => state.replica_id.to_string(),
@@ -93,16 +93,16 @@ impl Engine {
                 disk.sync_dir(dir).map_err(failed)?;
             }
         }
-        self.forget(group, state.as_ref())?;
+        self.remove_journal_record(group, state.as_ref())?;
         Ok(to)
     }
 
     /// Takes a replica out of service and deletes its data. Call this only after a committed
     /// command has deleted its topic or removed it from the group.
     pub async fn remove(&self, group: u64) -> Result<(), StorageError> {
-        self.take_out(group).await;
+        self.take_out_of_service(group).await;
         let state = self.state_of(group).ok().flatten();
-        self.forget(group, state.as_ref())?;
+        self.remove_journal_record(group, state.as_ref())?;
         let dir = self.group_dir(group);
         self.disk().remove_dir_all(&dir).map_err(|source| StorageError::Io {
             operation: "remove",
@@ -111,12 +111,16 @@ impl Engine {
         })
     }
 
-    fn forget(&self, group: u64, state: Option<&ReplicaState>) -> Result<(), StorageError> {
+    fn remove_journal_record(
+        &self,
+        group: u64,
+        state: Option<&ReplicaState>,
+    ) -> Result<(), StorageError> {
         self.inner.journal.lock().remove(state.map_or(group, journal_key))
     }
 
     /// Returns the journal record of the group's on-disk replica.
-    pub(super) fn saved(&self, group: u64) -> Result<Saved, StorageError> {
+    pub(super) fn journal_record(&self, group: u64) -> Result<SavedState, StorageError> {
         let key = self.state_of(group)?.map_or(group, |state| journal_key(&state));
         Ok(self.inner.journal.lock().saved(key))
     }
@@ -125,12 +129,12 @@ impl Engine {
     /// its votes and acknowledgements.
     pub(super) fn check_is_new(&self, new: &NewReplica) -> Result<(), ReplicaError> {
         let mut journal = self.inner.journal.lock();
-        let was_founder = journal.get(new.group).is_some();
-        let known = match new.is_founding {
-            true => was_founder,
+        let was_initial_member = journal.get(new.group).is_some();
+        let was_in_service = match new.is_founding {
+            true => was_initial_member,
             false => journal.get(joined_key(new.replica)).is_some(),
         };
-        if known {
+        if was_in_service {
             return Err(ReplicaError::State(format!(
                 "replica {} was in service here and its directory {} is gone; restore it, or have the cluster replace the replica \
                  ('broker-cli cluster replace-replica')",
@@ -138,7 +142,7 @@ impl Engine {
                 self.group_dir(new.group).display()
             )));
         }
-        if was_founder {
+        if was_initial_member {
             // The record belongs to the replica that this one replaces.
             journal.remove(new.group)?;
         }
@@ -146,7 +150,7 @@ impl Engine {
     }
 
     fn state_of(&self, group: u64) -> Result<Option<ReplicaState>, StorageError> {
-        let files = SmallFiles::new(Arc::clone(self.disk()), &self.group_dir(group));
+        let files = ReplicaFiles::new(Arc::clone(self.disk()), &self.group_dir(group));
         files.load_state()
     }
 }

@@ -19,13 +19,12 @@ use highwater_storage::{
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, oneshot};
 
-use super::background::Background;
-use super::checkpoint::SmallFiles;
+use super::background::BackgroundThread;
+use super::checkpoint::ReplicaFiles;
 use super::compactor::{self, CompactorConfig};
 use super::convert;
 use super::core::{Core, CoreConfig, Quarantine, StateMachine, durable_floor};
 use super::delayed_commits::DelayedCommits;
-use super::driven::Replica;
 use super::file_tasks::{self, FileTasks, SharedJournal};
 use super::handle::PartitionHandle;
 use super::inbox::Inbox;
@@ -36,9 +35,10 @@ use super::staging::remove_unfinished;
 use super::syncer::Syncer;
 use super::wall_clock::WallClock;
 use super::worker::Worker;
+use super::worker_replica::Replica;
 use crate::budget::Decompressor;
 use crate::env::{self, Clock};
-use crate::locks::{Ordered, Rank};
+use crate::locks::{Rank, RankedLock};
 use crate::metrics::Metrics;
 
 #[expect(deprecated, reason = "re-exports the names of the first release")]
@@ -50,9 +50,9 @@ pub use super::options::{
 /// only tens of thousands of those, and every partition needs one of each for its active segment.
 const OPEN_SEALED_MAX: usize = 1024;
 /// Idle time after which a group sleeps, in election timeouts.
-const QUIET_TIMEOUTS: u32 = 4;
+const SLEEP_AFTER_TIMEOUTS: u32 = 4;
 /// Interval at which the append journal's flush thread checks for shutdown.
-const SETTLE_POLL_INTERVAL: Duration = Duration::from_millis(200);
+const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The configuration of an [`Engine`].
 #[derive(Clone)]
@@ -117,9 +117,9 @@ pub(super) struct Inner {
     feature_level: AtomicU32,
     workers: Vec<WorkerThread>,
     pub(super) journal: Arc<SharedJournal>,
-    replicas: Ordered<RwLock<HashMap<u64, PartitionHandle>>>,
+    replicas: RankedLock<RwLock<HashMap<u64, PartitionHandle>>>,
     /// How many times a replica was taken out of service.
-    taken_out: AtomicU64,
+    removal_count: AtomicU64,
     heartbeats: Arc<PeerHeartbeats>,
     wall_clock: Arc<WallClock>,
     spares: RecycledFiles,
@@ -130,9 +130,9 @@ pub(super) struct Inner {
     appends: JournaledDisk,
     file_tasks: FileTasks,
     file_threads: Mutex<Vec<JoinHandle<()>>>,
-    scrubber: Background,
-    compactor: Background,
-    settler: Background,
+    scrubber: BackgroundThread,
+    compactor: BackgroundThread,
+    journal_flusher: BackgroundThread,
 }
 
 /// All replicas of a node. Cheap to clone.
@@ -145,8 +145,9 @@ impl Engine {
     /// Opens the journals and starts the threads. The caller then opens each replica.
     pub fn start(mut config: EngineConfig) -> Result<Self, StorageError> {
         let groups = config.dir.join("groups");
-        let made = config.disk.create_dir_all(&groups);
-        made.and_then(|()| config.disk.sync_dir(&config.dir))
+        let created = config.disk.create_dir_all(&groups);
+        created
+            .and_then(|()| config.disk.sync_dir(&config.dir))
             .map_err(|source| StorageError::Io { operation: "create", path: groups, source })?;
         let file_system = config.disk.file_system_name(&config.dir).unwrap_or("unknown");
         tracing::info!(dir = %config.dir.display(), file_system, "opening the logs");
@@ -154,17 +155,17 @@ impl Engine {
         config.disk = Arc::new(appends.clone());
         remove_unfinished(&*config.disk, &config.dir.join("groups"))?;
         let (journal, _) = HardStateJournal::open(Arc::clone(&config.disk), &config.dir)?;
-        let journal = Arc::new(Ordered::new(Rank::Journal, Mutex::new(journal)));
+        let journal = Arc::new(RankedLock::new(Rank::Journal, Mutex::new(journal)));
         let heartbeats = Arc::new(PeerHeartbeats::default());
         let wall_clock =
             Arc::new(WallClock::new(Arc::clone(&config.clock), Arc::clone(&config.metrics)));
-        let (file_tasks, left) = FileTasks::new();
-        let start = |left| {
+        let (file_tasks, receivers) = FileTasks::new();
+        let start = |receiver| {
             let (journal, fatal) = (Arc::clone(&journal), Arc::clone(&config.fatal));
-            let body = move || file_tasks::run(&left, &journal, &*fatal);
+            let body = move || file_tasks::run(&receiver, &journal, &*fatal);
             start_thread(&config, "chores".into(), body)
         };
-        let file_threads = left.into_iter().map(start).collect::<Result<_, _>>()?;
+        let file_threads = receivers.into_iter().map(start).collect::<Result<_, _>>()?;
         let mut workers = Vec::new();
         for number in 0..config.workers.max(1) {
             workers.push(start_worker(
@@ -184,17 +185,17 @@ impl Engine {
             config,
             workers,
             journal,
-            replicas: Ordered::new(Rank::Replicas, RwLock::default()),
-            taken_out: AtomicU64::new(0),
+            replicas: RankedLock::new(Rank::Replicas, RwLock::default()),
+            removal_count: AtomicU64::new(0),
             heartbeats,
             wall_clock,
             logger: super::logging::logger(),
             appends,
             file_tasks,
             file_threads: Mutex::new(file_threads),
-            scrubber: Background::default(),
-            compactor: Background::default(),
-            settler: Background::default(),
+            scrubber: BackgroundThread::default(),
+            compactor: BackgroundThread::default(),
+            journal_flusher: BackgroundThread::default(),
         };
         let engine = Self { inner: Arc::new(inner) };
         engine.start_background().map_err(|source| StorageError::Io {
@@ -209,9 +210,9 @@ impl Engine {
     fn start_background(&self) -> std::io::Result<()> {
         let config = &self.inner.config;
         let (appends, fatal) = (self.inner.appends.clone(), Arc::clone(&config.fatal));
-        self.inner.settler.start("settle", move |stopping| {
+        self.inner.journal_flusher.start("settle", move |stopping| {
             while !stopping.wait(Duration::ZERO) {
-                if let Err(error) = appends.settle_full_half(SETTLE_POLL_INTERVAL) {
+                if let Err(error) = appends.checkpoint_full_half(FLUSH_POLL_INTERVAL) {
                     fatal(format!("appended entries could not be synced ({error})"));
                     return;
                 }
@@ -232,7 +233,7 @@ impl Engine {
             })?;
         }
         let compaction = CompactorConfig {
-            check: config.retention_check,
+            check_interval: config.retention_check,
             map_bytes_max: config.compaction_map_bytes,
             seed: config.seed,
             clock: Arc::clone(&config.clock),
@@ -269,8 +270,14 @@ impl Engine {
 
     /// Makes all replica directories durable with one sync, so that thousands of replicas can be
     /// opened quickly. The result is valid only for replicas that are not in service.
-    pub fn settle(&self) -> Result<Arc<SyncedTree>, StorageError> {
+    pub fn sync_replica_dirs(&self) -> Result<Arc<SyncedTree>, StorageError> {
         SyncedTree::below(&*self.inner.config.disk, &self.groups_dir()).map(Arc::new)
+    }
+
+    /// The former name of [`Self::sync_replica_dirs`].
+    #[deprecated(note = "renamed to `sync_replica_dirs`")]
+    pub fn settle(&self) -> Result<Arc<SyncedTree>, StorageError> {
+        self.sync_replica_dirs()
     }
 
     /// Opens a replica that is on disk and puts it into service; `None` if the directory holds no
@@ -281,30 +288,41 @@ impl Engine {
         settings: PartitionSettings,
         machine: Option<Box<dyn StateMachine>>,
     ) -> Result<Option<PartitionHandle>, ReplicaError> {
-        self.open_as(group, settings, machine, None)
+        self.open_inner(group, settings, machine, None)
     }
 
     /// Opens a partition replica without syncing its files again. It must have been on disk before
-    /// the call to `settle`, and not in service since.
+    /// the call to `sync_replica_dirs`, and not in service since.
+    pub fn open_synced(
+        &self,
+        group: u64,
+        settings: PartitionSettings,
+        synced_tree: &Arc<SyncedTree>,
+    ) -> Result<Option<PartitionHandle>, ReplicaError> {
+        self.open_inner(group, settings, None, Some(synced_tree))
+    }
+
+    /// The former name of [`Self::open_synced`].
+    #[deprecated(note = "renamed to `open_synced`")]
     pub fn open_settled(
         &self,
         group: u64,
         settings: PartitionSettings,
-        settled: &Arc<SyncedTree>,
+        synced_tree: &Arc<SyncedTree>,
     ) -> Result<Option<PartitionHandle>, ReplicaError> {
-        self.open_as(group, settings, None, Some(settled))
+        self.open_synced(group, settings, synced_tree)
     }
 
-    fn open_as(
+    fn open_inner(
         &self,
         group: u64,
         settings: PartitionSettings,
         machine: Option<Box<dyn StateMachine>>,
-        settled: Option<&Arc<SyncedTree>>,
+        synced_tree: Option<&Arc<SyncedTree>>,
     ) -> Result<Option<PartitionHandle>, ReplicaError> {
-        let saved = self.saved(group)?;
+        let saved = self.journal_record(group)?;
         let config = self.core_config(group, &settings, machine);
-        let config = CoreConfig { settled: settled.cloned(), ..config };
+        let config = CoreConfig { synced_tree: synced_tree.cloned(), ..config };
         let core = Core::open(config, saved).map_err(ReplicaError::from).inspect_err(|error| {
             if matches!(error, ReplicaError::Storage(error) if error.is_disk_full()) {
                 // Release the reserve so that a retry can succeed.
@@ -343,10 +361,10 @@ impl Engine {
                 open_sealed: self.inner.open_sealed.clone(),
                 ..LogOptions::default()
             },
-            settled: None,
+            synced_tree: None,
             heartbeat_ticks: config.heartbeat_ticks,
             election_ticks: config.election_ticks,
-            quiet_ticks: QUIET_TIMEOUTS * config.election_ticks,
+            sleep_after_ticks: SLEEP_AFTER_TIMEOUTS * config.election_ticks,
             // The seed differs per group and node, but is reproducible across test runs.
             seed: config.seed ^ group.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ self.node(),
             machine,
@@ -377,14 +395,14 @@ impl Engine {
 
     /// Returns a predicate for whether a group's replica is in service. It holds a read lock, so no
     /// replica is added or removed while it lives.
-    pub(crate) fn serves(&self) -> impl Fn(u64) -> bool + '_ {
+    pub(crate) fn in_service_predicate(&self) -> impl Fn(u64) -> bool + '_ {
         let replicas = self.inner.replicas.read();
         move |group| replicas.contains_key(&group)
     }
 
     /// Whether the disk is so full that the reserve is in use.
-    pub(crate) fn lacks_room(&self) -> bool {
-        !self.inner.config.reserve.is_whole()
+    pub(crate) fn is_disk_full(&self) -> bool {
+        !self.inner.config.reserve.is_intact()
     }
 
     /// Returns the number of replicas in service on this node.
@@ -403,7 +421,7 @@ impl Engine {
     /// Returns the quarantined replicas and the reasons. This is polled several times a second, so
     /// it skips the scan if none was ever quarantined.
     pub(crate) fn quarantined(&self) -> Vec<(u64, Quarantine)> {
-        if self.inner.workers.iter().all(|it| it.quarantines.load(Ordering::Relaxed) == 0) {
+        if self.inner.workers.iter().all(|worker| worker.quarantines.load(Ordering::Relaxed) == 0) {
             return Vec::new();
         }
         let replicas = self.inner.replicas.read();
@@ -426,28 +444,28 @@ impl Engine {
 
     /// Takes a replica out of service and waits until its files are no longer in use. Its data is
     /// kept.
-    pub(crate) async fn take_out(&self, group: u64) {
+    pub(crate) async fn take_out_of_service(&self, group: u64) {
         let (done, removed) = oneshot::channel();
         self.inner.replicas.write().remove(&group);
-        self.inner.taken_out.fetch_add(1, Ordering::Relaxed);
+        self.inner.removal_count.fetch_add(1, Ordering::Relaxed);
         self.worker(group).inbox.push(Input::Remove { group, done });
         let _ = removed.await;
     }
 
     /// Returns how many times a replica was taken out of service. While this is unchanged, all
     /// replicas that were in service still are.
-    pub(crate) fn taken_out(&self) -> u64 {
-        self.inner.taken_out.load(Ordering::Relaxed)
+    pub(crate) fn removal_count(&self) -> u64 {
+        self.inner.removal_count.load(Ordering::Relaxed)
     }
 
     /// Scans the log of an out-of-service replica for corruption. Blocks while it reads the log.
     pub(crate) fn begin_repair(&self, group: u64) -> Result<Repair, ReplicaError> {
         let dir = self.group_dir(group);
-        let files = SmallFiles::new(Arc::clone(&self.inner.config.disk), &dir);
+        let files = ReplicaFiles::new(Arc::clone(&self.inner.config.disk), &dir);
         let Some(state) = files.load_state()? else {
             return Err(ReplicaError::State(format!("{} holds no replica", dir.display())));
         };
-        let floor = durable_floor(&self.saved(group)?, &state);
+        let floor = durable_floor(&self.journal_record(group)?, &state);
         let disk = &self.inner.config.disk;
         // Replicas compact independently, so compacted files cannot be repaired from a peer.
         Compacted::open(Arc::clone(disk), &dir, self.inner.open_sealed.clone())?.verify()?;
@@ -509,17 +527,23 @@ impl Engine {
 
     /// Reports that the connection to `node` broke, so that the groups it led need not wait for a
     /// full election timeout.
-    pub fn broke(&self, node: u64) {
+    pub fn connection_lost(&self, node: u64) {
         for worker in &self.inner.workers {
             worker.inbox.push(Input::Disconnected { node });
         }
+    }
+
+    /// The former name of [`Self::connection_lost`].
+    #[deprecated(note = "renamed to `connection_lost`")]
+    pub fn broke(&self, node: u64) {
+        self.connection_lost(node);
     }
 
     /// Stops all threads after a final sync. Pending appends fail with an unknown outcome.
     pub fn stop(&self) {
         self.inner.scrubber.stop();
         self.inner.compactor.stop();
-        self.inner.settler.stop();
+        self.inner.journal_flusher.stop();
         for worker in &self.inner.workers {
             worker.inbox.push(Input::Stop);
             let mut threads = worker.threads.lock();
@@ -539,7 +563,7 @@ impl Engine {
                 tracing::error!("a replica engine thread panicked");
             }
         }
-        if let Err(error) = self.inner.appends.settle_all() {
+        if let Err(error) = self.inner.appends.checkpoint_all() {
             tracing::error!(%error, "cannot sync journaled appends to their segments; the next start will replay them");
         }
         self.inner.replicas.write().clear();
@@ -610,8 +634,8 @@ pub(super) fn new_worker(
         pending: HashMap::new(),
         next_token: 1,
         dirty: Vec::new(),
-        moved: Vec::new(),
-        to_retain: Vec::new(),
+        groups_with_progress: Vec::new(),
+        retention_due: Vec::new(),
         awake: BTreeSet::new(),
         wake_timers: BTreeMap::new(),
         heartbeats: Arc::clone(heartbeats),
@@ -619,9 +643,9 @@ pub(super) fn new_worker(
         election_ticks: config.election_ticks,
         feature_level: 1,
         ticks: 0,
-        ticks_seen: Arc::default(),
+        shared_ticks: Arc::default(),
         quarantines: Arc::default(),
-        held: DelayedCommits::default(),
+        delayed_commits: DelayedCommits::default(),
         may_sync_inline: config.may_wait,
         next_tick: now + config.tick,
         next_retention: now + config.retention_check,
@@ -640,7 +664,7 @@ fn start_worker(
     let inbox = Arc::new(Inbox::default());
     let worker = new_worker(config, journal, peers, file_tasks, inbox.clone());
     let syncer = Arc::clone(&worker.syncer);
-    let (ticks, quarantines) = (Arc::clone(&worker.ticks_seen), Arc::clone(&worker.quarantines));
+    let (ticks, quarantines) = (Arc::clone(&worker.shared_ticks), Arc::clone(&worker.quarantines));
     inbox.attach(worker);
     let threads = vec![
         start_thread(config, format!("raft-{number}"), {

@@ -43,7 +43,7 @@ impl EntryKind {
 
     /// Returns the cluster feature level that this kind requires. A node rejects every message that
     /// contains an unknown kind, and would fall behind.
-    pub(crate) fn needed_level(self) -> u32 {
+    pub(crate) fn required_feature_level(self) -> u32 {
         match self {
             Self::Batch
             | Self::NewLeader
@@ -117,7 +117,7 @@ pub(crate) struct ParsedEntry {
 
 /// Parses an entry's envelope and batch header. Entries that raft created get
 /// `append_time_floor_ms` as their append time.
-pub(crate) fn describe(
+pub(crate) fn parse(
     entry: &Entry,
     append_time_floor_ms: i64,
 ) -> Result<ParsedEntry, MalformedEntry> {
@@ -167,7 +167,7 @@ pub(crate) fn is_batch(entry: &Entry) -> bool {
     Envelope::decode(&entry.context).is_ok_and(|envelope| envelope.kind == EntryKind::Batch)
 }
 
-/// Converts a stored frame to a Raft entry. This is the inverse of [`describe`].
+/// Converts a stored frame to a Raft entry. This is the inverse of [`parse`].
 pub(crate) fn to_raft_entry(stored: &StoredEntry) -> Entry {
     let mut entry = Entry {
         term: stored.meta.term,

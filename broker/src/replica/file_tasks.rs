@@ -9,14 +9,14 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 
 use highwater_proto::internal::ReplicaCheckpoint;
-use highwater_storage::{HardStateJournal, LogReader, Reached};
+use highwater_storage::{HardStateJournal, LogReader, ReplicaProgress};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::checkpoint::SmallFiles;
+use super::checkpoint::ReplicaFiles;
 use super::core::{DiscardRequest, DiscardedSegments};
 use super::input::{Input, MaySync, Queue};
-use crate::locks::Ordered;
+use crate::locks::RankedLock;
 
 /// Number of threads. They mostly wait for the disk, since removing a file can take milliseconds.
 const THREADS: usize = 4;
@@ -25,17 +25,17 @@ const THREADS: usize = 4;
 const BATCH_MAX: usize = 32;
 
 /// The hard-state journal, shared by the workers, the syncers and the file threads.
-pub(crate) type SharedJournal = Ordered<Mutex<HardStateJournal>>;
+pub(crate) type SharedJournal = RankedLock<Mutex<HardStateJournal>>;
 
 /// A background file operation.
 #[derive(Debug)]
 pub(crate) enum FileTask {
     /// Write a checkpoint of a durable entry.
-    Checkpoint(SmallFiles, LogReader, Box<ReplicaCheckpoint>),
+    Checkpoint(ReplicaFiles, LogReader, Box<ReplicaCheckpoint>),
     /// Store the state needed to drop a group's segments, then notify its worker.
     Discard { group: u64, discard: Box<DiscardRequest>, worker: Arc<dyn Queue> },
     /// Record the progress of replicas in the journal, by journal key.
-    RecordProgress(Vec<(u64, Reached)>),
+    RecordProgress(Vec<(u64, ReplicaProgress)>),
     /// Remove files that are no longer used.
     Remove(DiscardedSegments),
     /// Signal the sender once all earlier tasks are done.
@@ -76,8 +76,8 @@ pub(crate) fn run(
     fatal: &(dyn Fn(String) + Send + Sync),
 ) {
     while let Ok(first) = tasks.recv() {
-        let together = std::iter::once(first).chain(tasks.try_iter().take(BATCH_MAX));
-        if !run_batch(together, journal, fatal) {
+        let batch = std::iter::once(first).chain(tasks.try_iter().take(BATCH_MAX));
+        if !run_batch(batch, journal, fatal) {
             return;
         }
     }
@@ -123,10 +123,13 @@ pub(super) fn run_batch(
 
 /// Durably records the progress of replicas. On error the node must stop, because a later fsync
 /// would not report the lost writes.
-fn record_progress(journal: &SharedJournal, reached: &[(u64, Reached)]) -> std::io::Result<()> {
+fn record_progress(
+    journal: &SharedJournal,
+    reached: &[(u64, ReplicaProgress)],
+) -> std::io::Result<()> {
     let point = {
         let mut journal = journal.lock();
-        if let Err(error) = journal.note(reached) {
+        if let Err(error) = journal.record_progress(reached) {
             // Nothing depends on this record, and the next interval retries.
             tracing::warn!(%error, "cannot record log progress in the hard-state journal");
         }
@@ -157,7 +160,7 @@ impl Discards {
             requesters.into_iter().zip(DiscardRequest::store_all(discards))
         {
             let stored = stored.map(Box::new);
-            worker.push_and_work(Input::Discard { group, stored }, MaySync::No);
+            worker.push_and_run(Input::Discard { group, stored }, MaySync::No);
         }
     }
 }

@@ -20,16 +20,16 @@ use super::inbox::Inbox;
 use super::input::{Input, MaySync, Queue};
 use super::members::{Follower, Members, Step};
 use super::partition_reader::Stored;
-use super::published::Shared;
+use super::published::SharedState;
 use super::time_lookup;
 use crate::budget::Decompressor;
 use crate::error::BrokerError;
 use crate::metrics::TopicTraffic;
 
 /// Timeout for confirming leadership. A deposed leader steps down within two election timeouts.
-const PROOF_MAX: Duration = Duration::from_secs(3);
+const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a new leader to commit an entry in its own term.
-const SETTLED_MAX: Duration = Duration::from_secs(1);
+const FIRST_COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A future for the result of an append. Dropping it does not cancel the append.
 #[derive(Debug)]
@@ -99,7 +99,7 @@ pub enum Source {
 /// A handle to a local replica. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct PartitionHandle {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<SharedState>,
     pub(crate) inbox: Arc<Inbox>,
     pub(super) decompressor: Arc<Decompressor>,
 }
@@ -113,24 +113,24 @@ impl PartitionHandle {
         header: &BatchHeader,
         acks: v1::Acks,
     ) -> Result<AppendTicket, BrokerError> {
-        self.append_on(batch, header, acks, Conditions::default(), MaySync::Yes)
+        self.append_with(batch, header, acks, Conditions::default(), MaySync::Yes)
     }
 
-    /// Appends a batch with `quorum-fsync`, only if it gets base offset `at`. Such batches arrive
-    /// in bulk, so they share fsyncs instead of syncing inline.
+    /// Appends a batch with `quorum-fsync`, only if it is assigned `base_offset`. Such batches
+    /// arrive in bulk, so they share fsyncs instead of syncing inline.
     pub(crate) fn append_at(
         &self,
         batch: Bytes,
         header: &BatchHeader,
-        at: u64,
+        base_offset: u64,
     ) -> Result<AppendTicket, BrokerError> {
-        let conditions = Conditions { at: Some(at), ..Conditions::default() };
-        self.append_on(batch, header, v1::Acks::QuorumFsync, conditions, MaySync::No)
+        let conditions = Conditions { base_offset: Some(base_offset), ..Conditions::default() };
+        self.append_with(batch, header, v1::Acks::QuorumFsync, conditions, MaySync::No)
     }
 
     /// Appends a batch if `conditions` hold. `may_sync` specifies whether the calling thread may
     /// fsync inline.
-    pub(crate) fn append_on(
+    pub(crate) fn append_with(
         &self,
         batch: Bytes,
         header: &BatchHeader,
@@ -138,7 +138,7 @@ impl PartitionHandle {
         conditions: Conditions,
         may_sync: MaySync,
     ) -> Result<AppendTicket, BrokerError> {
-        self.check_leads()?;
+        self.check_is_leader()?;
         let acks = match acks {
             v1::Acks::Unspecified => v1::Acks::QuorumFsync,
             acks => acks,
@@ -155,8 +155,8 @@ impl PartitionHandle {
         header: &BatchHeader,
         leader_epoch: u64,
     ) -> Result<AppendTicket, BrokerError> {
-        let conditions = Conditions { only_in: Some(leader_epoch), ..Conditions::default() };
-        self.append_on(batch, header, v1::Acks::QuorumFsync, conditions, MaySync::Yes)
+        let conditions = Conditions { leader_epoch: Some(leader_epoch), ..Conditions::default() };
+        self.append_with(batch, header, v1::Acks::QuorumFsync, conditions, MaySync::Yes)
     }
 
     /// Proposes a state machine command and returns its result once it is applied locally.
@@ -174,14 +174,14 @@ impl PartitionHandle {
     ) -> oneshot::Receiver<Result<CoreResponse, BrokerError>> {
         let (sender, response) = oneshot::channel();
         let input = Input::Propose { group: self.shared.group, body, response: sender };
-        self.inbox.push_and_work(input, may_sync);
+        self.inbox.push_and_run(input, may_sync);
         response
     }
 
-    fn check_leads(&self) -> Result<(), BrokerError> {
+    fn check_is_leader(&self) -> Result<(), BrokerError> {
         self.check_in_service()?;
-        let visible = *self.shared.visible.borrow();
-        if visible.is_leader { Ok(()) } else { Err(self.not_leader(&visible)) }
+        let view = *self.shared.view.borrow();
+        if view.is_leader { Ok(()) } else { Err(self.not_leader(&view)) }
     }
 
     fn check_in_service(&self) -> Result<(), BrokerError> {
@@ -197,15 +197,15 @@ impl PartitionHandle {
     }
 
     /// Reports that the log is corrupt. The replica goes out of service until it is repaired.
-    pub(crate) fn damaged(&self, why: String) {
+    pub(crate) fn report_corruption(&self, why: String) {
         self.inbox.push(Input::Damaged { group: self.shared.group, why });
     }
 
     /// Converts a read error for the client, and quarantines the replica if the log is corrupt.
-    fn unreadable(&self, error: StorageError) -> BrokerError {
+    fn read_error(&self, error: StorageError) -> BrokerError {
         if error.is_corrupt() {
             let why = format!("the log cannot be read: {error}");
-            self.damaged(why.clone());
+            self.report_corruption(why.clone());
             return BrokerError::Quarantined { why };
         }
         BrokerError::Internal(error.to_string())
@@ -227,7 +227,7 @@ impl PartitionHandle {
         self.check_in_service()?;
         // Read the commit index first, so that it cannot refer to entries that replaced the ones
         // read.
-        let committed = self.shared.visible.borrow().committed_index;
+        let committed = self.shared.view.borrow().committed_index;
         let reader = &self.shared.reader.log;
         let last_index = reader.last_index();
         let missing = |why: String| BrokerError::NotReady { why };
@@ -236,7 +236,7 @@ impl PartitionHandle {
         }
         let entries = match reader.entries(first_index, end_index.min(last_index + 1), bytes_max) {
             Err(error @ StorageError::Compacted { .. }) => return Err(missing(error.to_string())),
-            other => other.map_err(|error| self.unreadable(error))?,
+            other => other.map_err(|error| self.read_error(error))?,
         };
         let origin = Origin {
             last_term: reader.term(end_index - 1),
@@ -254,8 +254,8 @@ impl PartitionHandle {
         }
     }
 
-    fn not_leader(&self, visible: &ReplicaView) -> BrokerError {
-        let leader = self.members().nodes.get(&visible.leader).copied();
+    fn not_leader(&self, view: &ReplicaView) -> BrokerError {
+        let leader = self.members().nodes.get(&view.leader).copied();
         BrokerError::NotLeader { leader: leader.filter(|node| *node != self.shared.node) }
     }
 
@@ -279,19 +279,19 @@ impl PartitionHandle {
         self.shared.followers.lock().clone()
     }
 
-    /// On the leader: returns the next step towards a membership with the voters `target` and the
-    /// learners `following`. Both map replica IDs to nodes.
+    /// On the leader: returns the next step towards a membership with the voters `target` and
+    /// `target_learners`. Both map replica IDs to nodes.
     pub fn step_towards(
         &self,
         target: &BTreeMap<u64, u64>,
-        following: &BTreeMap<u64, u64>,
+        target_learners: &BTreeMap<u64, u64>,
     ) -> Step {
-        self.members().step_towards(target, following, self.shared.replica, &self.followers())
+        self.members().step_towards(target, target_learners, self.shared.replica, &self.followers())
     }
 
     /// Changes the membership, and returns once the change is applied locally.
     pub async fn change_members(&self, change: MembersChange) -> Result<(), BrokerError> {
-        self.check_leads()?;
+        self.check_is_leader()?;
         match self.propose(ProposalBody::Members(change), MaySync::Yes).await {
             Ok(Ok(CoreResponse::MembersChanged)) => Ok(()),
             other => Err(unexpected(other)),
@@ -301,18 +301,18 @@ impl PartitionHandle {
     /// Confirms leadership with a ReadIndex round and returns the replica's state. Its high
     /// watermark covers every batch acknowledged as durable on a quorum before the call. Fails with
     /// `NotLeader` if the replica was deposed.
-    async fn prove_leadership(&self) -> Result<ReplicaView, BrokerError> {
-        self.check_leads()?;
+    async fn read_index(&self) -> Result<ReplicaView, BrokerError> {
+        self.check_is_leader()?;
         let (sender, response) = oneshot::channel();
-        let input = Input::Prove { group: self.shared.group, response: sender };
-        self.inbox.push_and_work(input, MaySync::No);
-        match tokio::time::timeout(PROOF_MAX, response).await {
-            Ok(Ok(Ok(CoreResponse::LeadershipConfirmed(visible)))) => Ok(visible),
+        let input = Input::ReadIndex { group: self.shared.group, response: sender };
+        self.inbox.push_and_run(input, MaySync::No);
+        match tokio::time::timeout(READ_INDEX_TIMEOUT, response).await {
+            Ok(Ok(Ok(CoreResponse::LeadershipConfirmed(view)))) => Ok(view),
             Ok(Err(_)) => Err(BrokerError::NotLeader { leader: None }),
             Ok(other) => Err(unexpected(other)),
             Err(_) => Err(BrokerError::NotReady {
                 why: format!(
-                    "this node may no longer be the partition's leader: a majority of replicas did not confirm its leadership within {PROOF_MAX:?}"
+                    "this node may no longer be the partition's leader: a majority of replicas did not confirm its leadership within {READ_INDEX_TIMEOUT:?}"
                 ),
             }),
         }
@@ -321,49 +321,55 @@ impl PartitionHandle {
     /// Returns the end of the partition, which covers every batch acknowledged as durable on a
     /// quorum before the call.
     pub async fn end_offset(&self) -> Result<u64, BrokerError> {
-        Ok(self.prove_leadership().await?.high_watermark)
+        Ok(self.read_index().await?.high_watermark)
     }
 
     /// Whether this replica is the leader.
     pub fn is_leader(&self) -> bool {
-        self.shared.visible.borrow().is_leader
+        self.shared.view.borrow().is_leader
     }
 
     /// On the leader: returns whether a membership change is pending.
     pub(crate) fn is_changing_members(&self) -> bool {
-        self.shared.visible.borrow().is_changing_members
+        self.shared.view.borrow().is_changing_members
     }
 
     /// Returns whether this replica is the leader and has committed an entry in its own term, and
     /// with it all earlier entries.
+    pub fn is_established_leader(&self) -> bool {
+        self.shared.view.borrow().is_established_leader
+    }
+
+    /// The former name of [`Self::is_established_leader`].
+    #[deprecated(note = "renamed to `is_established_leader`")]
     pub fn is_settled(&self) -> bool {
-        self.shared.visible.borrow().is_settled
+        self.is_established_leader()
     }
 
     /// First offset that is not readable yet.
     pub fn high_watermark(&self) -> u64 {
-        self.shared.visible.borrow().high_watermark
+        self.shared.view.borrow().high_watermark
     }
 
     /// First retained offset.
     pub fn log_start_offset(&self) -> u64 {
-        self.shared.visible.borrow().log_start_offset
+        self.shared.view.borrow().log_start_offset
     }
 
     /// Returns this replica's current leader epoch.
     pub fn leader_epoch(&self) -> u64 {
-        self.shared.visible.borrow().term
+        self.shared.view.borrow().term
     }
 
     /// The next offset to be assigned.
     pub(crate) fn log_end_offset(&self) -> u64 {
-        self.shared.visible.borrow().log_end_offset
+        self.shared.view.borrow().log_end_offset
     }
 
     /// Returns the latest epoch that is at most `leader_epoch`, and its end offset. May read from
     /// disk.
     pub(crate) fn epoch_end(&self, leader_epoch: u64) -> Result<EpochEnd, BrokerError> {
-        self.shared.reader.epoch_end(leader_epoch).map_err(|error| self.unreadable(error))
+        self.shared.reader.epoch_end(leader_epoch).map_err(|error| self.read_error(error))
     }
 
     /// The epoch of the record before `offset`.
@@ -381,25 +387,25 @@ impl PartitionHandle {
 
     /// Waits briefly for a new leader to commit in its own term, so that its high watermark is
     /// current. The wait is bounded because a leader without a majority never does.
-    pub(crate) async fn settled(&self) {
-        let mut visible = self.shared.visible.subscribe();
-        let settled = visible.wait_for(|now| now.is_settled || !now.is_leader);
-        let _ = tokio::time::timeout(SETTLED_MAX, settled).await;
+    pub(crate) async fn wait_until_established(&self) {
+        let mut view = self.shared.view.subscribe();
+        let established = view.wait_for(|now| now.is_established_leader || !now.is_leader);
+        let _ = tokio::time::timeout(FIRST_COMMIT_TIMEOUT, established).await;
     }
 
     /// Waits until this replica, leader or follower, knows that the record at `offset` is
     /// committed.
     async fn wait_committed(&self, offset: u64) -> Result<(), BrokerError> {
-        let mut visible = self.shared.visible.subscribe();
+        let mut view = self.shared.view.subscribe();
         loop {
-            let now = *visible.borrow_and_update();
-            if !now.serves || offset < now.log_start_offset {
+            let now = *view.borrow_and_update();
+            if !now.is_in_service || offset < now.log_start_offset {
                 return Err(self.not_leader(&now));
             }
             if offset < now.high_watermark {
                 return Ok(());
             }
-            if visible.changed().await.is_err() {
+            if view.changed().await.is_err() {
                 return Err(BrokerError::NotLeader { leader: None });
             }
         }
@@ -409,20 +415,20 @@ impl PartitionHandle {
     /// and with `OffsetOutOfRange` if the offset is below the log start or beyond the log end of a
     /// confirmed leader.
     async fn wait_readable_on_leader(&self, offset: u64) -> Result<(), BrokerError> {
-        let mut visible = self.shared.visible.subscribe();
+        let mut view = self.shared.view.subscribe();
         loop {
-            let now = *visible.borrow_and_update();
+            let now = *view.borrow_and_update();
             if !now.is_leader {
                 return Err(self.not_leader(&now));
             }
             if offset < now.log_start_offset {
-                return Err(out_of_range(wire(offset), &now));
+                return Err(out_of_range(offset_to_wire(offset), &now));
             }
             if offset < now.high_watermark {
                 return Ok(());
             }
             self.check_within_end(offset, &now).await?;
-            if visible.changed().await.is_err() {
+            if view.changed().await.is_err() {
                 return Err(BrokerError::NotLeader { leader: None });
             }
         }
@@ -431,14 +437,14 @@ impl PartitionHandle {
     /// Fails with `OffsetOutOfRange` if `offset` is beyond the log end. Confirms leadership first,
     /// because a deposed leader may simply be behind.
     async fn check_within_end(&self, offset: u64, seen: &ReplicaView) -> Result<(), BrokerError> {
-        if !seen.is_settled || offset <= seen.log_end_offset {
+        if !seen.is_established_leader || offset <= seen.log_end_offset {
             return Ok(());
         }
-        let proved = self.prove_leadership().await?;
-        if offset <= proved.log_end_offset {
+        let confirmed = self.read_index().await?;
+        if offset <= confirmed.log_end_offset {
             return Ok(());
         }
-        Err(out_of_range(wire(offset), &proved))
+        Err(out_of_range(offset_to_wire(offset), &confirmed))
     }
 
     /// Reads whole batches below the high watermark, starting with the one that contains `from` (or
@@ -447,17 +453,17 @@ impl PartitionHandle {
     /// Returns about `bytes_max` bytes and at least one batch, or none if nothing is readable yet.
     /// Payloads are slices of the mapped file, with the base offset and leader epoch filled in.
     pub fn read(&self, from: u64, bytes_max: u64, source: Source) -> Result<Stored, BrokerError> {
-        let visible = *self.shared.visible.borrow();
+        let view = *self.shared.view.borrow();
         let may_read = match source {
-            Source::Leader => visible.is_leader,
-            Source::Replica => visible.serves,
+            Source::Leader => view.is_leader,
+            Source::Replica => view.is_in_service,
         };
         if !may_read {
-            return Err(self.not_leader(&visible));
+            return Err(self.not_leader(&view));
         }
-        self.read_below(from, bytes_max, &visible).map_err(|error| match source {
+        self.read_below(from, bytes_max, &view).map_err(|error| match source {
             Source::Leader => error,
-            Source::Replica => self.not_leader(&visible),
+            Source::Replica => self.not_leader(&view),
         })
     }
 
@@ -465,19 +471,19 @@ impl PartitionHandle {
         &self,
         from: u64,
         bytes_max: u64,
-        visible: &ReplicaView,
+        view: &ReplicaView,
     ) -> Result<Stored, BrokerError> {
-        if from >= visible.high_watermark {
+        if from >= view.high_watermark {
             return Ok(Stored { entries: Vec::new(), next_offset: from });
         }
-        let requested = wire(from);
-        if from < visible.log_start_offset {
-            return Err(out_of_range(requested, visible));
+        let requested = offset_to_wire(from);
+        if from < view.log_start_offset {
+            return Err(out_of_range(requested, view));
         }
-        match self.shared.reader.read_offsets(from, visible.high_watermark, bytes_max) {
+        match self.shared.reader.read_offsets(from, view.high_watermark, bytes_max) {
             Ok(stored) => Ok(stored),
-            Err(StorageError::Compacted { .. }) => Err(out_of_range(requested, visible)),
-            Err(error) => Err(self.unreadable(error)),
+            Err(StorageError::Compacted { .. }) => Err(out_of_range(requested, view)),
+            Err(error) => Err(self.read_error(error)),
         }
     }
 
@@ -498,15 +504,15 @@ impl PartitionHandle {
     /// can resolve it.
     pub fn resolve_here(&self, position: &v1::Position) -> Result<u64, BrokerError> {
         use v1::position::At;
-        let visible = *self.shared.visible.borrow();
+        let view = *self.shared.view.borrow();
         let offset = match position.at {
-            None | Some(At::Start(_)) => Some(visible.log_start_offset),
+            None | Some(At::Start(_)) => Some(view.log_start_offset),
             Some(At::Offset(requested)) => u64::try_from(requested).ok(),
             Some(At::End(_) | At::TimestampMs(_)) => None,
         };
         let readable =
-            offset.filter(|offset| visible.serves && *offset >= visible.log_start_offset);
-        readable.ok_or_else(|| self.not_leader(&visible))
+            offset.filter(|offset| view.is_in_service && *offset >= view.log_start_offset);
+        readable.ok_or_else(|| self.not_leader(&view))
     }
 
     /// Returns the topic's traffic counters, calling `find` on first use.
@@ -526,7 +532,7 @@ impl PartitionHandle {
 
     /// Returns whether this replica knows of a leader, which suggests that it is not cut off.
     pub fn knows_leader(&self) -> bool {
-        self.shared.visible.borrow().leader != 0
+        self.shared.view.borrow().leader != 0
     }
 
     /// Resolves a position to an offset on the leader. A timestamp after the last record resolves
@@ -534,24 +540,24 @@ impl PartitionHandle {
     /// to be confirmed.
     pub async fn resolve(&self, position: &v1::Position) -> Result<u64, BrokerError> {
         use v1::position::At;
-        let visible = *self.shared.visible.borrow();
-        if !visible.is_leader {
-            return Err(self.not_leader(&visible));
+        let view = *self.shared.view.borrow();
+        if !view.is_leader {
+            return Err(self.not_leader(&view));
         }
         match position.at {
-            None | Some(At::Start(_)) => Ok(visible.log_start_offset),
+            None | Some(At::Start(_)) => Ok(view.log_start_offset),
             Some(At::End(_)) => self.end_offset().await,
             Some(At::Offset(requested)) => {
                 let offset =
-                    u64::try_from(requested).map_err(|_| out_of_range(requested, &visible))?;
-                if offset < visible.log_start_offset {
-                    return Err(out_of_range(requested, &visible));
+                    u64::try_from(requested).map_err(|_| out_of_range(requested, &view))?;
+                if offset < view.log_start_offset {
+                    return Err(out_of_range(requested, &view));
                 }
-                self.check_within_end(offset, &visible).await?;
+                self.check_within_end(offset, &view).await?;
                 Ok(offset)
             }
             Some(At::TimestampMs(timestamp_ms)) => {
-                self.resolve_time(timestamp_ms, &self.prove_leadership().await?).await
+                self.resolve_time(timestamp_ms, &self.read_index().await?).await
             }
         }
     }
@@ -562,19 +568,19 @@ impl PartitionHandle {
         &self,
         timestamp_ms: i64,
     ) -> Result<Option<(u64, i64)>, BrokerError> {
-        self.find_time(timestamp_ms, &self.prove_leadership().await?).await
+        self.find_time(timestamp_ms, &self.read_index().await?).await
     }
 
     /// Returns the offset and timestamp of the record with the largest timestamp.
     pub(crate) async fn newest_record(&self) -> Result<Option<(u64, i64)>, BrokerError> {
-        let visible = self.prove_leadership().await?;
+        let view = self.read_index().await?;
         // Binary search: some record has a timestamp of at least `low`, and none exceeds `high`.
         // The index makes each of the roughly 60 lookups fast.
-        let Some(mut found) = self.find_time(i64::MIN, &visible).await? else { return Ok(None) };
+        let Some(mut found) = self.find_time(i64::MIN, &view).await? else { return Ok(None) };
         let (mut low, mut high) = (found.1.max(0), i64::MAX);
         while low < high {
             let middle = low + (high - low) / 2 + 1;
-            match self.find_time(middle, &visible).await? {
+            match self.find_time(middle, &view).await? {
                 Some(later) => (found, low) = (later, later.1.max(middle)),
                 None => high = middle - 1,
             }
@@ -585,23 +591,23 @@ impl PartitionHandle {
     async fn resolve_time(
         &self,
         timestamp_ms: i64,
-        visible: &ReplicaView,
+        view: &ReplicaView,
     ) -> Result<u64, BrokerError> {
-        let found = self.find_time(timestamp_ms, visible).await?;
-        Ok(found.map_or(visible.high_watermark, |(offset, _)| offset))
+        let found = self.find_time(timestamp_ms, view).await?;
+        Ok(found.map_or(view.high_watermark, |(offset, _)| offset))
     }
 
     async fn find_time(
         &self,
         timestamp_ms: i64,
-        visible: &ReplicaView,
+        view: &ReplicaView,
     ) -> Result<Option<(u64, i64)>, BrokerError> {
         // Records below the log start offset may still be on disk, but must not be returned.
-        let (start, end) = (visible.log_start_offset, visible.high_watermark);
+        let (start, end) = (view.log_start_offset, view.high_watermark);
         let mut from = start;
         loop {
             let found = self.shared.reader.entry_at_time(timestamp_ms, from, end);
-            let Some(entry) = found.map_err(|error| self.unreadable(error))? else {
+            let Some(entry) = found.map_err(|error| self.read_error(error))? else {
                 return Ok(None);
             };
             from = entry.end_offset();
@@ -615,13 +621,13 @@ impl PartitionHandle {
     /// Advances the log start offset on all replicas. Returns the new offset once it is applied
     /// locally.
     pub async fn trim(&self, to_offset: u64) -> Result<u64, BrokerError> {
-        self.check_leads()?;
-        let mut visible = *self.shared.visible.borrow();
-        if to_offset > visible.high_watermark {
-            visible = self.prove_leadership().await?;
+        self.check_is_leader()?;
+        let mut view = *self.shared.view.borrow();
+        if to_offset > view.high_watermark {
+            view = self.read_index().await?;
         }
-        if to_offset > visible.high_watermark {
-            return Err(out_of_range(wire(to_offset), &visible));
+        if to_offset > view.high_watermark {
+            return Err(out_of_range(offset_to_wire(to_offset), &view));
         }
         match self.propose(ProposalBody::AdvanceLogStart(to_offset), MaySync::Yes).await {
             Ok(Ok(CoreResponse::LogStart(start))) => Ok(start),
@@ -631,27 +637,33 @@ impl PartitionHandle {
 
     /// Commits a no-op entry. Success shows that this replica is the leader and has applied all
     /// earlier commits.
-    pub(crate) async fn confirm_leadership(&self) -> Result<(), BrokerError> {
+    pub(crate) async fn commit_barrier(&self) -> Result<(), BrokerError> {
         self.trim(self.log_start_offset()).await.map(drop)
     }
 
     /// Confirms leadership and returns the replica's status. Its high watermark covers every batch
     /// acknowledged as durable on a quorum before the call.
-    pub async fn proved_status(&self) -> Result<PartitionStatus, BrokerError> {
-        self.prove_leadership().await?;
+    pub async fn confirmed_status(&self) -> Result<PartitionStatus, BrokerError> {
+        self.read_index().await?;
         Ok(self.status())
+    }
+
+    /// The former name of [`Self::confirmed_status`].
+    #[deprecated(note = "renamed to `confirmed_status`")]
+    pub async fn proved_status(&self) -> Result<PartitionStatus, BrokerError> {
+        self.confirmed_status().await
     }
 
     /// Returns the replica's current status, without confirming leadership.
     pub fn status(&self) -> PartitionStatus {
-        let visible = *self.shared.visible.borrow();
+        let view = *self.shared.view.borrow();
         let members = self.members();
         let node_of = |replica: &u64| members.nodes.get(replica).copied();
         let mut in_sync = Vec::new();
         // If a node has two replicas, the newer one is about to replace the other, so report that
         // one.
         let mut lag_entries = BTreeMap::new();
-        if visible.is_leader {
+        if view.is_leader {
             in_sync.push(self.shared.node);
             for follower in self.shared.followers.lock().iter() {
                 let Some(node) = node_of(&follower.replica) else { continue };
@@ -664,14 +676,14 @@ impl PartitionHandle {
             in_sync.dedup();
         }
         PartitionStatus {
-            is_leader: visible.is_leader,
-            leader_node: node_of(&visible.leader).unwrap_or(0),
-            leader_epoch: visible.term,
+            is_leader: view.is_leader,
+            leader_node: node_of(&view.leader).unwrap_or(0),
+            leader_epoch: view.term,
             in_sync,
             lag_entries: lag_entries.into_iter().collect(),
-            log_start_offset: visible.log_start_offset,
-            high_watermark: visible.high_watermark,
-            log_end_offset: visible.log_end_offset,
+            log_start_offset: view.log_start_offset,
+            high_watermark: view.high_watermark,
+            log_end_offset: view.log_end_offset,
             size_bytes: self.shared.reader.size_bytes(),
             quarantined: self.quarantined(),
         }
@@ -680,13 +692,13 @@ impl PartitionHandle {
     /// Starts a leadership transfer to the replica on `to_node`, or to the most caught-up one if
     /// that is 0. Returns the target node.
     pub async fn transfer_leadership(&self, to_node: u64) -> Result<u64, BrokerError> {
-        self.check_leads()?;
+        self.check_is_leader()?;
         let to = match to_node {
             0 => None,
             node => {
                 let members = self.members();
-                let is_there = |id: &&u64| members.nodes.get(*id) == Some(&node);
-                let Some(replica) = members.voters.iter().find(is_there) else {
+                let is_on_node = |id: &&u64| members.nodes.get(*id) == Some(&node);
+                let Some(replica) = members.voters.iter().find(is_on_node) else {
                     return Err(BrokerError::InvalidArgument {
                         field: "to_node_id".into(),
                         why: format!("node {node} holds no replica of this partition"),
@@ -730,14 +742,14 @@ fn unexpected(
 
 /// Converts an offset to its wire type, saturating. Real offsets are below `i64::MAX`, but
 /// requested ones may not be.
-fn wire(offset: u64) -> i64 {
+fn offset_to_wire(offset: u64) -> i64 {
     i64::try_from(offset).unwrap_or(i64::MAX)
 }
 
-fn out_of_range(offset: i64, visible: &ReplicaView) -> BrokerError {
+fn out_of_range(offset: i64, view: &ReplicaView) -> BrokerError {
     BrokerError::OffsetOutOfRange {
         offset,
-        log_start_offset: visible.log_start_offset,
-        high_watermark: visible.high_watermark,
+        log_start_offset: view.log_start_offset,
+        high_watermark: view.high_watermark,
     }
 }

@@ -8,7 +8,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::input::{INLINE_BYTES_MAX, Input, MaySync, Queue};
 use super::worker::{IterationResult, Worker};
-use crate::locks::{Ordered, Rank};
+use crate::locks::{Rank, RankedLock};
 
 /// Maximum payload bytes of queued Raft messages. Further messages are dropped, and raft resends
 /// them.
@@ -17,7 +17,7 @@ const MESSAGE_BYTES_MAX: usize = 128 << 20;
 const INLINE_INPUTS_MAX: usize = 64;
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct QueueState {
     inputs: Vec<Input>,
     /// Payload bytes of all queued inputs.
     bytes: usize,
@@ -35,25 +35,25 @@ struct Waiting {
 /// a small input to an idle worker runs the worker inline. Every iteration drains the whole queue,
 /// which preserves the order of inputs on any thread.
 pub(crate) struct Inbox {
-    waiting: Ordered<Mutex<Waiting>>,
+    queue: RankedLock<Mutex<QueueState>>,
     arrived: Condvar,
     /// Locked by the thread that runs the worker. `None` before the start and after shutdown.
-    worker: Ordered<Mutex<Option<Worker>>>,
+    worker: RankedLock<Mutex<Option<Worker>>>,
 }
 
 impl Default for Inbox {
     fn default() -> Self {
         Self {
-            waiting: Ordered::new(Rank::Leaf, Mutex::default()),
+            queue: RankedLock::new(Rank::Leaf, Mutex::default()),
             arrived: Condvar::new(),
-            worker: Ordered::new(Rank::Worker, Mutex::default()),
+            worker: RankedLock::new(Rank::Worker, Mutex::default()),
         }
     }
 }
 
 impl std::fmt::Debug for Inbox {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Inbox").field("waiting", &self.waiting).finish_non_exhaustive()
+        f.debug_struct("Inbox").field("queue", &self.queue).finish_non_exhaustive()
     }
 }
 
@@ -67,50 +67,50 @@ impl Inbox {
     /// Returns the number dropped.
     pub(crate) fn push_messages(&self, inputs: impl IntoIterator<Item = Input>) -> usize {
         let mut dropped = 0;
-        let mut waiting = self.waiting.lock();
-        if waiting.closed {
+        let mut queue = self.queue.lock();
+        if queue.closed {
             return 0;
         }
-        let was_empty = waiting.inputs.is_empty();
+        let was_empty = queue.inputs.is_empty();
         for input in inputs {
             if matches!(input, Input::Step { .. })
-                && waiting.message_bytes + input.bytes() > MESSAGE_BYTES_MAX
+                && queue.message_bytes + input.bytes() > MESSAGE_BYTES_MAX
             {
                 dropped += 1;
                 continue;
             }
-            waiting.add(input);
+            queue.add(input);
         }
-        let added = waiting.added(was_empty);
-        drop(waiting);
-        self.work_or_wake(added, MaySync::Yes);
+        let added = queue.push_result(was_empty);
+        drop(queue);
+        self.run_or_wake(added, MaySync::Yes);
         dropped
     }
 
-    fn add(&self, input: Input) -> Added {
-        let mut waiting = self.waiting.lock();
-        if waiting.closed {
-            return Added::default();
+    fn add(&self, input: Input) -> PushResult {
+        let mut queue = self.queue.lock();
+        if queue.closed {
+            return PushResult::default();
         }
-        let was_empty = waiting.inputs.is_empty();
-        waiting.add(input);
-        waiting.added(was_empty)
+        let was_empty = queue.inputs.is_empty();
+        queue.add(input);
+        queue.push_result(was_empty)
     }
 
     /// Runs the worker inline or wakes its thread. Does nothing if the queue was not empty, because
     /// an earlier caller has then already triggered an iteration that will drain it.
-    fn work_or_wake(&self, added: Added, may_sync: MaySync) {
+    fn run_or_wake(&self, added: PushResult, may_sync: MaySync) {
         if !added.is_first {
             return;
         }
         match self.worker.try_lock() {
             Some(mut worker) if added.is_small => {
-                let left = self.run_once(&mut worker, may_sync, false);
+                let result = self.run_once(&mut worker, may_sync, false);
                 drop(worker);
-                if let IterationResult::ToSync(here, points) = left
-                    && here.sync(&points)
+                if let IterationResult::SyncInline(permit, points) = result
+                    && permit.sync(&points)
                 {
-                    self.push_and_work(Input::Synced(points), MaySync::No);
+                    self.push_and_run(Input::Synced(points), MaySync::No);
                 }
             }
             _ => {
@@ -136,37 +136,37 @@ impl Inbox {
         &self,
         slot: &mut Option<Worker>,
         may_sync: MaySync,
-        ticks: bool,
+        on_own_thread: bool,
     ) -> IterationResult {
         let Some(worker) = slot else { return IterationResult::Nothing };
         // The worker's state cannot be trusted after a panic, and the node cannot run without it.
-        let outcome = catch_unwind(AssertUnwindSafe(|| worker.run_once(may_sync, ticks)));
-        let left = outcome.unwrap_or_else(|_| {
+        let outcome = catch_unwind(AssertUnwindSafe(|| worker.run_once(may_sync, on_own_thread)));
+        let result = outcome.unwrap_or_else(|_| {
             (worker.fatal)("the replica worker panicked; please report this bug".to_owned());
-            IterationResult::Ended
+            IterationResult::Stopped
         });
-        if matches!(left, IterationResult::Ended) {
+        if matches!(result, IterationResult::Stopped) {
             *slot = None;
             self.close();
         }
-        left
+        result
     }
 
     /// Drops all queued and future inputs.
     fn close(&self) {
-        let mut waiting = self.waiting.lock();
-        waiting.closed = true;
-        waiting.inputs.clear();
+        let mut queue = self.queue.lock();
+        queue.closed = true;
+        queue.inputs.clear();
         self.arrived.notify_one();
     }
 
     /// Waits until there is something to do, or for `timeout`.
     fn wait(&self, timeout: Duration) {
-        let mut waiting = self.waiting.lock();
-        if waiting.inputs.is_empty() && !waiting.closed && !waiting.woken {
-            waiting.wait_for(&self.arrived, timeout);
+        let mut queue = self.queue.lock();
+        if queue.inputs.is_empty() && !queue.closed && !queue.woken {
+            queue.wait_for(&self.arrived, timeout);
         }
-        waiting.woken = false;
+        queue.woken = false;
     }
 }
 
@@ -177,38 +177,38 @@ impl Queue for Inbox {
         }
     }
 
-    fn push_and_work(&self, input: Input, may_sync: MaySync) {
+    fn push_and_run(&self, input: Input, may_sync: MaySync) {
         let added = self.add(input);
-        self.work_or_wake(added, may_sync);
+        self.run_or_wake(added, may_sync);
     }
 
     fn take(&self, into: &mut Vec<Input>) {
-        let mut waiting = self.waiting.lock();
-        (waiting.bytes, waiting.message_bytes) = (0, 0);
-        std::mem::swap(&mut waiting.inputs, into);
+        let mut queue = self.queue.lock();
+        (queue.bytes, queue.message_bytes) = (0, 0);
+        std::mem::swap(&mut queue.inputs, into);
     }
 
     fn wake(&self) {
-        self.waiting.lock().woken = true;
+        self.queue.lock().woken = true;
         self.arrived.notify_one();
     }
 
     #[cfg(test)]
     fn is_empty(&self) -> bool {
-        self.waiting.lock().inputs.is_empty()
+        self.queue.lock().inputs.is_empty()
     }
 }
 
 /// The state of the queue when an input was added.
 #[derive(Clone, Copy, Debug, Default)]
-struct Added {
+struct PushResult {
     /// The queue was empty.
     is_first: bool,
     /// Processing the queue takes less time than waking a thread.
     is_small: bool,
 }
 
-impl Waiting {
+impl QueueState {
     fn add(&mut self, input: Input) {
         let bytes = input.bytes();
         self.bytes += bytes;
@@ -218,8 +218,8 @@ impl Waiting {
         self.inputs.push(input);
     }
 
-    fn added(&self, was_empty: bool) -> Added {
-        Added {
+    fn push_result(&self, was_empty: bool) -> PushResult {
+        PushResult {
             is_first: was_empty && !self.inputs.is_empty(),
             is_small: self.bytes <= INLINE_BYTES_MAX && self.inputs.len() <= INLINE_INPUTS_MAX,
         }

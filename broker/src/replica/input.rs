@@ -9,8 +9,8 @@ use raft::eraftpb::Message;
 use tokio::sync::oneshot;
 
 use super::core::{CoreResponse, DurableDiscard, ProposalBody};
-use super::driven::Replica;
 use super::options::PartitionSettings;
+use super::worker_replica::Replica;
 use crate::error::BrokerError;
 
 /// Maximum payload bytes that the submitting thread processes inline.
@@ -21,7 +21,7 @@ pub(crate) trait Queue: Debug + Send + Sync {
     /// Adds an input. Proposals are bounded by their callers' in-flight limits.
     fn push(&self, input: Input);
     /// Adds an input, and processes the queue on this thread if it is small and the worker is idle.
-    fn push_and_work(&self, input: Input, may_sync: MaySync);
+    fn push_and_run(&self, input: Input, may_sync: MaySync);
     /// Drains the queue.
     fn take(&self, into: &mut Vec<Input>);
     /// Wakes the worker's thread so that it recomputes its deadline.
@@ -33,7 +33,7 @@ pub(crate) trait Queue: Debug + Send + Sync {
 
 /// A group's sync point, and the number of the last `Ready` that it covers.
 #[derive(Debug)]
-pub(crate) struct Synced {
+pub(crate) struct GroupSyncPoint {
     pub(crate) group: u64,
     pub(crate) number: u64,
     pub(crate) point: SyncPoint,
@@ -65,9 +65,9 @@ pub(crate) enum Input {
         response: oneshot::Sender<Result<CoreResponse, BrokerError>>,
     },
     /// Confirm leadership, and respond with the replica's state.
-    Prove { group: u64, response: oneshot::Sender<Result<CoreResponse, BrokerError>> },
+    ReadIndex { group: u64, response: oneshot::Sender<Result<CoreResponse, BrokerError>> },
     /// The syncer has made these sync points durable.
-    Synced(Vec<Synced>),
+    Synced(Vec<GroupSyncPoint>),
     /// The result of storing a discard request.
     Discard { group: u64, stored: Result<Box<DurableDiscard>, StorageError> },
     /// Drive this replica from now on.

@@ -36,7 +36,7 @@ struct Member {
 pub struct MeasuredGroup {
     members: BTreeMap<u64, Member>,
     proposals: u64,
-    answered: u64,
+    responses: u64,
     reader: PartitionReader,
 }
 
@@ -50,12 +50,12 @@ impl MeasuredGroup {
         }
         let leader = members.get(&LEADER).ok_or("a group has at least one replica")?;
         let reader = leader.core.partition_reader();
-        let mut group = Self { members, proposals: 0, answered: 0, reader };
+        let mut group = Self { members, proposals: 0, responses: 0, reader };
         for replica in 1..=replicas {
             group.call(replica, Core::start)?;
         }
         for _ in 0..TICKS_MAX {
-            if group.leader()?.visible().is_settled {
+            if group.leader()?.view().is_established_leader {
                 return Ok(group);
             }
             let all_nodes: BTreeSet<u64> = (1..=replicas).collect();
@@ -77,7 +77,7 @@ impl MeasuredGroup {
         };
         let proposal = Proposal { token: self.proposals, body };
         self.call(LEADER, |core, effects| core.propose(vec![proposal], 1, effects))?;
-        if self.answered == self.proposals {
+        if self.responses == self.proposals {
             return Ok(());
         }
         Err(format!("proposal {} got no response", self.proposals).into())
@@ -86,7 +86,7 @@ impl MeasuredGroup {
     /// Reads committed batches starting at `from`, like a fetch. Returns the payload size and the
     /// next offset.
     pub fn read(&self, from: u64, bytes_max: u64) -> Outcome<(usize, u64)> {
-        let end = self.leader()?.visible().high_watermark;
+        let end = self.leader()?.view().high_watermark;
         let stored = self.reader.read_offsets(from, end, bytes_max)?;
         Ok((stored.entries.iter().map(|entry| entry.payload.len()).sum(), stored.next_offset))
     }
@@ -99,7 +99,7 @@ impl MeasuredGroup {
     fn call(&mut self, replica: u64, call: impl FnOnce(&mut Core, &mut Effects)) -> Outcome<()> {
         let mut effects = Effects::default();
         call(&mut self.members.get_mut(&replica).ok_or("no such replica")?.core, &mut effects);
-        let mut messages = VecDeque::from(self.carry_out(replica, effects)?);
+        let mut messages = VecDeque::from(self.execute_effects(replica, effects)?);
         while let Some(message) = messages.pop_front() {
             let to = message.to;
             let message = convert::from_wire(convert::to_wire(message))?;
@@ -107,13 +107,13 @@ impl MeasuredGroup {
             let member = self.members.get_mut(&to).ok_or("message to an unknown replica")?;
             member.core.check_sender_node(message.from, message.from)?;
             member.core.step(message, false, &mut effects)?;
-            messages.extend(self.carry_out(to, effects)?);
+            messages.extend(self.execute_effects(to, effects)?);
         }
         Ok(())
     }
 
     /// Persists state, counts responses, and returns the messages to send.
-    fn carry_out(&mut self, replica: u64, mut effects: Effects) -> Outcome<Vec<Message>> {
+    fn execute_effects(&mut self, replica: u64, mut effects: Effects) -> Outcome<Vec<Message>> {
         let Member { core, journal } = self.members.get_mut(&replica).ok_or("no such replica")?;
         while let Some(persist) = effects.persist.take() {
             if let Some(hard_state) = persist.hard_state {
@@ -123,12 +123,12 @@ impl MeasuredGroup {
             persist.point.sync()?;
             core.persisted(persist.number, &persist.point, &mut effects);
         }
-        if let Some(quarantine) = core.broken() {
+        if let Some(quarantine) = core.quarantined() {
             return Err(quarantine.why.clone().into());
         }
-        for (_, answer) in effects.responses {
-            answer?;
-            self.answered += 1;
+        for (_, response) in effects.responses {
+            response?;
+            self.responses += 1;
         }
         Ok(effects.messages.into_iter().map(|outbound| outbound.message).collect())
     }
@@ -143,25 +143,25 @@ fn create(dir: &Path, replica: u64, voters: BTreeMap<u64, u64>) -> Outcome<Membe
         dir: dir.join("groups").join(GROUP.to_string()),
         log: LogOptions::default(),
         reserve: Arc::new(reserve),
-        settled: None,
+        synced_tree: None,
         heartbeat_ticks: 2,
         election_ticks: 10,
-        quiet_ticks: 0,
+        sleep_after_ticks: 0,
         seed: replica,
         machine: None,
         logger: slog::Logger::root(slog::Discard, slog::o!()),
     };
-    let birth = NewCore {
+    let new = NewCore {
         group: GROUP,
         replica,
         topic_id: "topic".into(),
         partition: 0,
         voters,
         learners: BTreeMap::new(),
-        image: Bytes::new(),
+        snapshot: Bytes::new(),
         preferred: replica == LEADER,
     };
-    let core = Core::create(config, birth)?;
+    let core = Core::create(config, new)?;
     let (journal, _) = HardStateJournal::open(disk, dir)?;
     Ok(Member { core, journal })
 }

@@ -42,7 +42,7 @@ pub struct Follower {
 
 impl Follower {
     /// Returns whether the follower is caught up and active, so that a quorum can rely on it.
-    fn is_fit(&self) -> bool {
+    fn is_healthy(&self) -> bool {
         self.caught_up && self.is_active
     }
 }
@@ -81,59 +81,61 @@ impl Members {
         })
     }
 
-    /// Returns the next step towards the voters `target` and the learners `following`, which both
-    /// map replica IDs to nodes. `followers` is the view that `leader` has of the other replicas.
+    /// Returns the next step towards the voters `target` and `target_learners`, which
+    /// both map replica IDs to nodes. `followers` is the view that `leader` has of the other
+    /// replicas.
     ///
     /// No step leaves the group without a majority of live, caught-up voters. It waits instead, so
     /// that the target can still be changed.
     pub fn step_towards(
         &self,
         target: &BTreeMap<u64, u64>,
-        following: &BTreeMap<u64, u64>,
+        target_learners: &BTreeMap<u64, u64>,
         leader: u64,
         followers: &[Follower],
     ) -> Step {
-        let is_fit = |id: &u64| {
-            *id == leader || followers.iter().any(|other| other.replica == *id && other.is_fit())
+        let is_healthy = |id: &u64| {
+            *id == leader
+                || followers.iter().any(|other| other.replica == *id && other.is_healthy())
         };
         if !self.outgoing.is_empty() {
-            return self.leave_joint(leader, is_fit);
+            return self.leave_joint(leader, is_healthy);
         }
-        if let Some(step) = self.learners_step(target, following) {
+        if let Some(step) = self.learners_step(target, target_learners) {
             return step;
         }
-        let wanted = match self.next_voters(target, is_fit) {
+        let wanted = match self.next_voters(target, is_healthy) {
             Ok(voters) => voters,
             Err(behind) => return Step::Wait(behind),
         };
         let joining = wanted.iter().filter(|id| !self.voters.contains(id));
         let leaving = self.voters.iter().filter(|id| !wanted.contains(id));
         let changes: Vec<MemberChange> = joining
-            .map(|id| single(ConfChangeType::AddNode, *id))
-            .chain(leaving.map(|id| match following.contains_key(id) {
-                true => single(ConfChangeType::AddLearnerNode, *id),
-                false => single(ConfChangeType::RemoveNode, *id),
+            .map(|id| member_change(ConfChangeType::AddNode, *id))
+            .chain(leaving.map(|id| match target_learners.contains_key(id) {
+                true => member_change(ConfChangeType::AddLearnerNode, *id),
+                false => member_change(ConfChangeType::RemoveNode, *id),
             }))
             .collect();
         if changes.is_empty() {
             return Step::Done;
         }
         let after = Self { voters: wanted, ..Self::default() };
-        if !after.has_complete_majority(|id| is_fit(&id)) {
-            return Step::Wait(after.voters.into_iter().filter(|id| !is_fit(id)).collect());
+        if !after.has_complete_majority(|id| is_healthy(&id)) {
+            return Step::Wait(after.voters.into_iter().filter(|id| !is_healthy(id)).collect());
         }
         let transition = ConfChangeTransition::Explicit as i32;
         Step::Change(MembersChange { transition, changes, nodes: BTreeMap::new() })
     }
 
     /// Returns the next step for leaving a joint configuration.
-    fn leave_joint(&self, leader: u64, is_fit: impl Fn(&u64) -> bool) -> Step {
+    fn leave_joint(&self, leader: u64, is_healthy: impl Fn(&u64) -> bool) -> Step {
         if self.voters.contains(&leader) {
             return Step::Change(MembersChange::default());
         }
         // A leader that is only in the outgoing half must transfer leadership first, or it would
         // lead a group that it has left.
-        match self.voters.iter().find(|id| is_fit(id)) {
+        match self.voters.iter().find(|id| is_healthy(id)) {
             Some(successor) => Step::Transfer(*successor),
             None => Step::Wait(self.voters.iter().copied().collect()),
         }
@@ -143,15 +145,15 @@ impl Members {
     fn learners_step(
         &self,
         target: &BTreeMap<u64, u64>,
-        following: &BTreeMap<u64, u64>,
+        target_learners: &BTreeMap<u64, u64>,
     ) -> Option<Step> {
-        let is_wanted = |id: &u64| target.contains_key(id) || following.contains_key(id);
-        if let Some(stranger) = self.learners.iter().find(|id| !is_wanted(id)) {
-            return Some(Step::Change(one(ConfChangeType::RemoveNode, *stranger, None)));
+        let is_wanted = |id: &u64| target.contains_key(id) || target_learners.contains_key(id);
+        if let Some(unwanted) = self.learners.iter().find(|id| !is_wanted(id)) {
+            return Some(Step::Change(learner_change(ConfChangeType::RemoveNode, *unwanted, None)));
         }
         let known = |id: &u64| self.voters.contains(id) || self.learners.contains(id);
-        let (id, node) = target.iter().chain(following).find(|(id, _)| !known(id))?;
-        Some(Step::Change(one(ConfChangeType::AddLearnerNode, *id, Some(*node))))
+        let (id, node) = target.iter().chain(target_learners).find(|(id, _)| !known(id))?;
+        Some(Step::Change(learner_change(ConfChangeType::AddLearnerNode, *id, Some(*node))))
     }
 
     /// Returns the next set of voters, or the replicas to wait for as the error.
@@ -162,15 +164,15 @@ impl Members {
     fn next_voters(
         &self,
         target: &BTreeMap<u64, u64>,
-        is_fit: impl Fn(&u64) -> bool,
+        is_healthy: impl Fn(&u64) -> bool,
     ) -> Result<BTreeSet<u64>, Vec<u64>> {
         let new = target.keys().copied().filter(|id| !self.voters.contains(id));
-        let (ready, behind): (Vec<u64>, Vec<u64>) = new.partition(|id| is_fit(id));
+        let (ready, behind): (Vec<u64>, Vec<u64>) = new.partition(|id| is_healthy(id));
         if behind.is_empty() {
             return Ok(target.keys().copied().collect());
         }
         let leaving = self.voters.iter().filter(|id| !target.contains_key(id));
-        let dead: Vec<u64> = leaving.filter(|id| !is_fit(id)).copied().collect();
+        let dead: Vec<u64> = leaving.filter(|id| !is_healthy(id)).copied().collect();
         if ready.is_empty() || dead.is_empty() {
             return Err(behind);
         }
@@ -183,7 +185,7 @@ impl Members {
     }
 }
 
-fn single(change_type: ConfChangeType, replica_id: u64) -> MemberChange {
+fn member_change(change_type: ConfChangeType, replica_id: u64) -> MemberChange {
     MemberChange { change_type: change_type as i32, replica_id }
 }
 
@@ -194,10 +196,10 @@ pub(super) fn removes(change: &MemberChange) -> bool {
 
 /// Builds a change that adds or removes one learner. The voters stay the same, so it needs no joint
 /// configuration.
-fn one(change_type: ConfChangeType, replica: u64, node: Option<u64>) -> MembersChange {
+fn learner_change(change_type: ConfChangeType, replica: u64, node: Option<u64>) -> MembersChange {
     MembersChange {
         transition: ConfChangeTransition::Auto as i32,
-        changes: vec![single(change_type, replica)],
+        changes: vec![member_change(change_type, replica)],
         nodes: node.map(|node| (replica, node)).into_iter().collect(),
     }
 }
@@ -359,19 +361,19 @@ mod tests {
 
     #[test]
     fn permanent_learners_are_added_and_a_voter_is_demoted() {
-        let (voters, following) = (target(&[1, 2]), target(&[3, 14]));
-        let step = members(&[1, 2, 3], &[], &[]).step_towards(&voters, &following, 1, &[]);
+        let (voters, target_learners) = (target(&[1, 2]), target(&[3, 14]));
+        let step = members(&[1, 2, 3], &[], &[]).step_towards(&voters, &target_learners, 1, &[]);
         assert_eq!(changes(step), (0, vec![(2, 14)]));
         let with_learner = members(&[1, 2, 3], &[], &[14]);
         let step = with_learner.step_towards(
             &voters,
-            &following,
+            &target_learners,
             1,
             &[follower(2, true), follower(14, false)],
         );
         assert_eq!(changes(step), (2, vec![(2, 3)]), "a lagging learner does not block the change");
         let after = members(&[1, 2], &[], &[3, 14]);
-        assert_eq!(after.step_towards(&voters, &following, 1, &[]), Step::Done);
+        assert_eq!(after.step_towards(&voters, &target_learners, 1, &[]), Step::Done);
         let step = after.step_towards(&voters, &target(&[3]), 1, &[]);
         assert_eq!(changes(step), (0, vec![(1, 14)]));
     }

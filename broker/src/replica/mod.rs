@@ -29,7 +29,6 @@ mod core;
 mod create;
 mod delayed_commits;
 mod directories;
-mod driven;
 pub mod engine;
 mod envelope;
 mod epochs;
@@ -60,6 +59,7 @@ mod syncer;
 mod time_lookup;
 mod wall_clock;
 mod worker;
+mod worker_replica;
 
 pub use self::core::{Appended, Quarantine, StateMachine};
 pub(crate) use self::core::{Conditions, FirstSequence};

@@ -102,7 +102,7 @@ impl From<NewReplica> for NewCore {
             partition: new.partition,
             voters: new.voters,
             learners: new.learners,
-            image: new.image,
+            snapshot: new.image,
             preferred: new.preferred,
         }
     }
@@ -123,7 +123,7 @@ impl From<OpenError> for ReplicaError {
     fn from(error: OpenError) -> Self {
         match error {
             OpenError::Storage(error) => Self::Storage(error),
-            OpenError::Raft(_) | OpenError::Image(_) => Self::State(error.to_string()),
+            OpenError::Raft(_) | OpenError::Snapshot(_) => Self::State(error.to_string()),
         }
     }
 }

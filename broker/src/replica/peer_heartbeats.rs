@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use litemap::LiteMap;
 use parking_lot::Mutex;
 
-use crate::locks::{Ordered, Rank};
+use crate::locks::{Rank, RankedLock};
 
 /// The counts of batches received from one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,16 +17,16 @@ struct ReceivedCounts {
     /// Batches with a heartbeat, which signals that the node's workers are healthy.
     beats: u64,
     /// Identifies the node's process, and changes on restart.
-    start: u64,
+    process_id: u64,
 }
 
 /// The counts of received batches, by node.
 #[derive(Debug)]
-pub(super) struct PeerHeartbeats(Ordered<Mutex<LiteMap<u64, ReceivedCounts>>>);
+pub(super) struct PeerHeartbeats(RankedLock<Mutex<LiteMap<u64, ReceivedCounts>>>);
 
 impl Default for PeerHeartbeats {
     fn default() -> Self {
-        Self(Ordered::new(Rank::Leaf, Mutex::default()))
+        Self(RankedLock::new(Rank::Leaf, Mutex::default()))
     }
 }
 
@@ -39,7 +39,7 @@ impl PeerHeartbeats {
         counts.batches += 1;
         if beat != 0 {
             counts.beats += 1;
-            counts.start = beat;
+            counts.process_id = beat;
         }
     }
 }
@@ -52,8 +52,8 @@ struct PeerState {
 }
 
 /// The state of a node that has never sent a heartbeat.
-const NEVER: PeerState = PeerState {
-    last: ReceivedCounts { batches: 0, beats: 0, start: 0 },
+const UNSEEN_PEER: PeerState = PeerState {
+    last: ReceivedCounts { batches: 0, beats: 0, process_id: 0 },
     ticks_without_batch: u32::MAX,
     ticks_without_beat: u32::MAX,
 };
@@ -62,9 +62,9 @@ const NEVER: PeerState = PeerState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     /// The node sent no heartbeat for an election timeout, or has restarted.
-    Silent(u64),
+    Unresponsive(u64),
     /// An unresponsive node sent a heartbeat.
-    Back(u64),
+    Responsive(u64),
 }
 
 /// A worker's view of the other nodes.
@@ -84,22 +84,22 @@ impl Liveness {
     pub(super) fn tick(&mut self, nodes: &PeerHeartbeats, election_ticks: u32) -> Vec<Change> {
         let mut changes = Vec::new();
         for (node, counts) in nodes.0.lock().iter() {
-            let peer = self.peers.entry(*node).or_insert(NEVER);
+            let peer = self.peers.entry(*node).or_insert(UNSEEN_PEER);
             let count = |same: bool, ticks: u32| if same { ticks.saturating_add(1) } else { 0 };
-            let was_silent = peer.ticks_without_beat >= election_ticks;
-            let has_restarted = !was_silent && peer.last.start != counts.start;
+            let was_unresponsive = peer.ticks_without_beat >= election_ticks;
+            let has_restarted = !was_unresponsive && peer.last.process_id != counts.process_id;
             peer.ticks_without_batch =
                 count(peer.last.batches == counts.batches, peer.ticks_without_batch);
             peer.ticks_without_beat =
                 count(peer.last.beats == counts.beats, peer.ticks_without_beat);
             peer.last = *counts;
-            let is_silent = peer.ticks_without_beat >= election_ticks;
+            let is_unresponsive = peer.ticks_without_beat >= election_ticks;
             if has_restarted {
-                changes.extend([Change::Silent(*node), Change::Back(*node)]);
+                changes.extend([Change::Unresponsive(*node), Change::Responsive(*node)]);
             }
-            match (was_silent, is_silent) {
-                (false, true) => changes.push(Change::Silent(*node)),
-                (true, false) => changes.push(Change::Back(*node)),
+            match (was_unresponsive, is_unresponsive) {
+                (false, true) => changes.push(Change::Unresponsive(*node)),
+                (true, false) => changes.push(Change::Responsive(*node)),
                 _ => {}
             }
             if peer.ticks_without_batch < election_ticks {
@@ -117,30 +117,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn node_is_silent_after_a_timeout_and_back_with_the_next_heartbeat() {
-        let (nodes, mut watch) = (PeerHeartbeats::default(), Liveness::default());
-        assert_eq!(watch.tick(&nodes, 3), []);
+    fn node_is_unresponsive_from_a_timeout_until_its_next_heartbeat() {
+        let (nodes, mut liveness) = (PeerHeartbeats::default(), Liveness::default());
+        assert_eq!(liveness.tick(&nodes, 3), []);
         nodes.record_peer(2, 7);
-        assert_eq!(watch.tick(&nodes, 3), [Change::Back(2)]);
-        assert!(watch.live().contains(&2));
+        assert_eq!(liveness.tick(&nodes, 3), [Change::Responsive(2)]);
+        assert!(liveness.live().contains(&2));
         // The node still sends batches, but one of its workers is stuck.
         for tick in 1..=5 {
             nodes.record_peer(2, 0);
-            let expected = if tick == 3 { vec![Change::Silent(2)] } else { vec![] };
-            assert_eq!(watch.tick(&nodes, 3), expected, "tick {tick}");
-            assert!(watch.live().contains(&2));
+            let expected = if tick == 3 { vec![Change::Unresponsive(2)] } else { vec![] };
+            assert_eq!(liveness.tick(&nodes, 3), expected, "tick {tick}");
+            assert!(liveness.live().contains(&2));
         }
         for _ in 0..3 {
-            assert_eq!(watch.tick(&nodes, 3), []);
+            assert_eq!(liveness.tick(&nodes, 3), []);
         }
-        assert!(!watch.live().contains(&2));
+        assert!(!liveness.live().contains(&2));
         nodes.record_peer(2, 7);
-        assert_eq!(watch.tick(&nodes, 3), [Change::Back(2)]);
-        assert!(watch.live().contains(&2));
+        assert_eq!(liveness.tick(&nodes, 3), [Change::Responsive(2)]);
+        assert!(liveness.live().contains(&2));
         // The node restarts within one timeout.
         nodes.record_peer(2, 8);
-        assert_eq!(watch.tick(&nodes, 3), [Change::Silent(2), Change::Back(2)]);
+        assert_eq!(liveness.tick(&nodes, 3), [Change::Unresponsive(2), Change::Responsive(2)]);
         nodes.record_peer(2, 8);
-        assert_eq!(watch.tick(&nodes, 3), []);
+        assert_eq!(liveness.tick(&nodes, 3), []);
     }
 }

@@ -35,12 +35,12 @@ pub(crate) struct Producers {
 #[derive(Clone, Debug, PartialEq)]
 struct Producer {
     epoch: i16,
-    batches: VecDeque<Produced>,
+    batches: VecDeque<RememberedBatch>,
 }
 
 /// A remembered batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Produced {
+pub(crate) struct RememberedBatch {
     pub(crate) first_sequence: i32,
     pub(crate) last_sequence: i32,
     pub(crate) base_offset: u64,
@@ -52,7 +52,10 @@ pub(crate) struct Produced {
 impl Producers {
     /// Validates a batch's epoch and sequence. Returns the original if it is a duplicate, or `None`
     /// if it should be appended.
-    pub(crate) fn check(&self, header: &BatchHeader) -> Result<Option<Produced>, BrokerError> {
+    pub(crate) fn check(
+        &self,
+        header: &BatchHeader,
+    ) -> Result<Option<RememberedBatch>, BrokerError> {
         let producer_id = header.producer_id;
         let known = self.staged.get(&producer_id).or_else(|| self.by_id.get(&producer_id));
         let Some(known) = known else {
@@ -94,7 +97,7 @@ impl Producers {
     }
 
     /// Includes a proposed batch in the checks of later ones, until [`Producers::unstage`].
-    pub(crate) fn stage(&mut self, header: &BatchHeader, produced: Produced) {
+    pub(crate) fn stage(&mut self, header: &BatchHeader, produced: RememberedBatch) {
         if header.is_idempotent() {
             let id = header.producer_id;
             let known = self.staged.remove(&id).or_else(|| self.by_id.get(&id).cloned());
@@ -110,7 +113,7 @@ impl Producers {
     }
 
     /// Records a batch that is in the log. Ignores non-idempotent batches.
-    pub(crate) fn record(&mut self, header: &BatchHeader, produced: Produced) {
+    pub(crate) fn record(&mut self, header: &BatchHeader, produced: RememberedBatch) {
         if !header.is_idempotent() {
             return;
         }
@@ -127,9 +130,9 @@ impl Producers {
             self.evicted_id_max.get_or_insert(-1);
         }
         while self.by_id.len() > PRODUCERS_MAX {
-            let Some((_, silent)) = self.by_last_index.pop_first() else { break };
-            self.by_id.remove(&silent);
-            self.evicted_id_max = self.evicted_id_max.max(Some(silent));
+            let Some((_, evicted)) = self.by_last_index.pop_first() else { break };
+            self.by_id.remove(&evicted);
+            self.evicted_id_max = self.evicted_id_max.max(Some(evicted));
         }
     }
 
@@ -144,26 +147,27 @@ impl Producers {
     }
 
     /// Exports the producer states for a checkpoint or snapshot, ordered by producer ID.
-    pub(crate) fn to_images(&self) -> Vec<ProducerImage> {
+    pub(crate) fn to_proto(&self) -> Vec<ProducerImage> {
         self.by_id
             .iter()
             .map(|(id, producer)| ProducerImage {
                 producer_id: *id,
                 epoch: i32::from(producer.epoch),
-                batches: producer.batches.iter().copied().map(Produced::to_image).collect(),
+                batches: producer.batches.iter().copied().map(RememberedBatch::to_proto).collect(),
             })
             .collect()
     }
 
     /// Restores the producer states from a checkpoint or snapshot.
-    pub(crate) fn from_images(images: &[ProducerImage], evicted_id_max: Option<i64>) -> Self {
+    pub(crate) fn from_proto(states: &[ProducerImage], evicted_id_max: Option<i64>) -> Self {
         let mut producers = Self::default();
-        for image in images {
-            let batches: VecDeque<_> = image.batches.iter().map(Produced::from_image).collect();
+        for saved in states {
+            let batches: VecDeque<_> =
+                saved.batches.iter().map(RememberedBatch::from_proto).collect();
             let Some(last) = batches.back() else { continue };
-            producers.by_last_index.insert(last.index, image.producer_id);
-            let epoch = i16::try_from(image.epoch).unwrap_or(i16::MAX);
-            producers.by_id.insert(image.producer_id, Producer { epoch, batches });
+            producers.by_last_index.insert(last.index, saved.producer_id);
+            let epoch = i16::try_from(saved.epoch).unwrap_or(i16::MAX);
+            producers.by_id.insert(saved.producer_id, Producer { epoch, batches });
         }
         // Older releases did not record evictions, but only a full table can have had any.
         let is_full = producers.by_id.len() >= PRODUCERS_MAX;
@@ -178,7 +182,7 @@ impl Producer {
         Self { epoch, batches: VecDeque::new() }
     }
 
-    fn push(&mut self, epoch: i16, produced: Produced) {
+    fn push(&mut self, epoch: i16, produced: RememberedBatch) {
         if self.epoch != epoch {
             self.epoch = epoch;
             self.batches.clear();
@@ -190,8 +194,8 @@ impl Producer {
     }
 }
 
-impl Produced {
-    pub(crate) fn of(
+impl RememberedBatch {
+    pub(crate) fn new(
         header: &BatchHeader,
         index: u64,
         term: u64,
@@ -208,7 +212,7 @@ impl Produced {
         }
     }
 
-    fn to_image(self) -> ProducedBatch {
+    fn to_proto(self) -> ProducedBatch {
         ProducedBatch {
             first_sequence: self.first_sequence,
             last_sequence: self.last_sequence,
@@ -219,14 +223,14 @@ impl Produced {
         }
     }
 
-    fn from_image(image: &ProducedBatch) -> Self {
+    fn from_proto(saved: &ProducedBatch) -> Self {
         Self {
-            first_sequence: image.first_sequence,
-            last_sequence: image.last_sequence,
-            base_offset: image.base_offset,
-            index: image.index,
-            term: image.term,
-            append_time_ms: image.append_time_ms,
+            first_sequence: saved.first_sequence,
+            last_sequence: saved.last_sequence,
+            base_offset: saved.base_offset,
+            index: saved.index,
+            term: saved.term,
+            append_time_ms: saved.append_time_ms,
         }
     }
 }
@@ -250,14 +254,14 @@ mod tests {
         header: &BatchHeader,
         (index, term, offset, time): (u64, u64, u64, i64),
     ) {
-        producers.record(header, Produced::of(header, index, term, offset, time));
+        producers.record(header, RememberedBatch::new(header, index, term, offset, time));
     }
 
     #[test]
     fn staged_batches_affect_later_checks_until_unstaged() {
         let mut producers = Producers::default();
         let first = header(7, 0, 0, 1);
-        producers.stage(&first, Produced::of(&first, 10, 2, 0, 5));
+        producers.stage(&first, RememberedBatch::new(&first, 10, 2, 0, 5));
         assert!(producers.check(&header(7, 0, 1, 1)).unwrap().is_none());
         producers.unstage();
         assert_eq!(producers.check(&header(7, 0, 1, 1)).unwrap_err().reason(), "UNKNOWN_PRODUCER");
@@ -324,10 +328,10 @@ mod tests {
         assert!(!producers.by_id.contains_key(&0));
         let new = i64::try_from(PRODUCERS_MAX).unwrap() + 1;
         assert!(producers.may_have_evicted(0) && !producers.may_have_evicted(1));
-        let images = producers.to_images();
-        assert_eq!(Producers::from_images(&images, producers.evicted_id_max()), producers);
-        let upgraded = Producers::from_images(&images, None);
+        let states = producers.to_proto();
+        assert_eq!(Producers::from_proto(&states, producers.evicted_id_max()), producers);
+        let upgraded = Producers::from_proto(&states, None);
         assert!(upgraded.may_have_evicted(0) && !upgraded.may_have_evicted(new));
-        assert!(!Producers::from_images(&images[1..], None).may_have_evicted(0));
+        assert!(!Producers::from_proto(&states[1..], None).may_have_evicted(0));
     }
 }

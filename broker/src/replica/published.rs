@@ -11,34 +11,34 @@ use super::core::{Quarantine, ReplicaView};
 use super::members::{Follower, Members};
 use super::options::PartitionSettings;
 use super::partition_reader::PartitionReader;
-use crate::locks::Ordered;
+use crate::locks::RankedLock;
 use crate::metrics::TopicTraffic;
 
 /// The state shared between a replica's worker and its handles.
 #[derive(Debug)]
-pub(crate) struct Shared {
+pub(crate) struct SharedState {
     pub(crate) group: u64,
     pub(crate) replica: u64,
     pub(crate) node: u64,
     /// The membership, which is replaced as a whole on every change.
-    pub(crate) members: Ordered<RwLock<Arc<Members>>>,
+    pub(crate) members: RankedLock<RwLock<Arc<Members>>>,
     pub(crate) reader: PartitionReader,
-    pub(crate) settings: Ordered<Mutex<PartitionSettings>>,
+    pub(crate) settings: RankedLock<Mutex<PartitionSettings>>,
     /// The last entry that is applied and durable here.
-    pub(crate) settled: AtomicU64,
-    pub(crate) visible: watch::Sender<ReplicaView>,
+    pub(crate) durable_applied: AtomicU64,
+    pub(crate) view: watch::Sender<ReplicaView>,
     /// The leader's view of its followers, refreshed a few times a second.
-    pub(crate) followers: Ordered<Mutex<Vec<Follower>>>,
+    pub(crate) followers: RankedLock<Mutex<Vec<Follower>>>,
     pub(crate) quarantined: OnceLock<Quarantine>,
     /// The topic's traffic counters, cached so that counting produce and fetch traffic takes no
     /// lock.
     pub(crate) traffic: OnceLock<Arc<TopicTraffic>>,
 }
 
-impl Shared {
+impl SharedState {
     /// Returns the last index that is both applied and durable. Raft never overwrites entries up to
     /// it.
-    pub(crate) fn settled_index(&self) -> u64 {
-        self.settled.load(Ordering::Acquire)
+    pub(crate) fn durable_applied_index(&self) -> u64 {
+        self.durable_applied.load(Ordering::Acquire)
     }
 }

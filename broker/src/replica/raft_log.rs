@@ -27,12 +27,12 @@ pub(crate) struct RaftLog {
     pub(crate) snapshot: ReplicaCheckpoint,
     /// The error of a failed read. It cannot always be returned to raft, so the core checks this
     /// after every call and quarantines the replica.
-    pub(crate) damage: RefCell<Option<String>>,
+    pub(crate) read_error: RefCell<Option<String>>,
 }
 
 impl RaftLog {
-    fn damaged(&self, error: &StorageError) -> raft::Error {
-        *self.damage.borrow_mut() = Some(error.to_string());
+    fn record_read_error(&self, error: &StorageError) -> raft::Error {
+        *self.read_error.borrow_mut() = Some(error.to_string());
         raft::Error::Store(raft::StorageError::LogTemporarilyUnavailable)
     }
 }
@@ -69,7 +69,7 @@ impl raft::Storage for RaftLog {
             // The raft crate handles "temporarily unavailable" only when sending entries, and
             // panics elsewhere. An empty result is harmless until the core sees the error.
             Err(error) => {
-                let unavailable = self.damaged(&error);
+                let unavailable = self.record_read_error(&error);
                 if context.can_async() { Err(unavailable) } else { Ok(Vec::new()) }
             }
         }

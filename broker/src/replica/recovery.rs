@@ -30,7 +30,7 @@ pub(crate) struct ReplicaCopy {
 }
 
 impl ReplicaCopy {
-    fn of(log: &LogReader) -> Self {
+    fn from_log(log: &LogReader) -> Self {
         let last_index = log.last_index();
         Self {
             leader_epoch: log.term(last_index).unwrap_or(0),
@@ -53,9 +53,9 @@ impl ReplicaCopy {
 
 impl PartitionHandle {
     /// Waits until this replica has applied every entry that it knows to be committed.
-    pub(crate) async fn replayed(&self) {
-        let committed = self.shared.visible.borrow().committed_index;
-        while self.shared.settled_index() < committed {
+    pub(crate) async fn wait_until_replayed(&self) {
+        let committed = self.shared.view.borrow().committed_index;
+        while self.shared.durable_applied_index() < committed {
             tokio::time::sleep(REPLAY_POLL_INTERVAL).await;
         }
     }
@@ -69,7 +69,7 @@ impl Engine {
         match self.get(group) {
             Some(handle) => copies.push(match handle.quarantined() {
                 Some(quarantine) => ReplicaCopy::damaged(quarantine.why, None),
-                None => ReplicaCopy::of(&handle.shared.reader.log),
+                None => ReplicaCopy::from_log(&handle.shared.reader.log),
             }),
             None if !self.lacks_directory(group) => {
                 copies.push(self.inspect_copy(&self.group_dir(group), None));
@@ -95,7 +95,7 @@ impl Engine {
     }
 
     fn inspect_copy(&self, dir: &Path, set_aside: Option<PathBuf>) -> ReplicaCopy {
-        match Log::look(&**self.disk(), dir) {
+        match Log::peek_end(&**self.disk(), dir) {
             Ok(end) => ReplicaCopy {
                 leader_epoch: end.prev_term,
                 last_index: end.first_index - 1,
@@ -115,7 +115,7 @@ impl Engine {
         replica: u64,
         leader_epoch: u64,
     ) -> Result<(), ReplicaError> {
-        self.take_out(group).await;
+        self.take_out_of_service(group).await;
         let best = self.copies(group)?.into_iter().find(|copy| copy.damage.is_none());
         let Some(best) = best else {
             return Err(ReplicaError::State("this node has no readable copy of the log".into()));
@@ -124,9 +124,9 @@ impl Engine {
             if !self.lacks_directory(group) {
                 self.set_aside(group).await?;
             }
-            self.put_back(from, group)?;
+            self.restore_set_aside(from, group)?;
         }
-        let saved = self.saved(group)?.state.unwrap_or_default();
+        let saved = self.journal_record(group)?.state.unwrap_or_default();
         // The best copy may have lost its tail, and those entries cannot be recovered.
         let commit = saved.commit.min(best.last_index);
         let term = leader_epoch.max(best.leader_epoch).max(saved.term);
@@ -145,7 +145,7 @@ impl Engine {
         Ok(Core::make_sole_member(&config, commit, replica, self.node())?)
     }
 
-    fn put_back(&self, from: &Path, group: u64) -> Result<(), StorageError> {
+    fn restore_set_aside(&self, from: &Path, group: u64) -> Result<(), StorageError> {
         let to = self.group_dir(group);
         let failed = |source| StorageError::Io {
             operation: "move a directory back to",

@@ -9,11 +9,11 @@ use highwater_storage::SegmentInfo;
 
 use super::core::{Core, Effects};
 use super::options::PartitionSettings;
-use super::wall_clock::DIFFERENCE_MAX_MS;
+use super::wall_clock::CLOCK_SKEW_MAX_MS;
 
 /// The time of a retention check.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Now {
+pub(crate) struct CheckTime {
     /// `None` if the wall clock is not trusted, in which case nothing expires by age.
     pub(crate) wall_ms: Option<i64>,
     pub(crate) monotonic: Duration,
@@ -27,9 +27,15 @@ pub(crate) struct FutureSegments(HashMap<(u64, bool), Duration>);
 
 impl FutureSegments {
     /// Returns whether `time_ms`, a timestamp in `segment`, is more than `age_ms` ago.
-    fn has_expired(&mut self, segment: (u64, bool), time_ms: i64, age_ms: i64, now: Now) -> bool {
+    fn has_expired(
+        &mut self,
+        segment: (u64, bool),
+        time_ms: i64,
+        age_ms: i64,
+        now: CheckTime,
+    ) -> bool {
         let Some(now_ms) = now.wall_ms else { return false };
-        if time_ms.saturating_sub(now_ms) <= DIFFERENCE_MAX_MS {
+        if time_ms.saturating_sub(now_ms) <= CLOCK_SKEW_MAX_MS {
             self.0.remove(&segment);
             return now_ms.saturating_sub(time_ms) > age_ms;
         }
@@ -43,25 +49,25 @@ impl FutureSegments {
 pub(crate) fn check(
     core: &mut Core,
     settings: &PartitionSettings,
-    now: Now,
-    ahead: &mut FutureSegments,
+    now: CheckTime,
+    future_segments: &mut FutureSegments,
     effects: &mut Effects,
 ) -> Option<u64> {
-    if core.broken().is_some() || core.has_state_machine() {
+    if core.quarantined().is_some() || core.has_state_machine() {
         return None;
     }
-    if is_to_be_rolled(core, settings, now, ahead)
+    if should_roll(core, settings, now, future_segments)
         && let Err(error) = core.roll(effects)
     {
         // Continue: on a full disk, the following steps may free the space that the roll needs.
         tracing::warn!(group = core.group(), %error, "a segment could not be rolled; will retry");
     }
     core.begin_discard(effects);
-    let visible = core.visible();
-    if !visible.is_settled {
+    let view = core.view();
+    if !view.is_established_leader {
         return None;
     }
-    let segments = segments(core, visible.log_start_offset);
+    let segments = segments(core, view.log_start_offset);
     let sealed = &segments[..segments.len().saturating_sub(1)];
     let mut excess = match settings.retention_bytes {
         Some(bytes_max) => {
@@ -69,29 +75,29 @@ pub(crate) fn check(
         }
         None => 0,
     };
-    let mut is_too_old = |segment: &Deletable| {
+    let mut is_too_old = |segment: &RetentionSegment| {
         let key = (segment.first_index, true);
-        let of_age = |(time_ms, age)| ahead.has_expired(key, time_ms, age, now);
-        segment.time_ms.zip(settings.retention_ms).is_some_and(of_age)
+        let has_expired = |(time_ms, age)| future_segments.has_expired(key, time_ms, age, now);
+        segment.time_ms.zip(settings.retention_ms).is_some_and(has_expired)
     };
-    let mut start = visible.log_start_offset;
+    let mut start = view.log_start_offset;
     for segment in sealed {
         // Delete a segment for size only if the remainder still reaches the limit.
-        let is_too_much = excess >= segment.bytes;
-        if !(is_too_old(segment) || is_too_much) || segment.end_offset > visible.high_watermark {
+        let is_over_size = excess >= segment.bytes;
+        if !(is_too_old(segment) || is_over_size) || segment.end_offset > view.high_watermark {
             break;
         }
         excess = excess.saturating_sub(segment.bytes);
         start = start.max(segment.end_offset);
     }
     let first = segments.first().map_or(0, |first| first.first_index);
-    ahead.0.retain(|(index, _), _| *index >= first);
-    (start > visible.log_start_offset).then_some(start)
+    future_segments.0.retain(|(index, _), _| *index >= first);
+    (start > view.log_start_offset).then_some(start)
 }
 
 /// A segment of the log or the compacted part, as the unit of deletion.
 #[derive(Debug)]
-struct Deletable {
+struct RetentionSegment {
     first_index: u64,
     end_offset: u64,
     bytes: u64,
@@ -101,19 +107,19 @@ struct Deletable {
 
 /// Returns the retained segments in order: those of the compacted part, then those of the log,
 /// ending with the active one.
-fn segments(core: &mut Core, log_start: u64) -> Vec<Deletable> {
+fn segments(core: &mut Core, log_start: u64) -> Vec<RetentionSegment> {
     let compacted = core.partition_reader().compacted.manifest();
     let compacted_to = compacted.as_ref().map_or(0, |manifest| manifest.end.first_index);
     let compacted = compacted.into_iter().flat_map(|manifest| manifest.segments);
     let compacted = compacted.filter(|segment| segment.end_offset > log_start);
     // Compacted segments keep no append times, so use the record timestamps, as Kafka does.
-    let compacted = compacted.map(|segment| Deletable {
+    let compacted = compacted.map(|segment| RetentionSegment {
         first_index: segment.first_index,
         end_offset: segment.end_offset,
         bytes: segment.bytes,
         time_ms: Some(segment.max_timestamp_ms).filter(|time_ms| *time_ms >= 0),
     });
-    let of_log = |segment: &SegmentInfo| Deletable {
+    let from_log = |segment: &SegmentInfo| RetentionSegment {
         first_index: segment.first_index,
         end_offset: segment.end_offset,
         bytes: segment.bytes,
@@ -122,21 +128,21 @@ fn segments(core: &mut Core, log_start: u64) -> Vec<Deletable> {
     let log = core.log_mut().segments();
     // Skip segments that are already compacted and about to leave the log.
     let log = log.iter().filter(|segment| segment.end_index > compacted_to);
-    compacted.chain(log.map(of_log)).collect()
+    compacted.chain(log.map(from_log)).collect()
 }
 
 /// Returns whether the active segment's first record is older than `segment_ms` or `retention_ms`.
 /// Records cannot be deleted while their segment is active.
-fn is_to_be_rolled(
+fn should_roll(
     core: &mut Core,
     settings: &PartitionSettings,
-    now: Now,
-    ahead: &mut FutureSegments,
+    now: CheckTime,
+    future_segments: &mut FutureSegments,
 ) -> bool {
     let age = settings.segment_ms.into_iter().chain(settings.retention_ms).min();
     let log = core.log_mut();
     let (Some(age), Some(since_ms)) = (age, log.active_since_ms()) else { return false };
-    ahead.has_expired((log.active_since(), false), since_ms, age, now)
+    future_segments.has_expired((log.active_first_index(), false), since_ms, age, now)
 }
 
 #[cfg(test)]
@@ -150,7 +156,9 @@ mod tests {
     use highwater_storage::{Disk, DiskReserve, HardState, LogOptions, SimDisk};
 
     use super::*;
-    use crate::replica::core::{Conditions, CoreConfig, NewCore, Persist, Proposal, ProposalBody};
+    use crate::replica::core::{
+        Conditions, CoreConfig, NewCore, PersistRequest, Proposal, ProposalBody,
+    };
 
     const DIR: &str = "/data/groups/7";
 
@@ -159,11 +167,11 @@ mod tests {
             disk: Arc::clone(disk),
             dir: DIR.into(),
             log: LogOptions::default(),
-            settled: None,
+            synced_tree: None,
             reserve: Arc::new(DiskReserve::open(Arc::clone(disk), Path::new("/data"), 0).unwrap()),
             heartbeat_ticks: 2,
             election_ticks: 10,
-            quiet_ticks: 0,
+            sleep_after_ticks: 0,
             seed: 1,
             machine: None,
             logger: slog::Logger::root(slog::Discard, slog::o!()),
@@ -171,9 +179,9 @@ mod tests {
     }
 
     /// A replica without peers that has appended its first entry, which is not durable yet.
-    fn new_leader(disk: &Arc<dyn Disk>) -> (Core, HardState, Persist) {
+    fn new_leader(disk: &Arc<dyn Disk>) -> (Core, HardState, PersistRequest) {
         disk.create_dir_all(Path::new("/data/groups")).unwrap();
-        let mut core = Core::create(config(disk), NewCore::alone()).unwrap();
+        let mut core = Core::create(config(disk), NewCore::single_replica()).unwrap();
         for _ in 0..100 {
             let mut effects = Effects::default();
             core.tick(&BTreeSet::new(), &mut effects);
@@ -194,7 +202,7 @@ mod tests {
         wall_ms: Option<i64>,
         monotonic: Duration,
     ) -> Option<u64> {
-        let now = Now { wall_ms, monotonic };
+        let now = CheckTime { wall_ms, monotonic };
         check(core, settings, now, &mut FutureSegments::default(), &mut Effects::default())
     }
 
@@ -210,7 +218,7 @@ mod tests {
     }
 
     /// A leader that has committed its first entry.
-    fn settled_leader(disk: &Arc<dyn Disk>) -> Core {
+    fn established_leader(disk: &Arc<dyn Disk>) -> Core {
         let (mut core, _, persist) = new_leader(disk);
         persist.point.sync().unwrap();
         core.persisted(persist.number, &persist.point, &mut Effects::default());
@@ -246,7 +254,7 @@ mod tests {
     #[test]
     fn old_records_expire_under_continuous_writes() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
-        let mut core = settled_leader(&disk);
+        let mut core = established_leader(&disk);
         let mut start = 0;
         for step in 0..100 {
             let now_ms = START_MS + step * 200;
@@ -261,7 +269,7 @@ mod tests {
     #[test]
     fn idle_topic_expires_records_regardless_of_segment_ms() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
-        let mut core = settled_leader(&disk);
+        let mut core = established_leader(&disk);
         publish(&mut core, START_MS);
         let settings = settings(60_000, 7 * DAY_MS);
         let mut at =
@@ -272,12 +280,12 @@ mod tests {
     #[test]
     fn clock_jump_of_a_year_neither_deletes_early_nor_delays_retention() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
-        let mut core = settled_leader(&disk);
+        let mut core = established_leader(&disk);
         let settings = settings(7 * DAY_MS, DAY_MS);
-        let mut ahead = FutureSegments::default();
+        let mut future_segments = FutureSegments::default();
         let mut at = |core: &mut Core, days: u32, wall_ms: Option<i64>| {
-            let now = Now { wall_ms, monotonic: Duration::from_secs(24 * 3_600) * days };
-            check(core, &settings, now, &mut ahead, &mut Effects::default())
+            let now = CheckTime { wall_ms, monotonic: Duration::from_secs(24 * 3_600) * days };
+            check(core, &settings, now, &mut future_segments, &mut Effects::default())
         };
         let day = |days: u32| Some(START_MS + i64::from(days) * DAY_MS);
         publish(&mut core, START_MS);

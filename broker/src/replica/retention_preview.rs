@@ -35,8 +35,9 @@ impl PartitionHandle {
         log.retain(|segment| segment.end_index > compacted_to);
 
         let by_size = bytes_max.map_or(0, |bytes_max| {
-            let compacted = compacted.iter().map(|it| (it.end_offset, it.bytes));
-            let all = compacted.chain(log.iter().map(|it| (it.end_offset, it.bytes)));
+            let compacted = compacted.iter().map(|segment| (segment.end_offset, segment.bytes));
+            let all =
+                compacted.chain(log.iter().map(|segment| (segment.end_offset, segment.bytes)));
             let all: Vec<_> =
                 all.map(|(end_offset, bytes)| Segment { end_offset, bytes }).collect();
             first_within_size(&all, bytes_max)

@@ -14,7 +14,7 @@ use crate::metrics::Metrics;
 /// Bytes per read.
 const STEP_BYTES: u64 = 256 << 10;
 /// Delay between rounds, so that the thread does not spin when there is little to read.
-const IDLE_PAUSE: Duration = Duration::from_secs(1);
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the scrubber thread. `replicas` returns the replicas in service, or `None` once the engine
 /// is gone.
@@ -24,35 +24,35 @@ pub(super) fn run(
     replicas: impl Fn() -> Option<Vec<PartitionHandle>>,
     stopping: StopSignal,
 ) {
-    let pace = Pace { bytes_per_s, stopping };
+    let throttle = Throttle { bytes_per_s, stopping };
     while let Some(replicas) = replicas() {
         for replica in replicas {
-            if scrub(&replica, &pace, metrics).is_none() {
+            if scrub(&replica, &throttle, metrics).is_none() {
                 return;
             }
         }
-        if pace.stopping.wait(IDLE_PAUSE) {
+        if throttle.stopping.wait(ROUND_INTERVAL) {
             return;
         }
     }
 }
 
-struct Pace {
+struct Throttle {
     bytes_per_s: u64,
     stopping: StopSignal,
 }
 
 /// Scrubs one replica. Returns `None` if the thread should stop.
-fn scrub(replica: &PartitionHandle, pace: &Pace, metrics: &Metrics) -> Option<()> {
+fn scrub(replica: &PartitionHandle, throttle: &Throttle, metrics: &Metrics) -> Option<()> {
     let reader = &replica.shared.reader;
-    scrub_part(replica, pace, metrics, |from| reader.compacted.scrub(from, STEP_BYTES))?;
-    scrub_part(replica, pace, metrics, |from| reader.log.scrub(from, STEP_BYTES))
+    scrub_part(replica, throttle, metrics, |from| reader.compacted.scrub(from, STEP_BYTES))?;
+    scrub_part(replica, throttle, metrics, |from| reader.log.scrub(from, STEP_BYTES))
 }
 
 /// Scrubs either the compacted part or the log.
 fn scrub_part(
     replica: &PartitionHandle,
-    pace: &Pace,
+    throttle: &Throttle,
     metrics: &Metrics,
     read: impl Fn(u64) -> Result<ScrubStep, StorageError>,
 ) -> Option<()> {
@@ -72,14 +72,16 @@ fn scrub_part(
         metrics.scrubbed(step.bytes, step.findings.len() as u64);
         if let Some(found) = step.findings.first() {
             let path = found.path.display();
-            replica
-                .damaged(format!("{path} is corrupt at index {}: {}", found.index, found.detail));
+            replica.report_corruption(format!(
+                "{path} is corrupt at index {}: {}",
+                found.index, found.detail
+            ));
             return Some(());
         }
         next = step.next_index;
         if step.bytes > 0 {
-            let nanos = step.bytes.saturating_mul(1_000_000_000) / pace.bytes_per_s.max(1);
-            if pace.stopping.wait(Duration::from_nanos(nanos)) {
+            let nanos = step.bytes.saturating_mul(1_000_000_000) / throttle.bytes_per_s.max(1);
+            if throttle.stopping.wait(Duration::from_nanos(nanos)) {
                 return None;
             }
         }

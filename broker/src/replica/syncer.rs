@@ -16,9 +16,9 @@ use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 
 use super::file_tasks::{FileTask, FileTasks, SharedJournal};
-use super::input::{Input, MaySync, Queue, Synced};
+use super::input::{GroupSyncPoint, Input, MaySync, Queue};
 use crate::env::Clock;
-use crate::locks::{Ordered, Rank};
+use crate::locks::{Rank, RankedLock};
 use crate::metrics::Metrics;
 
 /// Inline syncs are disabled while recent syncs take longer than this.
@@ -38,7 +38,7 @@ pub(super) struct PendingSync {
     /// A sync is running on some thread. At most one runs at a time.
     running: bool,
     /// A sync failed or was abandoned, so no further sync may run.
-    has_ended: bool,
+    is_aborted: bool,
 }
 
 impl PendingSync {
@@ -60,8 +60,8 @@ impl PendingSync {
     }
 
     /// Takes the sync points of the logs.
-    pub(super) fn take_points(&mut self) -> Vec<Synced> {
-        let point = |(group, (number, point))| Synced { group, number, point };
+    pub(super) fn take_points(&mut self) -> Vec<GroupSyncPoint> {
+        let point = |(group, (number, point))| GroupSyncPoint { group, number, point };
         std::mem::take(&mut self.points).into_iter().map(point).collect()
     }
 }
@@ -69,7 +69,7 @@ impl PendingSync {
 /// The state that one worker iteration needs to make durable.
 #[derive(Debug, Default)]
 pub(crate) struct SyncRequest {
-    pub(crate) points: Vec<Synced>,
+    pub(crate) points: Vec<GroupSyncPoint>,
     /// Hard states were put into the journal.
     pub(crate) journal: bool,
     /// Checkpoints to write once the points are durable, by group.
@@ -78,10 +78,10 @@ pub(crate) struct SyncRequest {
 
 /// A worker's queue of pending syncs.
 pub(crate) struct Syncer {
-    gathered: Ordered<Mutex<PendingSync>>,
+    pending: RankedLock<Mutex<PendingSync>>,
     arrived: Condvar,
     /// A decaying maximum of the sync latency.
-    recent: Ordered<Mutex<Duration>>,
+    recent_latency: RankedLock<Mutex<Duration>>,
     journal: Arc<SharedJournal>,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
@@ -99,9 +99,9 @@ impl Syncer {
         fatal: Arc<dyn Fn(String) + Send + Sync>,
     ) -> Self {
         Self {
-            gathered: Ordered::new(Rank::Gathered, Mutex::default()),
+            pending: RankedLock::new(Rank::PendingSync, Mutex::default()),
             arrived: Condvar::new(),
-            recent: Ordered::new(Rank::Recent, Mutex::default()),
+            recent_latency: RankedLock::new(Rank::SyncLatency, Mutex::default()),
             journal,
             clock,
             metrics,
@@ -112,54 +112,54 @@ impl Syncer {
 
     /// Queues a request for the syncer's thread.
     pub(crate) fn submit(&self, request: SyncRequest) {
-        let mut gathered = self.gathered.lock();
+        let mut pending = self.pending.lock();
         for synced in request.points {
-            gathered.points.insert(synced.group, (synced.number, synced.point));
+            pending.points.insert(synced.group, (synced.number, synced.point));
         }
-        gathered.journal |= request.journal;
-        gathered.checkpoints.extend(request.checkpoints);
+        pending.journal |= request.journal;
+        pending.checkpoints.extend(request.checkpoints);
         self.arrived.notify_one();
     }
 
     /// Drops a removed replica's pending sync. Signals `done` once it has no running sync or file
     /// task.
     pub(crate) fn remove(&self, group: u64, done: oneshot::Sender<()>) {
-        let mut gathered = self.gathered.lock();
-        if gathered.has_ended {
+        let mut pending = self.pending.lock();
+        if pending.is_aborted {
             // Its files are not in use. Dropping the sender wakes the caller.
             return;
         }
-        gathered.points.remove(&group);
-        gathered.removed.push((group, done));
+        pending.points.remove(&group);
+        pending.removed.push((group, done));
         self.arrived.notify_one();
     }
 
     /// Stops the thread once the submitted work is done.
     pub(crate) fn stop(&self) {
-        self.gathered.lock().stop = true;
+        self.pending.lock().stop = true;
         self.arrived.notify_one();
     }
 
     /// Returns a permit to sync on the calling thread, which saves two thread handoffs. Returns
     /// `None` if another sync is running or queued, or if the disk is slow.
     pub(crate) fn try_begin_inline(self: &Arc<Self>) -> Option<InlineSyncPermit> {
-        let mut gathered = self.gathered.lock();
-        let is_busy = gathered.running || gathered.has_ended || !gathered.is_empty();
-        if is_busy || *self.recent.lock() > INLINE_SYNC_LATENCY_MAX {
+        let mut pending = self.pending.lock();
+        let is_busy = pending.running || pending.is_aborted || !pending.is_empty();
+        if is_busy || *self.recent_latency.lock() > INLINE_SYNC_LATENCY_MAX {
             return None;
         }
-        gathered.running = true;
+        pending.running = true;
         Some(InlineSyncPermit { syncer: Arc::clone(self), is_done: false })
     }
 
     /// Runs the syncer's thread until it is stopped or a sync fails on any thread.
     pub(crate) fn run(&self, inbox: &dyn Queue) {
-        while let Some(mut gathered) = self.take() {
-            let synced = gathered.take_points();
-            if !self.try_sync(gathered.journal, &synced) {
+        while let Some(mut pending) = self.take() {
+            let synced = pending.take_points();
+            if !self.try_sync(pending.journal, &synced) {
                 return self.abort();
             }
-            if !self.complete(synced, gathered, inbox) {
+            if !self.complete(synced, pending, inbox) {
                 return;
             }
         }
@@ -168,58 +168,58 @@ impl Syncer {
     /// Reports a completed sync to the worker. Returns false if the thread must stop.
     pub(super) fn complete(
         &self,
-        synced: Vec<Synced>,
-        gathered: PendingSync,
+        synced: Vec<GroupSyncPoint>,
+        pending: PendingSync,
         inbox: &dyn Queue,
     ) -> bool {
         // Queue the checkpoints first, because the resulting commits may drop the segments that
         // they cover.
-        for (group, checkpoint) in gathered.checkpoints {
+        for (group, checkpoint) in pending.checkpoints {
             self.file_tasks.submit(group, checkpoint);
         }
-        inbox.push_and_work(Input::Synced(synced), MaySync::No);
-        for (group, done) in gathered.removed {
+        inbox.push_and_run(Input::Synced(synced), MaySync::No);
+        for (group, done) in pending.removed {
             self.file_tasks.submit(group, FileTask::Barrier(done));
         }
-        if !gathered.stop {
+        if !pending.stop {
             self.mark_idle();
         }
-        !gathered.stop
+        !pending.stop
     }
 
     /// Waits for the next batch to sync. Returns `None` once syncing has been aborted.
     fn take(&self) -> Option<PendingSync> {
-        let mut gathered = self.gathered.lock();
-        while !gathered.has_ended && !gathered.is_due() {
-            gathered.wait(&self.arrived);
+        let mut pending = self.pending.lock();
+        while !pending.is_aborted && !pending.is_due() {
+            pending.wait(&self.arrived);
         }
-        (!gathered.has_ended).then(|| gathered.begin())
+        (!pending.is_aborted).then(|| pending.begin())
     }
 
     /// Returns the next batch to sync, if any, without blocking.
     #[cfg(test)]
     pub(super) fn take_now(&self) -> Option<PendingSync> {
-        let mut gathered = self.gathered.lock();
-        (!gathered.has_ended && gathered.is_due()).then(|| gathered.begin())
+        let mut pending = self.pending.lock();
+        (!pending.is_aborted && pending.is_due()).then(|| pending.begin())
     }
 
     /// Stops all syncing permanently and releases the waiters.
     fn abort(&self) {
-        *self.gathered.lock() = PendingSync { has_ended: true, ..PendingSync::default() };
+        *self.pending.lock() = PendingSync { is_aborted: true, ..PendingSync::default() };
         self.arrived.notify_one();
     }
 
     /// Marks the running sync as finished.
     fn mark_idle(&self) {
-        let mut gathered = self.gathered.lock();
-        gathered.running = false;
-        if !gathered.is_empty() {
+        let mut pending = self.pending.lock();
+        pending.running = false;
+        if !pending.is_empty() {
             self.arrived.notify_one();
         }
     }
 
     /// Syncs the journal if requested, then the logs. Returns false if the node must stop.
-    pub(super) fn try_sync(&self, journal: bool, points: &[Synced]) -> bool {
+    pub(super) fn try_sync(&self, journal: bool, points: &[GroupSyncPoint]) -> bool {
         let Err(error) = self.sync(journal, points) else { return true };
         // Retrying is unsafe ("fsyncgate"): the failed pages may already be marked clean.
         (self.fatal)(format!(
@@ -228,7 +228,7 @@ impl Syncer {
         false
     }
 
-    fn sync(&self, journal: bool, points: &[Synced]) -> std::io::Result<()> {
+    fn sync(&self, journal: bool, points: &[GroupSyncPoint]) -> std::io::Result<()> {
         if journal {
             // A term must be durable no later than the entries of that term.
             let point = self.journal.lock().sync_point();
@@ -240,11 +240,11 @@ impl Syncer {
         let started = self.clock.monotonic();
         let points: Vec<SyncPoint> = points.iter().map(|synced| synced.point.clone()).collect();
         sync_group(&points)?;
-        let took = self.clock.monotonic() - started;
-        self.metrics.sync_done(took.as_secs_f64(), points.len());
-        let mut recent = self.recent.lock();
+        let elapsed = self.clock.monotonic() - started;
+        self.metrics.sync_done(elapsed.as_secs_f64(), points.len());
+        let mut recent_latency = self.recent_latency.lock();
         // Decay slowly, so that one slow sync disables inline syncs for a while.
-        *recent = took.max(*recent - *recent / 8);
+        *recent_latency = elapsed.max(*recent_latency - *recent_latency / 8);
         Ok(())
     }
 }
@@ -258,7 +258,7 @@ pub(crate) struct InlineSyncPermit {
 
 impl InlineSyncPermit {
     /// Syncs the logs. Returns false if the node must stop.
-    pub(crate) fn sync(mut self, points: &[Synced]) -> bool {
+    pub(crate) fn sync(mut self, points: &[GroupSyncPoint]) -> bool {
         self.is_done = self.syncer.try_sync(false, points);
         self.is_done
     }
@@ -285,7 +285,7 @@ mod tests {
 
     /// Starts a syncer thread. Returns the syncer, a channel that signals the thread's exit, and a
     /// point to sync.
-    fn start(disk: &SimDisk) -> (Arc<Syncer>, mpsc::Receiver<()>, Synced) {
+    fn start(disk: &SimDisk) -> (Arc<Syncer>, mpsc::Receiver<()>, GroupSyncPoint) {
         let dir = Path::new("data");
         disk.create_dir_all(dir).unwrap();
         let disk: Arc<dyn Disk> = Arc::new(disk.clone());
@@ -302,18 +302,18 @@ mod tests {
         };
         log.append(&meta, &[b"entry"]).unwrap();
         let (file_tasks, _) = FileTasks::new();
-        let journal = Arc::new(Ordered::new(Rank::Journal, Mutex::new(journal)));
+        let journal = Arc::new(RankedLock::new(Rank::Journal, Mutex::new(journal)));
         let clock = Arc::new(SystemClock::new());
         let syncer = Syncer::new(journal, clock, Arc::default(), file_tasks, Arc::new(|_| {}));
         let syncer = Arc::new(syncer);
-        let (end, ended) = mpsc::channel();
+        let (end, exited) = mpsc::channel();
         let running = Arc::clone(&syncer);
         spawn_thread("sync", move || {
             running.run(&Inbox::default());
             let _ = end.send(());
         })
         .unwrap();
-        (syncer, ended, Synced { group: 1, number: 1, point: log.sync_point() })
+        (syncer, exited, GroupSyncPoint { group: 1, number: 1, point: log.sync_point() })
     }
 
     /// An embedded broker joins this thread on shutdown.
@@ -321,30 +321,30 @@ mod tests {
     fn thread_exits_after_a_failed_or_abandoned_inline_sync() {
         for fails in [true, false] {
             let disk = SimDisk::new(1);
-            let (syncer, ended, synced) = start(&disk);
-            let here = syncer.try_begin_inline().expect("no other sync is running");
+            let (syncer, exited, synced) = start(&disk);
+            let permit = syncer.try_begin_inline().expect("no other sync is running");
             assert!(syncer.try_begin_inline().is_none(), "one at a time");
             if fails {
                 disk.fail_next(SimOp::Sync, std::io::ErrorKind::Other);
-                assert!(!here.sync(&[synced]));
+                assert!(!permit.sync(&[synced]));
             } else {
                 // This simulates a panic before the sync.
-                drop(here);
+                drop(permit);
             }
             let (done, removed) = oneshot::channel();
             syncer.remove(1, done);
             assert!(removed.blocking_recv().is_err(), "the waiter is released");
             syncer.stop();
-            ended.recv_timeout(Duration::from_secs(60)).expect("the thread exits");
+            exited.recv_timeout(Duration::from_secs(60)).expect("the thread exits");
             assert!(syncer.try_begin_inline().is_none());
         }
     }
 
     #[test]
     fn thread_keeps_running_after_a_successful_inline_sync() {
-        let (syncer, ended, synced) = start(&SimDisk::new(1));
+        let (syncer, exited, synced) = start(&SimDisk::new(1));
         assert!(syncer.try_begin_inline().unwrap().sync(&[synced]));
         syncer.stop();
-        ended.recv_timeout(Duration::from_secs(60)).expect("the thread stops on request");
+        exited.recv_timeout(Duration::from_secs(60)).expect("the thread stops on request");
     }
 }

@@ -15,7 +15,7 @@ use crate::metrics::Metrics;
 
 /// Clocks within this distance are considered to agree. Retention is not expected to need finer
 /// precision.
-pub(super) const DIFFERENCE_MAX_MS: i64 = 3_600_000;
+pub(super) const CLOCK_SKEW_MAX_MS: i64 = 3_600_000;
 /// Without peers, a clock that jumped forward is trusted after this long, which gives an operator
 /// time to correct it.
 const TRUST_DELAY_WITHOUT_PEERS: Duration = Duration::from_secs(24 * 3_600);
@@ -36,9 +36,9 @@ pub(super) struct WallClock {
 struct State {
     trusted_ms: Option<i64>,
     /// When the untrusted jump was seen, and the offset after it.
-    doubted: Option<(Duration, i64)>,
+    untrusted_jump: Option<(Duration, i64)>,
     /// The receive time and offset of each peer's last reading.
-    others: HashMap<u64, (Duration, i64)>,
+    peers: HashMap<u64, (Duration, i64)>,
 }
 
 impl WallClock {
@@ -50,7 +50,7 @@ impl WallClock {
     pub(super) fn record_peer(&self, node: u64, wall_ms: i64) {
         if wall_ms != 0 {
             let now = self.clock.monotonic();
-            self.state.lock().others.insert(node, (now, ahead(wall_ms, now)));
+            self.state.lock().peers.insert(node, (now, clock_offset_ms(wall_ms, now)));
         }
     }
 
@@ -60,17 +60,17 @@ impl WallClock {
     pub(super) fn now_ms(&self) -> Option<i64> {
         let (now, wall_ms) = (self.clock.monotonic(), self.clock.wall_ms());
         let mut state = self.state.lock();
-        let is_trusted = state.is_trusted(now, ahead(wall_ms, now));
-        let was_trusted = state.doubted.is_none();
+        let is_trusted = state.is_trusted(now, clock_offset_ms(wall_ms, now));
+        let was_trusted = state.untrusted_jump.is_none();
         if is_trusted {
-            state.trusted_ms = Some(ahead(wall_ms, now));
-            state.doubted = None;
+            state.trusted_ms = Some(clock_offset_ms(wall_ms, now));
+            state.untrusted_jump = None;
         } else if was_trusted {
-            state.doubted = Some((now, ahead(wall_ms, now)));
+            state.untrusted_jump = Some((now, clock_offset_ms(wall_ms, now)));
         }
         drop(state);
         if is_trusted != was_trusted {
-            self.metrics.clock_doubted(!is_trusted);
+            self.metrics.set_clock_untrusted(!is_trusted);
             match is_trusted {
                 true => {
                     tracing::info!("the clock is trusted again; deletion by age resumes")
@@ -86,30 +86,30 @@ impl WallClock {
 
 impl State {
     fn is_trusted(&mut self, now: Duration, own: i64) -> bool {
-        self.others
+        self.peers
             .retain(|_, (received_at, _)| now.saturating_sub(*received_at) <= PEER_READING_TTL);
-        let is_far = |from: i64| own.saturating_sub(from) > DIFFERENCE_MAX_MS;
-        if !self.others.is_empty() {
-            let ahead_of = self.others.values().filter(|(_, other)| is_far(*other)).count();
-            return ahead_of * 2 < self.others.len();
+        let is_far_ahead_of = |from: i64| own.saturating_sub(from) > CLOCK_SKEW_MAX_MS;
+        if !self.peers.is_empty() {
+            let ahead_of = self.peers.values().filter(|(_, other)| is_far_ahead_of(*other)).count();
+            return ahead_of * 2 < self.peers.len();
         }
-        if !self.trusted_ms.is_some_and(is_far) {
+        if !self.trusted_ms.is_some_and(is_far_ahead_of) {
             return true;
         }
-        match self.doubted {
-            Some((since, to)) if own.abs_diff(to) <= DIFFERENCE_MAX_MS.unsigned_abs() => {
+        match self.untrusted_jump {
+            Some((since, to)) if own.abs_diff(to) <= CLOCK_SKEW_MAX_MS.unsigned_abs() => {
                 now.saturating_sub(since) >= TRUST_DELAY_WITHOUT_PEERS
             }
             // Another jump restarts the waiting period.
             _ => {
-                self.doubted = self.doubted.map(|_| (now, own));
+                self.untrusted_jump = self.untrusted_jump.map(|_| (now, own));
                 false
             }
         }
     }
 }
 
-fn ahead(wall_ms: i64, now: Duration) -> i64 {
+fn clock_offset_ms(wall_ms: i64, now: Duration) -> i64 {
     wall_ms.saturating_sub(i64::try_from(now.as_millis()).unwrap_or(i64::MAX))
 }
 
@@ -123,30 +123,30 @@ mod tests {
     const YEAR_MS: i64 = 365 * 24 * HOUR_MS;
 
     #[derive(Debug, Default)]
-    struct SetClock {
+    struct ManualClock {
         monotonic_ms: AtomicU64,
-        wrong_by_ms: AtomicI64,
+        error_ms: AtomicI64,
     }
 
-    impl Clock for SetClock {
+    impl Clock for ManualClock {
         fn monotonic(&self) -> Duration {
             Duration::from_millis(self.monotonic_ms.load(Relaxed))
         }
 
         fn wall_ms(&self) -> i64 {
             let elapsed = i64::try_from(self.monotonic().as_millis()).unwrap();
-            1_700_000_000_000 + elapsed + self.wrong_by_ms.load(Relaxed)
+            1_700_000_000_000 + elapsed + self.error_ms.load(Relaxed)
         }
     }
 
-    impl SetClock {
-        fn pass(&self, time: Duration) {
+    impl ManualClock {
+        fn advance(&self, time: Duration) {
             self.monotonic_ms.fetch_add(u64::try_from(time.as_millis()).unwrap(), Relaxed);
         }
     }
 
-    fn new() -> (Arc<SetClock>, WallClock) {
-        let clock = Arc::new(SetClock::default());
+    fn new() -> (Arc<ManualClock>, WallClock) {
+        let clock = Arc::new(ManualClock::default());
         (Arc::clone(&clock), WallClock::new(clock, Arc::default()))
     }
 
@@ -154,32 +154,32 @@ mod tests {
     fn without_peers_a_forward_jump_is_trusted_after_a_day() {
         let (clock, wall) = new();
         assert!(wall.now_ms().is_some());
-        clock.wrong_by_ms.store(HOUR_MS / 2, Relaxed);
+        clock.error_ms.store(HOUR_MS / 2, Relaxed);
         assert!(wall.now_ms().is_some(), "a half-hour correction is accepted");
-        clock.wrong_by_ms.store(YEAR_MS, Relaxed);
+        clock.error_ms.store(YEAR_MS, Relaxed);
         assert_eq!(wall.now_ms(), None);
-        clock.wrong_by_ms.store(0, Relaxed);
+        clock.error_ms.store(0, Relaxed);
         assert_eq!(wall.now_ms(), Some(clock.wall_ms()));
-        clock.wrong_by_ms.store(YEAR_MS, Relaxed);
+        clock.error_ms.store(YEAR_MS, Relaxed);
         assert_eq!(wall.now_ms(), None);
-        clock.pass(TRUST_DELAY_WITHOUT_PEERS / 2);
-        clock.wrong_by_ms.store(2 * YEAR_MS, Relaxed);
+        clock.advance(TRUST_DELAY_WITHOUT_PEERS / 2);
+        clock.error_ms.store(2 * YEAR_MS, Relaxed);
         assert_eq!(wall.now_ms(), None);
-        clock.pass(TRUST_DELAY_WITHOUT_PEERS / 2);
+        clock.advance(TRUST_DELAY_WITHOUT_PEERS / 2);
         assert_eq!(wall.now_ms(), None, "the second jump restarts the wait");
-        clock.pass(TRUST_DELAY_WITHOUT_PEERS / 2);
+        clock.advance(TRUST_DELAY_WITHOUT_PEERS / 2);
         assert_eq!(wall.now_ms(), Some(clock.wall_ms()));
     }
 
     #[test]
     fn peer_clocks_decide_when_available() {
         let (clock, wall) = new();
-        let report_peers = |wrong_by_ms: [i64; 2]| {
-            let right = clock.wall_ms() - clock.wrong_by_ms.load(Relaxed);
-            (2..).zip(wrong_by_ms).for_each(|(node, wrong)| wall.record_peer(node, right + wrong));
+        let report_peers = |error_ms: [i64; 2]| {
+            let correct = clock.wall_ms() - clock.error_ms.load(Relaxed);
+            (2..).zip(error_ms).for_each(|(node, wrong)| wall.record_peer(node, correct + wrong));
         };
         // The clock is wrong from the start, before it is synchronized.
-        clock.wrong_by_ms.store(YEAR_MS, Relaxed);
+        clock.error_ms.store(YEAR_MS, Relaxed);
         report_peers([0, 0]);
         assert_eq!(wall.now_ms(), None);
         report_peers([YEAR_MS, 0]);
@@ -187,7 +187,7 @@ mod tests {
         // All machines were suspended together.
         report_peers([YEAR_MS, YEAR_MS]);
         assert!(wall.now_ms().is_some());
-        clock.wrong_by_ms.store(0, Relaxed);
+        clock.error_ms.store(0, Relaxed);
         assert!(wall.now_ms().is_some(), "a clock that is behind is harmless");
     }
 }

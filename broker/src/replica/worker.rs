@@ -18,14 +18,14 @@ use tokio::sync::{mpsc, oneshot};
 use super::convert;
 use super::core::{Core, CoreResponse, Effects, Proposal};
 use super::delayed_commits::DelayedCommits;
-use super::driven::Replica;
 use super::file_tasks::{FileTask, FileTasks, SharedJournal};
-use super::input::{INLINE_BYTES_MAX, Input, MaySync, Queue, Synced};
+use super::input::{GroupSyncPoint, INLINE_BYTES_MAX, Input, MaySync, Queue};
 use super::options::{PeerSender, SegmentTransfer};
 use super::peer_heartbeats::{Change, Liveness, PeerHeartbeats};
 use super::retention;
 use super::syncer::{InlineSyncPermit, SyncRequest, Syncer};
 use super::wall_clock::WallClock;
+use super::worker_replica::Replica;
 use crate::env::Clock;
 use crate::error::BrokerError;
 use crate::metrics::Metrics;
@@ -53,9 +53,9 @@ type PendingRequests = HashMap<u64, (oneshot::Sender<Result<CoreResponse, Broker
 pub(crate) enum IterationResult {
     Nothing,
     /// Sync these points immediately. The syncer is blocked until then.
-    ToSync(InlineSyncPermit, Vec<Synced>),
+    SyncInline(InlineSyncPermit, Vec<GroupSyncPoint>),
     /// The worker has stopped.
-    Ended,
+    Stopped,
 }
 
 /// A set of cores and their pending requests.
@@ -80,10 +80,10 @@ pub(crate) struct Worker {
     pub(crate) next_token: u64,
     pub(crate) dirty: Vec<u64>,
     /// Groups with log progress to record in the journal.
-    pub(crate) moved: Vec<u64>,
+    pub(crate) groups_with_progress: Vec<u64>,
     /// Groups due for a retention check: periodically all of them, and size-limited ones when they
     /// start a new segment.
-    pub(crate) to_retain: Vec<u64>,
+    pub(crate) retention_due: Vec<u64>,
     /// The groups that tick.
     pub(crate) awake: BTreeSet<u64>,
     /// Sleeping groups, by the tick of their next check. Some may have woken since.
@@ -94,11 +94,11 @@ pub(crate) struct Worker {
     pub(crate) feature_level: u32,
     pub(crate) ticks: u64,
     /// A copy of `ticks` for other threads.
-    pub(crate) ticks_seen: Arc<AtomicU64>,
+    pub(crate) shared_ticks: Arc<AtomicU64>,
     /// The number of quarantines so far, readable by other threads.
     pub(crate) quarantines: Arc<AtomicU64>,
     /// Commit messages that have not been sent yet.
-    pub(super) held: DelayedCommits,
+    pub(super) delayed_commits: DelayedCommits,
     /// Whether submitting threads may fsync inline on a fast disk.
     pub(crate) may_sync_inline: bool,
     pub(crate) next_tick: Duration,
@@ -112,53 +112,54 @@ pub(crate) struct Worker {
 impl Worker {
     /// Returns the time until the next tick or delayed commit is due.
     pub(crate) fn until_due(&self) -> Duration {
-        let due_at = self.held.due_at().map_or(self.next_tick, |at| at.min(self.next_tick));
+        let due_at =
+            self.delayed_commits.due_at().map_or(self.next_tick, |at| at.min(self.next_tick));
         due_at.saturating_sub(self.clock.monotonic())
     }
 
     /// Runs one iteration over all queued inputs. On the worker's own thread, it also
     /// ticks and applies retention.
-    pub(crate) fn run_once(&mut self, may_sync: MaySync, ticks: bool) -> IterationResult {
+    pub(crate) fn run_once(&mut self, may_sync: MaySync, on_own_thread: bool) -> IterationResult {
         let mut inputs = std::mem::take(&mut self.inputs);
         self.inbox.take(&mut inputs);
         self.now = self.clock.monotonic();
         for input in inputs.drain(..) {
             if matches!(input, Input::Stop) {
                 self.finish();
-                return IterationResult::Ended;
+                return IterationResult::Stopped;
             }
             self.handle(input);
         }
         self.inputs = inputs;
         let now = self.now;
-        if ticks && now >= self.next_tick {
+        if on_own_thread && now >= self.next_tick {
             // Tick only once after a stall, so that the stall is not mistaken for missed
             // heartbeats.
             self.next_tick = now + self.tick;
             self.tick();
         }
-        if ticks && now >= self.next_retention {
+        if on_own_thread && now >= self.next_retention {
             self.next_retention = now + self.retention_check;
-            self.to_retain = self.replicas.keys().copied().collect();
+            self.retention_due = self.replicas.keys().copied().collect();
         }
-        if ticks {
-            self.retain();
+        if on_own_thread {
+            self.apply_retention();
         }
         self.propose();
-        let nothing_held = self.held.due_at().is_none();
-        let left = self.flush(may_sync);
-        let begins_to_hold = nothing_held && self.held.due_at().is_some();
-        if !ticks && (begins_to_hold || !self.to_retain.is_empty()) {
+        let none_delayed = self.delayed_commits.due_at().is_none();
+        let result = self.flush(may_sync);
+        let started_delaying = none_delayed && self.delayed_commits.due_at().is_some();
+        if !on_own_thread && (started_delaying || !self.retention_due.is_empty()) {
             self.inbox.wake();
         }
-        left
+        result
     }
 
     fn handle(&mut self, input: Input) {
         match input {
             Input::Step { group, node, message, wants_appended } => {
                 if let Some(message) = self.defer_if_files_needed(group, node, message) {
-                    self.on(group, |core, effects| {
+                    self.with_core(group, |core, effects| {
                         let from = message.from;
                         let checked = core.check_sender_node(from, node);
                         let outcome =
@@ -168,14 +169,14 @@ impl Worker {
                 }
             }
             Input::PeerAppended { node, ack } => {
-                self.on(ack.group_id, |core, effects| {
+                self.with_core(ack.group_id, |core, effects| {
                     let checked = core.check_sender_node(ack.from_replica, node);
                     let outcome = checked.map(|()| core.peer_appended(&ack, effects));
                     log_rejection(ack.group_id, ack.from_replica, outcome);
                 });
             }
             Input::Quiesce { node, incoming } => {
-                self.on(incoming.group_id, |core, effects| {
+                self.with_core(incoming.group_id, |core, effects| {
                     let outcome = core.check_sender_node(incoming.from_replica, node);
                     let outcome = outcome.map(|()| core.step_quiesce(&incoming, effects));
                     log_rejection(incoming.group_id, incoming.from_replica, outcome);
@@ -186,24 +187,26 @@ impl Worker {
                     replica.proposals.push(Proposal { token, body });
                 }
             }
-            Input::Prove { group, response } => {
+            Input::ReadIndex { group, response } => {
                 if let Some((token, replica)) = self.register_request(group, response) {
                     replica.read_index_tokens.push(token);
                 }
             }
             Input::Synced(synced) => {
-                for Synced { group, number, point } in synced {
-                    self.on(group, |core, effects| core.persisted(number, &point, effects));
+                for GroupSyncPoint { group, number, point } in synced {
+                    self.with_core(group, |core, effects| core.persisted(number, &point, effects));
                 }
             }
             Input::Discard { group, stored } => {
-                self.on(group, |core, effects| core.discard(stored.map(|stored| *stored), effects));
+                self.with_core(group, |core, effects| {
+                    core.discard(stored.map(|stored| *stored), effects)
+                });
             }
             Input::Add(replica) => {
                 let group = replica.shared.group;
                 let known = self.replicas.entry(group).insert_entry(replica);
                 known.into_mut().core.set_feature_level(self.feature_level);
-                self.on(group, Core::start);
+                self.with_core(group, Core::start);
             }
             Input::Remove { group, done } => {
                 self.awake.remove(&group);
@@ -216,15 +219,17 @@ impl Worker {
             }
             Input::Compacted { group, staged, done } => {
                 let mut installed = false;
-                self.on(group, |core, effects| installed = core.swap_compacted(staged, effects));
+                self.with_core(group, |core, effects| {
+                    installed = core.install_compacted(staged, effects)
+                });
                 let _ = done.send(installed);
             }
             Input::Received { group, message, staged } => {
                 if let Some(replica) = self.replicas.get_mut(&group) {
-                    replica.pulling = false;
+                    replica.is_fetching_segments = false;
                 }
                 match staged {
-                    Ok(staged) => self.on(group, |core, effects| {
+                    Ok(staged) => self.with_core(group, |core, effects| {
                         let from = message.from;
                         log_rejection(group, from, core.step_snapshot(message, staged, effects));
                     }),
@@ -235,11 +240,13 @@ impl Worker {
                 }
             }
             Input::Damaged { group, why } => {
-                self.on(group, |core, effects| core.damaged(why, effects));
+                self.with_core(group, |core, effects| core.quarantine_corrupt(why, effects));
             }
             Input::FeatureLevel(level) => {
                 self.feature_level = level;
-                self.replicas.values_mut().for_each(|it| it.core.set_feature_level(level));
+                self.replicas
+                    .values_mut()
+                    .for_each(|replica| replica.core.set_feature_level(level));
             }
             Input::Configure { group, settings } => {
                 if let Some(replica) = self.replicas.get_mut(&group) {
@@ -250,12 +257,14 @@ impl Worker {
             }
             Input::Transfer { group, to, response } => {
                 let mut chosen = None;
-                self.on(group, |core, effects| chosen = core.transfer_leadership(to, effects));
+                self.with_core(group, |core, effects| {
+                    chosen = core.transfer_leadership(to, effects)
+                });
                 let _ = response.send(chosen);
             }
             Input::Unreachable { node } => self.unreachable(node),
             Input::Disconnected { node } => {
-                self.on_all(|core, effects| core.leader_lost(node, effects));
+                self.for_each_core(|core, effects| core.leader_lost(node, effects));
             }
             Input::Stop => {}
         }
@@ -274,7 +283,7 @@ impl Worker {
             return None;
         };
         self.pending.insert(token, (response, self.now));
-        mark(&mut self.dirty, replica);
+        mark_dirty(&mut self.dirty, replica);
         Some((token, replica))
     }
 
@@ -286,19 +295,19 @@ impl Worker {
         message: Message,
     ) -> Option<Message> {
         let Some(replica) = self.replicas.get_mut(&group) else { return Some(message) };
-        let Some(manifest) = replica.core.files_wanted(&message) else { return Some(message) };
-        if replica.pulling {
+        let Some(manifest) = replica.core.segments_to_fetch(&message) else { return Some(message) };
+        if replica.is_fetching_segments {
             return None;
         }
         tracing::info!(group, from_node, bytes = manifest.bytes(), "fetching compacted segments");
         let inbox = Arc::clone(&self.inbox);
-        let pull = SegmentTransfer {
+        let transfer = SegmentTransfer {
             group,
             from_node,
             receiver: replica.shared.reader.compacted.receiver(manifest),
             done: Box::new(move |staged| inbox.push(Input::Received { group, message, staged })),
         };
-        replica.pulling = self.pulls.send(pull).is_ok();
+        replica.is_fetching_segments = self.pulls.send(transfer).is_ok();
         None
     }
 
@@ -318,42 +327,42 @@ impl Worker {
         }
         self.respond(replica.effects.responses);
         // Wake the readers that wait for its records.
-        replica.shared.visible.send_modify(|visible| {
-            visible.is_leader = false;
-            visible.serves = false;
+        replica.shared.view.send_modify(|view| {
+            view.is_leader = false;
+            view.is_in_service = false;
         });
     }
 
     /// Calls a core and marks it for this iteration's flush.
-    fn on(&mut self, group: u64, call: impl FnOnce(&mut Core, &mut Effects)) {
+    fn with_core(&mut self, group: u64, call: impl FnOnce(&mut Core, &mut Effects)) {
         if let Some(replica) = self.replicas.get_mut(&group) {
             call(&mut replica.core, &mut replica.effects);
-            mark(&mut self.dirty, replica);
+            mark_dirty(&mut self.dirty, replica);
         }
     }
 
     /// Calls every core, and marks those that the call woke up.
-    fn on_all(&mut self, mut call: impl FnMut(&mut Core, &mut Effects)) {
+    fn for_each_core(&mut self, mut call: impl FnMut(&mut Core, &mut Effects)) {
         for replica in self.replicas.values_mut() {
             let was_asleep = replica.core.is_asleep();
             call(&mut replica.core, &mut replica.effects);
             if was_asleep && !replica.core.is_asleep() {
-                mark(&mut self.dirty, replica);
+                mark_dirty(&mut self.dirty, replica);
             }
         }
     }
 
     fn tick(&mut self) {
         self.ticks += 1;
-        self.ticks_seen.store(self.ticks, Ordering::Relaxed);
+        self.shared_ticks.store(self.ticks, Ordering::Relaxed);
         self.refill_reserve();
         for change in self.liveness.tick(&self.heartbeats, self.election_ticks) {
             match change {
-                Change::Silent(node) => {
-                    self.on_all(|core, effects| core.node_is_silent(node, effects));
+                Change::Unresponsive(node) => {
+                    self.for_each_core(|core, effects| core.node_unresponsive(node, effects));
                 }
-                Change::Back(node) => {
-                    self.on_all(|core, effects| core.node_is_back(node, effects));
+                Change::Responsive(node) => {
+                    self.for_each_core(|core, effects| core.node_responsive(node, effects));
                     self.send_clock([node]);
                 }
             }
@@ -376,20 +385,20 @@ impl Worker {
             let elections = replica.core.elections();
             self.metrics.elections_started(elections - replica.elections_counted);
             replica.elections_counted = elections;
-            mark(&mut self.dirty, replica);
+            mark_dirty(&mut self.dirty, replica);
         }
     }
 
     /// Records the progress of logs that have advanced, repeating until they are fully committed. A
     /// file thread does the write, because the journal may have to start a new file.
     fn record_progress(&mut self) {
-        let mut reached = Vec::with_capacity(self.moved.len());
-        self.moved.retain(|group| {
+        let mut reached = Vec::with_capacity(self.groups_with_progress.len());
+        self.groups_with_progress.retain(|group| {
             let Some(replica) = self.replicas.get_mut(group) else { return false };
-            let (now, is_all) = replica.core.reached();
+            let (now, is_fully_committed) = replica.core.log_progress();
             reached.push((replica.core.journal_key(), now));
-            replica.moved = !is_all;
-            replica.moved
+            replica.has_progress = !is_fully_committed;
+            replica.has_progress
         });
         if !reached.is_empty() {
             self.file_tasks.submit(0, FileTask::RecordProgress(reached));
@@ -411,7 +420,7 @@ impl Worker {
             let Some(replica) = self.replicas.get_mut(&group) else { continue };
             if replica.wake_timer.has_expired(self.ticks) {
                 replica.core.sleep_expired(self.liveness.live(), &mut replica.effects);
-                mark(&mut self.dirty, replica);
+                mark_dirty(&mut self.dirty, replica);
             }
         }
     }
@@ -431,15 +440,15 @@ impl Worker {
 
     /// Refills the disk reserve once there is space, which lets publishing resume.
     fn refill_reserve(&self) {
-        let was_whole = self.reserve.is_whole();
-        let is_settled = was_whole && !self.reserve.is_watched();
-        if is_settled || !self.ticks.is_multiple_of(RESERVE_TICKS) {
+        let was_intact = self.reserve.is_intact();
+        let needs_no_refill = was_intact && !self.reserve.polls_free_space();
+        if needs_no_refill || !self.ticks.is_multiple_of(RESERVE_TICKS) {
             return;
         }
         match self.reserve.refill() {
-            Ok(()) if was_whole => {}
+            Ok(()) if was_intact => {}
             Ok(()) => tracing::info!("the disk space reserve is restored"),
-            Err(error) if was_whole => {
+            Err(error) if was_intact => {
                 tracing::warn!(%error, "the disk is nearly full; publishing is paused until space is freed");
             }
             Err(error) => tracing::debug!(%error, "the disk is still full"),
@@ -449,8 +458,8 @@ impl Worker {
     fn unreachable(&mut self, node: u64) {
         for replica in self.replicas.values_mut().filter(|replica| replica.core.is_leader()) {
             let members = replica.core.nodes().iter().filter(|(_, on)| **on == node);
-            let there: Vec<u64> = members.map(|(id, _)| *id).collect();
-            for id in there {
+            let replicas_on_node: Vec<u64> = members.map(|(id, _)| *id).collect();
+            for id in replicas_on_node {
                 replica.core.peer_unreachable(id);
             }
         }
@@ -466,19 +475,19 @@ impl Worker {
             }
             if !replica.read_index_tokens.is_empty() {
                 let read_index_tokens = std::mem::take(&mut replica.read_index_tokens);
-                replica.core.prove_leadership(read_index_tokens, &mut replica.effects);
+                replica.core.read_index(read_index_tokens, &mut replica.effects);
             }
         }
     }
 
-    fn retain(&mut self) {
-        if self.to_retain.is_empty() {
+    fn apply_retention(&mut self) {
+        if self.retention_due.is_empty() {
             return;
         }
-        let now = retention::Now { wall_ms: self.wall_clock.now_ms(), monotonic: self.now };
-        for group in std::mem::take(&mut self.to_retain) {
+        let now = retention::CheckTime { wall_ms: self.wall_clock.now_ms(), monotonic: self.now };
+        for group in std::mem::take(&mut self.retention_due) {
             let Some(replica) = self.replicas.get_mut(&group) else { continue };
-            replica.retention_checked_at = replica.core.log_mut().active_since();
+            replica.retention_checked_at = replica.core.log_mut().active_first_index();
             let proposal = retention::check(
                 &mut replica.core,
                 &replica.settings,
@@ -486,13 +495,13 @@ impl Worker {
                 &mut replica.future_segments,
                 &mut replica.effects,
             );
-            mark(&mut self.dirty, replica);
+            mark_dirty(&mut self.dirty, replica);
             if let Some(offset) = proposal {
                 let token = self.next_token;
                 self.next_token += 1;
                 let body = super::core::ProposalBody::AdvanceLogStart(offset);
                 replica.proposals.push(Proposal { token, body });
-                mark(&mut self.dirty, replica);
+                mark_dirty(&mut self.dirty, replica);
             }
         }
     }
@@ -504,8 +513,8 @@ impl Worker {
         let mut hard_states: Vec<(u64, HardState)> = Vec::new();
         let mut batches: LiteMap<u64, PeerBatch> = LiteMap::new();
         let mut bytes: LiteMap<u64, usize> = LiteMap::new();
-        let mut answers = Vec::new();
-        let mut messages = self.held.take_due(self.now);
+        let mut responses = Vec::new();
+        let mut messages = self.delayed_commits.take_due(self.now);
         let mut appended_bytes = 0;
         for group in std::mem::take(&mut self.dirty) {
             let Some(replica) = self.replicas.get_mut(&group) else { continue };
@@ -515,7 +524,7 @@ impl Worker {
                 let key = replica.core.journal_key();
                 hard_states.extend(persist.hard_state.map(|hard_state| (key, hard_state)));
                 let (number, point) = (persist.number, persist.point);
-                request.points.push(Synced { group, number, point });
+                request.points.push(GroupSyncPoint { group, number, point });
             }
             for checkpoint in effects.checkpoints {
                 let files = replica.core.files().clone();
@@ -526,30 +535,30 @@ impl Worker {
                 let worker = Arc::clone(&self.inbox);
                 self.file_tasks.submit(group, FileTask::Discard { group, discard, worker });
             }
-            for gone in effects.discarded {
-                self.file_tasks.submit(group, FileTask::Remove(gone));
+            for discarded in effects.discarded {
+                self.file_tasks.submit(group, FileTask::Remove(discarded));
             }
             appended_bytes += effects.appended_bytes;
             if effects.appended_entries > 0 {
                 self.metrics.append_done(effects.appended_bytes, effects.appended_entries);
-                if !replica.moved {
-                    replica.moved = true;
-                    self.moved.push(group);
+                if !replica.has_progress {
+                    replica.has_progress = true;
+                    self.groups_with_progress.push(group);
                 }
                 if replica.settings.retention_bytes.is_some()
-                    && replica.core.log_mut().active_since() != replica.retention_checked_at
+                    && replica.core.log_mut().active_first_index() != replica.retention_checked_at
                 {
-                    self.to_retain.push(group);
+                    self.retention_due.push(group);
                 }
             }
             for outbound in effects.messages {
                 // Every node waits for metadata commits, so never delay those.
-                let passed = if replica.core.has_state_machine() {
+                let to_send = if replica.core.has_state_machine() {
                     Some(outbound)
                 } else {
-                    self.held.pass(group, outbound, self.now)
+                    self.delayed_commits.delay_if_commit_only(group, outbound, self.now)
                 };
-                messages.extend(passed.map(|outbound| (group, outbound)));
+                messages.extend(to_send.map(|outbound| (group, outbound)));
             }
             for ack in effects.appended {
                 if let Some(node) = replica.core.node_of(ack.to_replica) {
@@ -562,7 +571,7 @@ impl Worker {
                 }
             }
             publish(replica, &self.metrics, &*self.leader_changed, &self.quarantines);
-            answers.extend(effects.responses);
+            responses.extend(effects.responses);
             self.update_sleep_state(group);
         }
         for (group, outbound) in messages {
@@ -583,12 +592,13 @@ impl Worker {
             }
         }
         // Do not sync inline if that would delay outgoing messages or responses.
-        let has_output = !answers.is_empty() || !batches.is_empty();
+        let has_output = !responses.is_empty() || !batches.is_empty();
         let is_small = appended_bytes <= INLINE_BYTES_MAX as u64;
-        let may_stay = self.may_sync_inline && may_sync == MaySync::Yes && is_small && !has_output;
-        let left = self.start_sync(request, &hard_states, may_stay);
-        if matches!(left, IterationResult::Ended) {
-            return left;
+        let sync_inline =
+            self.may_sync_inline && may_sync == MaySync::Yes && is_small && !has_output;
+        let result = self.start_sync(request, &hard_states, sync_inline);
+        if matches!(result, IterationResult::Stopped) {
+            return result;
         }
         for (node, batch) in batches {
             if batch != PeerBatch::default() {
@@ -596,13 +606,13 @@ impl Worker {
                 send(&*self.outbox, &self.metrics, &*self.inbox, node, batch, size);
             }
         }
-        self.respond(answers);
-        left
+        self.respond(responses);
+        result
     }
 
-    fn respond(&mut self, answers: Vec<(u64, Result<CoreResponse, BrokerError>)>) {
+    fn respond(&mut self, responses: Vec<(u64, Result<CoreResponse, BrokerError>)>) {
         let now = self.clock.monotonic();
-        for (token, response) in answers {
+        for (token, response) in responses {
             if let Some((waiting, since)) = self.pending.remove(&token) {
                 if response
                     .as_ref()
@@ -619,13 +629,13 @@ impl Worker {
         &mut self,
         mut request: SyncRequest,
         hard_states: &[(u64, HardState)],
-        may_stay: bool,
+        sync_inline: bool,
     ) -> IterationResult {
         if !hard_states.is_empty() {
             if let Err(error) = self.journal.lock().put(hard_states) {
                 // Without the journal, no vote may be cast and no entry of a new term acknowledged.
                 (self.fatal)(format!("the hard-state journal cannot be written: {error}"));
-                return IterationResult::Ended;
+                return IterationResult::Stopped;
             }
             request.journal = true;
         }
@@ -634,10 +644,10 @@ impl Worker {
             return IterationResult::Nothing;
         }
         if only_points
-            && may_stay
-            && let Some(here) = self.syncer.try_begin_inline()
+            && sync_inline
+            && let Some(permit) = self.syncer.try_begin_inline()
         {
-            return IterationResult::ToSync(here, request.points);
+            return IterationResult::SyncInline(permit, request.points);
         }
         self.syncer.submit(request);
         IterationResult::Nothing
@@ -647,11 +657,11 @@ impl Worker {
     fn save<'a>(&self, cores: impl Iterator<Item = &'a Core>) {
         let known = cores.map(|core| {
             let key = core.journal_key();
-            ((key, core.hard_state()), (key, core.reached().0))
+            ((key, core.hard_state()), (key, core.log_progress().0))
         });
         let (states, reached): (Vec<_>, Vec<_>) = known.unzip();
         let mut journal = self.journal.lock();
-        if let Err(error) = journal.put(&states).and_then(|()| journal.note(&reached)) {
+        if let Err(error) = journal.put(&states).and_then(|()| journal.record_progress(&reached)) {
             tracing::warn!(%error, "cannot save the hard states of stopping replicas");
         }
     }
@@ -670,7 +680,7 @@ fn log_rejection(group: u64, from: u64, outcome: Result<(), String>) {
     }
 }
 
-fn mark(dirty: &mut Vec<u64>, replica: &mut Replica) {
+fn mark_dirty(dirty: &mut Vec<u64>, replica: &mut Replica) {
     if !replica.dirty {
         replica.dirty = true;
         dirty.push(replica.shared.group);
@@ -701,15 +711,15 @@ fn publish(
     leader_changed: &(dyn Fn(u64, u64, u64) + Send + Sync),
     quarantines: &AtomicU64,
 ) {
-    replica.shared.settled.store(replica.core.settled_index(), Ordering::Release);
+    replica.shared.durable_applied.store(replica.core.durable_applied_index(), Ordering::Release);
     if let Some(members) = replica.core.take_changed_members() {
         *replica.shared.members.write() = Arc::new(members);
         *replica.shared.followers.lock() = replica.core.followers();
     }
-    let now = replica.core.visible();
+    let now = replica.core.view();
     let mut before = now;
-    replica.shared.visible.send_if_modified(|visible| {
-        before = std::mem::replace(visible, now);
+    replica.shared.view.send_if_modified(|view| {
+        before = std::mem::replace(view, now);
         before != now
     });
     if (before.leader, before.term, before.is_leader) != (now.leader, now.term, now.is_leader) {
@@ -718,7 +728,7 @@ fn publish(
         leader_changed(replica.shared.group, node, now.term);
         *replica.shared.followers.lock() = replica.core.followers();
     }
-    if let Some(quarantine) = replica.core.broken()
+    if let Some(quarantine) = replica.core.quarantined()
         && replica.shared.quarantined.set(quarantine.clone()).is_ok()
     {
         quarantines.fetch_add(1, Ordering::Relaxed);

@@ -9,7 +9,7 @@ use super::calls::Calls;
 use super::listener_context::ListenerContext;
 use crate::error::BrokerError;
 
-pub(super) fn add_to(calls: &mut Calls, context: &ListenerContext) {
+pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.AccessService/GetAuth", context, get_auth);
     calls.unary("/highwater.v1.AccessService/SetAuth", context, set_auth);
     calls.unary("/highwater.v1.AccessService/PutUser", context, put_user);

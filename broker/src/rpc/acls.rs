@@ -9,7 +9,7 @@ use super::calls::Calls;
 use super::listener_context::ListenerContext;
 use crate::error::BrokerError;
 
-pub(super) fn add_to(calls: &mut Calls, context: &ListenerContext) {
+pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.AclService/ListAcls", context, list_acls);
     calls.unary("/highwater.v1.AclService/CreateAcls", context, create_acls);
     calls.unary("/highwater.v1.AclService/DeleteAcls", context, delete_acls);

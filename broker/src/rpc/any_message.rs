@@ -27,9 +27,9 @@ impl<M: Message> Encodable for M {
 
 /// A codec that leaves incoming messages undecoded.
 #[derive(Clone, Copy)]
-pub(super) struct Untyped;
+pub(super) struct RawCodec;
 
-impl Codec for Untyped {
+impl Codec for RawCodec {
     type Encode = AnyMessage;
     type Decode = Bytes;
     type Encoder = Self;
@@ -44,7 +44,7 @@ impl Codec for Untyped {
     }
 }
 
-impl Encoder for Untyped {
+impl Encoder for RawCodec {
     type Item = AnyMessage;
     type Error = Status;
 
@@ -53,7 +53,7 @@ impl Encoder for Untyped {
     }
 }
 
-impl Decoder for Untyped {
+impl Decoder for RawCodec {
     type Item = Bytes;
     type Error = Status;
 

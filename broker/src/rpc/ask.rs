@@ -13,7 +13,7 @@ use v1::serve_response::Message as ToInstance;
 
 use super::calls::{Calls, ResponseStream};
 use super::listener_context::{ListenerContext, deadline, expired, permissions_changed};
-use super::{caller_of, turned_on};
+use super::{caller_of, wait_until_set};
 use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::service::{CallError, RegisteredInstance, ResponderSession};
@@ -21,7 +21,7 @@ use crate::service::{CallError, RegisteredInstance, ResponderSession};
 /// The capacity of the queue from a stream's task to the connection.
 const QUEUED_MAX: usize = 4;
 
-pub(super) fn add_to(calls: &mut Calls, context: &ListenerContext) {
+pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.stream("/highwater.v1.AskService/Serve", context, serve);
     calls.unary("/highwater.v1.AskService/Ask", context, ask);
     calls.server_stream("/highwater.v1.AskService/AskAll", context, ask_all);
@@ -32,11 +32,11 @@ async fn ask(
     request: Request<v1::AskRequest>,
 ) -> Result<Response<v1::AskResponse>, Status> {
     let caller = caller_of(&request)?;
-    let question = request.into_inner();
-    let bytes = Some(question.encoded_len() as u64);
-    let permit = context.shared().begin_ask(&caller, &question.service, bytes).await;
+    let ask_request = request.into_inner();
+    let bytes = Some(ask_request.encoded_len() as u64);
+    let permit = context.shared().begin_ask(&caller, &ask_request.service, bytes).await;
     let permit = permit.map_err(|error| context.status(&error.into()))?;
-    let reply = permit.ask(question).await.map_err(|error| context.status(&error))?;
+    let reply = permit.ask(ask_request).await.map_err(|error| context.status(&error))?;
     Ok(Response::new(reply))
 }
 
@@ -46,12 +46,12 @@ async fn ask_all(
 ) -> Result<Response<ResponseStream<v1::AskAllResponse>>, Status> {
     let time_left = deadline(request.metadata().as_ref());
     let caller = caller_of(&request)?;
-    let v1::AskAllRequest { question, answers_max } = request.into_inner();
-    let question = question.unwrap_or_default();
-    let bytes = Some(question.encoded_len() as u64);
-    let permit = context.shared().begin_ask(&caller, &question.service, bytes).await;
+    let v1::AskAllRequest { question: ask_request, answers_max } = request.into_inner();
+    let ask_request = ask_request.unwrap_or_default();
+    let bytes = Some(ask_request.encoded_len() as u64);
+    let permit = context.shared().begin_ask(&caller, &ask_request.service, bytes).await;
     let permit = permit.map_err(|error| context.status(&error.into()))?;
-    let replies = permit.ask_all(question, answers_max).await;
+    let replies = permit.ask_all(ask_request, answers_max).await;
     let replies = replies.map_err(|error| context.status(&CallError::Local(error)))?;
     let guard = context.metrics.stream_opened("answers");
     let replies = replies.map(move |message| {
@@ -72,11 +72,11 @@ async fn serve(
 }
 
 /// The reason that a stream ended.
-enum Ended {
+enum StreamEnd {
     /// An error occurred, and must be sent to the instance.
     Failed(Status),
     /// The instance finished or disconnected.
-    Normally,
+    Closed,
 }
 
 type Outbound = mpsc::Sender<Result<v1::ServeResponse, Status>>;
@@ -93,31 +93,31 @@ fn start(
     let tasks = context.tasks.clone();
     tasks.spawn(async move {
         let _guard = guard;
-        let fail = |error: BrokerError| Ended::Failed(context.status(&CallError::Local(error)));
-        let ended = match register(&context, &caller, &mut inbound).await {
-            Err(ended) => ended,
+        let fail = |error: BrokerError| StreamEnd::Failed(context.status(&CallError::Local(error)));
+        let end_reason = match register(&context, &caller, &mut inbound).await {
+            Err(end_reason) => end_reason,
             Ok((mut session, registered)) => {
                 let mut stopping = context.watch_stopping();
-                let ended = tokio::select! {
+                let end_reason = tokio::select! {
                     // The connection dropped the receiver, so the instance has disconnected.
-                    () = outbound.closed() => Ended::Normally,
+                    () = outbound.closed() => StreamEnd::Closed,
                     () = expired(time_left) => {
-                        Ended::Failed(Status::deadline_exceeded("the stream's deadline has passed"))
+                        StreamEnd::Failed(Status::deadline_exceeded("the stream's deadline has passed"))
                     }
-                    () = context.access_revoked(&caller) => Ended::Failed(permissions_changed()),
-                    () = turned_on(&mut stopping) => {
+                    () = context.access_revoked(&caller) => StreamEnd::Failed(permissions_changed()),
+                    () = wait_until_set(&mut stopping) => {
                         fail(BrokerError::NotReady { why: "the node is shutting down".to_owned() })
                     }
-                    () = context.keep_registered(&registered) => Ended::Normally,
-                    ended = run(&context, &mut session, registered.instance(), &mut inbound, &outbound) => ended,
+                    () = context.renew_lease_forever(&registered) => StreamEnd::Closed,
+                    end_reason = run(&context, &mut session, registered.instance(), &mut inbound, &outbound) => end_reason,
                 };
                 // Stop routing requests to the instance before notifying the other nodes.
                 drop(session);
                 context.deregister_responder(&registered).await;
-                ended
+                end_reason
             }
         };
-        if let Ended::Failed(status) = ended {
+        if let StreamEnd::Failed(status) = end_reason {
             // This fails only if the instance has disconnected.
             _ = outbound.send(Err(status)).await;
         }
@@ -129,16 +129,18 @@ async fn register(
     context: &ListenerContext,
     caller: &Principal,
     inbound: &mut Streaming<v1::ServeRequest>,
-) -> Result<(ResponderSession, RegisteredInstance), Ended> {
+) -> Result<(ResponderSession, RegisteredInstance), StreamEnd> {
     let init = match inbound.message().await {
         Ok(Some(v1::ServeRequest { message: Some(FromInstance::Init(init)) })) => init,
         Ok(Some(_)) => {
-            return Err(Ended::Failed(Status::invalid_argument("the first message must be init")));
+            return Err(StreamEnd::Failed(Status::invalid_argument(
+                "the first message must be init",
+            )));
         }
-        Ok(None) | Err(_) => return Err(Ended::Normally),
+        Ok(None) | Err(_) => return Err(StreamEnd::Closed),
     };
     let registration = context.register_responder(caller, init).await;
-    registration.map_err(|error| Ended::Failed(context.status(&CallError::Local(error))))
+    registration.map_err(|error| StreamEnd::Failed(context.status(&CallError::Local(error))))
 }
 
 async fn run(
@@ -147,39 +149,39 @@ async fn run(
     instance: &v1::ServiceInstance,
     inbound: &mut Streaming<v1::ServeRequest>,
     outbound: &Outbound,
-) -> Ended {
+) -> StreamEnd {
     let (broker, instance) = (Some(context.broker_info()), Some(instance.clone()));
     if send(outbound, ToInstance::Serving(v1::Serving { broker, instance })).await.is_err() {
-        return Ended::Normally;
+        return StreamEnd::Closed;
     }
     let mut is_leaving = false;
     while !(is_leaving && session.is_done()) {
         tokio::select! {
             received = inbound.message() => match received {
                 Ok(Some(v1::ServeRequest { message })) => match message {
-                    Some(FromInstance::Answer(reply)) => session.answered(reply),
+                    Some(FromInstance::Answer(reply)) => session.deliver_reply(reply),
                     Some(FromInstance::Leave(_)) => {
                         is_leaving = true;
                         session.leave();
                     }
                     Some(FromInstance::Init(_)) => {
                         let why = "init must be sent only once";
-                        return Ended::Failed(Status::invalid_argument(why));
+                        return StreamEnd::Failed(Status::invalid_argument(why));
                     }
                     // Ignore unknown messages from newer clients.
                     None => {}
                 },
                 // An instance that closed its side can no longer reply.
-                Ok(None) | Err(_) => return Ended::Normally,
+                Ok(None) | Err(_) => return StreamEnd::Closed,
             },
             message = session.next() => {
                 if send(outbound, message).await.is_err() {
-                    return Ended::Normally;
+                    return StreamEnd::Closed;
                 }
             }
         }
     }
-    Ended::Normally
+    StreamEnd::Closed
 }
 
 async fn send(outbound: &Outbound, message: ToInstance) -> Result<(), ()> {

@@ -20,9 +20,9 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 use tower::ServiceExt;
 
-use super::any_message::{AnyMessage, Untyped};
+use super::any_message::{AnyMessage, RawCodec};
 use super::methods::{Method, Methods};
-use super::unsent;
+use super::response_memory;
 
 /// The response stream of a streaming method.
 pub(super) type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -48,28 +48,28 @@ impl Calls {
     }
 
     /// Adds a unary method.
-    pub(super) fn unary<S, Q, A, F>(
+    pub(super) fn unary<S, Req, Resp, F>(
         &mut self,
         path: &'static str,
         service: &S,
-        method: fn(S, Request<Q>) -> F,
+        method: fn(S, Request<Req>) -> F,
     ) -> &mut Method
     where
         S: Clone + Send + Sync + 'static,
-        Q: Message + Default + 'static,
-        A: Message + 'static,
-        F: Future<Output = Result<Response<A>, Status>> + Send + 'static,
+        Req: Message + Default + 'static,
+        Resp: Message + 'static,
+        F: Future<Output = Result<Response<Resp>, Status>> + Send + 'static,
     {
         let service = service.clone();
         let method = move |request: Request<Bytes>| {
             let (metadata, extensions, message) = request.into_parts();
-            let message = match Q::decode(message) {
+            let message = match Req::decode(message) {
                 Ok(message) => message,
                 Err(error) => return ready(Err(Status::internal(error.to_string()))).boxed(),
             };
             let request = Request::from_parts(metadata, extensions, message);
             let result = method(service.clone(), request);
-            let encodable = |response: Response<A>| response.map(AnyMessage::new);
+            let encodable = |response: Response<Resp>| response.map(AnyMessage::new);
             result.map(move |result| result.map(encodable)).boxed()
         };
         self.add_unary(path, Unary(Arc::new(method)));
@@ -85,19 +85,19 @@ impl Calls {
     }
 
     /// Adds a server-streaming method.
-    pub(super) fn server_stream<S, Q, A, F>(
+    pub(super) fn server_stream<S, Req, Resp, F>(
         &mut self,
         path: &'static str,
         service: &S,
-        method: fn(S, Request<Q>) -> F,
+        method: fn(S, Request<Req>) -> F,
     ) -> &mut Method
     where
         S: Clone + Send + Sync + 'static,
-        Q: Message + Default + 'static,
-        A: Message + 'static,
-        F: Future<Output = Result<Response<ResponseStream<A>>, Status>> + Send + 'static,
+        Req: Message + Default + 'static,
+        Resp: Message + 'static,
+        F: Future<Output = Result<Response<ResponseStream<Resp>>, Status>> + Send + 'static,
     {
-        self.stream(path, service, move |service, request: Request<Streaming<Q>>| async move {
+        self.stream(path, service, move |service, request: Request<Streaming<Req>>| async move {
             let (metadata, extensions, mut messages) = request.into_parts();
             let message = messages.message().await?;
             let message = message.ok_or_else(|| Status::internal("the request is missing"))?;
@@ -106,24 +106,23 @@ impl Calls {
     }
 
     /// Adds a bidirectional streaming method. Large payloads are not copied.
-    pub(super) fn stream<S, Q, A, F>(
+    pub(super) fn stream<S, Req, Resp, F>(
         &mut self,
         path: &'static str,
         service: &S,
-        method: impl Fn(S, Request<Streaming<Q>>) -> F + Copy + Send + Sync + 'static,
+        method: impl Fn(S, Request<Streaming<Req>>) -> F + Copy + Send + Sync + 'static,
     ) -> &mut Method
     where
         S: Clone + Send + Sync + 'static,
-        Q: Message + Default + 'static,
-        A: Message + 'static,
-        F: Future<Output = Result<Response<ResponseStream<A>>, Status>> + Send + 'static,
+        Req: Message + Default + 'static,
+        Resp: Message + 'static,
+        F: Future<Output = Result<Response<ResponseStream<Resp>>, Status>> + Send + 'static,
     {
         let (service, bytes_max) = (service.clone(), self.bytes_max);
         let call = move |request| {
             let service = service.clone();
-            let response =
-                grpc::answer(request, bytes_max, move |request| method(service, request));
-            response.map(|response| response.map(unsent::track)).boxed()
+            let response = grpc::serve(request, bytes_max, move |request| method(service, request));
+            response.map(|response| response.map(response_memory::track)).boxed()
         };
         self.add(path, Box::new(call));
         self.methods.add(path, false)
@@ -163,6 +162,8 @@ async fn serve_unary(
     request: http::Request<Body>,
     bytes_max: usize,
 ) -> Result<http::Response<Body>, Infallible> {
-    let grpc = Grpc::new(Untyped).max_decoding_message_size(bytes_max);
-    Ok(unsent::track(grpc.max_encoding_message_size(bytes_max).unary(method, request).await))
+    let grpc = Grpc::new(RawCodec).max_decoding_message_size(bytes_max);
+    Ok(response_memory::track(
+        grpc.max_encoding_message_size(bytes_max).unary(method, request).await,
+    ))
 }

@@ -8,7 +8,7 @@ use super::caller_of;
 use super::calls::{Calls, ResponseStream};
 use super::listener_context::{ListenerContext, deadline};
 
-pub(super) fn add_to(calls: &mut Calls, context: &ListenerContext) {
+pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.ClusterService/GetCluster", context, get_cluster);
     calls.unary("/highwater.v1.ClusterService/GetHealth", context, get_health);
     calls.unary("/highwater.v1.ClusterService/GetMetadata", context, get_metadata);
@@ -74,7 +74,7 @@ async fn watch_metadata(
         let _open = &guard;
         Ok(v1::WatchMetadataResponse { metadata: Some(metadata) })
     });
-    let ended = context.watch_ended(caller, time_left);
+    let ended = context.wait_for_watch_end(caller, time_left);
     Ok(Response::new(Box::pin(changes.take_until(Box::pin(ended)))))
 }
 

@@ -6,9 +6,9 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::calls::{Calls, ResponseStream};
 use super::listener_context::{ListenerContext, deadline};
-use super::{caller_of, subscribe, unsent};
+use super::{caller_of, response_memory, subscribe};
 
-pub(super) fn add_to(calls: &mut Calls, context: &ListenerContext) {
+pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.ConsumerService/Fetch", context, fetch);
     calls.stream(grpc::SUBSCRIBE, context, subscribe);
     calls.unary("/highwater.v1.EpochService/FindEpoch", context, find_epoch);
@@ -21,7 +21,7 @@ async fn fetch(
     let caller = caller_of(&request)?;
     let fetched = context.fetch(&caller, request.into_inner()).await;
     let (response, memory) = fetched.map_err(|error| context.status(&error))?;
-    Ok(unsent::response(response, memory))
+    Ok(response_memory::response(response, memory))
 }
 
 async fn subscribe(

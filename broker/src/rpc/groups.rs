@@ -9,7 +9,7 @@ use super::listener_context::{ListenerContext, deadline};
 use super::methods::Admission;
 use super::{caller_of, membership};
 
-pub(super) fn add_to(calls: &mut Calls, context: &ListenerContext) {
+pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.stream("/highwater.v1.GroupService/Join", context, join).admit(Admission::Session);
     calls.unary("/highwater.v1.GroupService/List", context, list);
     calls.unary("/highwater.v1.GroupService/Describe", context, describe);

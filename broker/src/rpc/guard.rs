@@ -18,7 +18,7 @@ use crate::net::Connection;
 const SESSION_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Wraps `handler` so that each call is authenticated and carries its `Principal`.
-pub(super) fn guarded(
+pub(super) fn with_authentication(
     context: ListenerContext,
     methods: Arc<Methods>,
     handler: CallHandler,
@@ -49,7 +49,7 @@ async fn admit(
     let connection = connection
         .ok_or_else(|| BrokerError::Internal("the request has no connection information".into()))?;
     let call = method.map_or("unknown", |method| method.name);
-    let caller = context.identify_on(connection, authorization, call).await?;
+    let caller = context.authenticate_request(connection, authorization, call).await?;
     // Unknown paths need authentication too, so that anonymous callers cannot probe for methods.
     let admission = method.map(|method| method.admission).unwrap_or_default();
     if admission != Admission::Open {

@@ -12,7 +12,7 @@ use super::status;
 use crate::access::Principal;
 use crate::config::DEFAULT_LISTENER;
 use crate::error::BrokerError;
-use crate::net::turned_on;
+use crate::net::wait_until_set;
 use crate::service::{CallError, NodeId, NodeView, Service};
 
 /// The listener name for admin socket clients that specify a target node in each call.
@@ -76,10 +76,10 @@ impl ListenerContext {
 
     /// Completes when a watch must end: the node stops, the deadline passes, or the caller's
     /// credential is no longer valid.
-    pub(super) async fn watch_ended(self, caller: Principal, deadline: Option<Duration>) {
+    pub(super) async fn wait_for_watch_end(self, caller: Principal, deadline: Option<Duration>) {
         let mut stopping = self.watch_stopping();
         tokio::select! {
-            () = turned_on(&mut stopping) => {}
+            () = wait_until_set(&mut stopping) => {}
             () = expired(deadline) => {}
             () = self.access_revoked(&caller) => {}
         }

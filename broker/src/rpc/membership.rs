@@ -15,7 +15,8 @@ use super::listener_context::{ListenerContext, expired, permissions_changed};
 use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::groups::{
-    Activity, Heartbeat, MemberOffset, OwnedPartition, RemovalReason, Report, ToMember, check_count,
+    Activity, ActivityReport, Heartbeat, MemberOffset, OwnedPartition, RemovalReason, ToMember,
+    check_partition_count,
 };
 use crate::service::{CallError, GroupSession};
 
@@ -32,38 +33,38 @@ pub(super) fn serve(
     let (outbound, responses) = mpsc::channel(QUEUED_MAX);
     let guard = context.metrics.stream_opened("group");
     let tasks = context.tasks.clone();
-    let gone = outbound.clone();
+    let error_sender = outbound.clone();
     tasks.spawn(async move {
         let _guard = guard;
         let mut session = None;
-        let ended = tokio::select! {
+        let end_reason = tokio::select! {
             // The connection dropped the receiver, so the client has disconnected.
-            () = gone.closed() => Ended::Gone,
+            () = error_sender.closed() => StreamEnd::Closed,
             () = expired(deadline) => {
-                Ended::Failed(Status::deadline_exceeded("the stream's deadline has passed"))
+                StreamEnd::Failed(Status::deadline_exceeded("the stream's deadline has passed"))
             }
             () = context.access_revoked(&caller) => {
-                Ended::Failed(permissions_changed())
+                StreamEnd::Failed(permissions_changed())
             }
-            ended = run(&context, &caller, inbound, &outbound, &mut session) => ended,
+            end_reason = run(&context, &caller, inbound, &outbound, &mut session) => end_reason,
         };
         if let Some(session) = session {
             session.disconnect().await;
         }
-        if let Ended::Failed(status) = ended {
+        if let StreamEnd::Failed(status) = end_reason {
             // This fails only if the client has disconnected.
-            let _ = gone.send(Err(status)).await;
+            let _ = error_sender.send(Err(status)).await;
         }
     });
     Box::pin(ReceiverStream::new(responses))
 }
 
 /// The reason that a stream ended.
-enum Ended {
+enum StreamEnd {
     /// An error occurred, and must be sent to the client.
     Failed(Status),
     /// The client finished or disconnected.
-    Gone,
+    Closed,
 }
 
 type Outbound = mpsc::Sender<Result<v1::JoinResponse, Status>>;
@@ -75,14 +76,14 @@ async fn run<'a>(
     mut inbound: Streaming<v1::JoinRequest>,
     outbound: &Outbound,
     joined: &mut Option<GroupSession<'a>>,
-) -> Ended {
-    let fail = |error: BrokerError| Ended::Failed(context.status(&CallError::Local(error)));
+) -> StreamEnd {
+    let fail = |error: BrokerError| StreamEnd::Failed(context.status(&CallError::Local(error)));
     let init = match inbound.message().await {
         Ok(Some(v1::JoinRequest { message: Some(Request::Init(init)) })) => init,
         Ok(Some(_)) => {
-            return Ended::Failed(Status::invalid_argument("the first message must be init"));
+            return StreamEnd::Failed(Status::invalid_argument("the first message must be init"));
         }
-        Ok(None) | Err(_) => return Ended::Gone,
+        Ok(None) | Err(_) => return StreamEnd::Closed,
     };
     let session = match context.join_group(caller, init).await {
         Ok(session) => joined.insert(session),
@@ -94,7 +95,7 @@ async fn run<'a>(
         progress_timeout_ms: millis(session.spec().progress_timeout),
     });
     if send(outbound, joined).await.is_err() {
-        return Ended::Gone;
+        return StreamEnd::Closed;
     }
     loop {
         tokio::select! {
@@ -102,16 +103,16 @@ async fn run<'a>(
                 Ok(Some(request)) => {
                     let rejection = match handle_request(context, session, request).await {
                         Ok(rejection) => rejection,
-                        Err(error) => return Ended::Failed(error.unwrap_or_else(|error| {
+                        Err(error) => return StreamEnd::Failed(error.unwrap_or_else(|error| {
                             context.status(&CallError::Local(error))
                         })),
                     };
                     if let Some(rejection) = rejection && send(outbound, rejection).await.is_err() {
-                        return Ended::Gone;
+                        return StreamEnd::Closed;
                     }
                 }
                 // The member closed its side, or the stream failed.
-                Ok(None) | Err(_) => return Ended::Gone,
+                Ok(None) | Err(_) => return StreamEnd::Closed,
             },
             message = session.receive() => {
                 let message = match message {
@@ -122,10 +123,10 @@ async fn run<'a>(
                     Ok(message) => message,
                     Err(Some(fenced)) => return fail(fenced),
                     // The member left; the end of the stream confirms that.
-                    Err(None) => return Ended::Gone,
+                    Err(None) => return StreamEnd::Closed,
                 };
                 if send(outbound, message).await.is_err() {
-                    return Ended::Gone;
+                    return StreamEnd::Closed;
                 }
             }
         }
@@ -148,8 +149,8 @@ async fn handle_request(
             return Err(Ok(Status::invalid_argument("init must be sent only once")));
         }
         Some(Request::Heartbeat(heartbeat)) => {
-            check_count(heartbeat.reports.len()).map_err(Err)?;
-            let report = |it: v1::PartitionReport| Report {
+            check_partition_count(heartbeat.reports.len()).map_err(Err)?;
+            let report = |it: v1::PartitionReport| ActivityReport {
                 topic_partition: (it.topic, it.partition),
                 activity: Activity(it.activity),
             };
@@ -163,11 +164,11 @@ async fn handle_request(
                 .await;
         }
         Some(Request::Release(release)) => {
-            check_count(release.partitions.len()).map_err(Err)?;
+            check_partition_count(release.partitions.len()).map_err(Err)?;
             session.release(release.partitions.into_iter().map(owned).collect()).await;
         }
         Some(Request::Commit(commit)) => {
-            check_count(commit.offsets.len()).map_err(Err)?;
+            check_partition_count(commit.offsets.len()).map_err(Err)?;
             let offset = |it: v1::OwnedOffset| MemberOffset {
                 owned: owned(it.partition.unwrap_or_default()),
                 offset: it.offset,
@@ -200,7 +201,7 @@ fn response(context: &ListenerContext, message: ToMember) -> Result<Response, Op
                 partition: assigned.owned.partition,
                 epoch: assigned.owned.epoch,
                 committed_offset: assigned.committed,
-                is_wanted_back: assigned.is_wanted_back,
+                is_wanted_back: assigned.is_revoking,
                 topic_id: assigned.topic_id,
             });
             let partitions = partitions.collect();
@@ -220,14 +221,16 @@ fn response(context: &ListenerContext, message: ToMember) -> Result<Response, Op
             Response::Committed(v1::MemberCommitted { request_id, fenced, error })
         }
         ToMember::Heartbeat { sequence } => Response::Heartbeat(v1::GroupHeartbeat { sequence }),
-        ToMember::Gone(RemovalReason::Left) => return Err(None),
-        ToMember::Gone(RemovalReason::SessionExpired) => {
+        ToMember::Removed(RemovalReason::Left) => return Err(None),
+        ToMember::Removed(RemovalReason::SessionExpired) => {
             return Err(Some(fenced("SILENT", "it sent no heartbeat within its session timeout")));
         }
-        ToMember::Gone(RemovalReason::ProgressTimedOut) => {
+        ToMember::Removed(RemovalReason::ProgressTimedOut) => {
             return Err(Some(fenced("STUCK", "it held partitions without progress for too long")));
         }
-        ToMember::Gone(RemovalReason::Replaced) => return Err(Some(BrokerError::replaced())),
+        ToMember::Removed(RemovalReason::Replaced) => {
+            return Err(Some(BrokerError::member_replaced()));
+        }
     })
 }
 

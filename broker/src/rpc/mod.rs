@@ -12,21 +12,21 @@ mod clusters;
 mod consume;
 mod groups;
 mod guard;
+mod health;
 mod listener_context;
 mod membership;
 mod methods;
 mod observe;
-mod opening;
 mod peers;
+mod preface;
 mod produce;
 mod produce_stream;
 mod registry;
+mod response_memory;
 mod serve;
-mod serving;
 mod status;
 mod subscribe;
 mod topics;
-mod unsent;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,25 +37,25 @@ use tonic::service::Routes;
 use tonic::{Request, Status};
 use tonic_health::pb::health_server::HealthServer;
 
-pub(crate) use opening::HTTP2_PREFACE;
 pub(crate) use peers::{Dialer, GrpcPeerCalls, GrpcPeerStreams};
+pub(crate) use preface::HTTP2_PREFACE;
 pub(crate) use serve::serve_http2;
 
 use crate::access::Principal;
 use crate::env;
 use crate::net::{
-    ByteBudget, Certificates, Connection, ConnectionLimits, LogThrottle, from_clients, from_nodes,
-    turned_on,
+    ByteBudget, Certificates, Connection, ConnectionLimits, LogThrottle, accept_clients,
+    accept_nodes, wait_until_set,
 };
 use crate::service::Service;
 use calls::{CallHandler, Calls};
-use guard::guarded;
+use guard::with_authentication;
+use health::HealthReporter;
 use listener_context::ListenerContext;
 use methods::Admission;
 use observe::Observer;
-use opening::HTTP2;
+use preface::HTTP2;
 use serve::serve;
-use serving::HealthReporter;
 
 /// The HTTP/2 receive window of one stream.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
@@ -64,12 +64,12 @@ const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// The minimum window, so that a typical batch does not need many round trips.
 const WINDOW_BYTES_MIN: u32 = 256 << 10;
 /// A window is at most 1/N of memory, because a slow disk fills the windows of all connections.
-const WINDOW_PART: u64 = 1024;
+const WINDOW_MEMORY_DIVISOR: u64 = 1024;
 /// The floor of the memory-based limit on bytes in flight, so that a few of the largest batches
 /// fit.
 const NODE_BYTES_MIN: u64 = 16 << 20;
 /// Batches in flight use at most 1/N of memory, regardless of the configuration.
-const IN_FLIGHT_PART: u64 = 4;
+const IN_FLIGHT_MEMORY_DIVISOR: u64 = 4;
 /// The largest accepted HTTP/2 frame. A typical batch fits into one, so it needs no reassembly.
 const FRAME_BYTES_MAX: u32 = 2 << 20;
 /// The size limit of a header block. It has room for the largest token of an identity provider.
@@ -105,7 +105,7 @@ struct Http2Limits {
 
 impl Http2Limits {
     /// The limits for the health and metrics endpoints, whose requests have no body.
-    const PAGES: Self = Self {
+    const MONITORING: Self = Self {
         streams_max: 200,
         stream_window_bytes: WINDOW_BYTES_MIN,
         connection_window_bytes: WINDOW_BYTES_MIN,
@@ -113,7 +113,7 @@ impl Http2Limits {
 
     /// Scales the windows to `memory_bytes`. `None` selects the largest.
     fn new(streams_max: u32, memory_bytes: Option<u64>) -> Self {
-        let part = memory_bytes.map_or(u64::MAX, |bytes| bytes / WINDOW_PART);
+        let part = memory_bytes.map_or(u64::MAX, |bytes| bytes / WINDOW_MEMORY_DIVISOR);
         let part = u32::try_from(part).unwrap_or(u32::MAX).max(WINDOW_BYTES_MIN);
         Self {
             streams_max,
@@ -142,7 +142,7 @@ impl Servers {
         closing: watch::Receiver<bool>,
     ) -> Self {
         let config = &service.config.limits;
-        let memory = env::memory_bytes().map_or(u64::MAX, |bytes| bytes / IN_FLIGHT_PART);
+        let memory = env::memory_bytes().map_or(u64::MAX, |bytes| bytes / IN_FLIGHT_MEMORY_DIVISOR);
         let node_bytes = config.in_flight_bytes.min(memory.max(NODE_BYTES_MIN));
         if node_bytes < config.in_flight_bytes {
             let (configured, used) = (config.in_flight_bytes, node_bytes);
@@ -184,7 +184,7 @@ impl Servers {
         socket: TcpListener,
     ) -> Result<(), tonic_reflection::server::Error> {
         let tls = self.tls.clients.clone().filter(|_| !self.service.config.is_plain(listener));
-        let sockets = from_clients(socket, self.limits(), tls, HTTP2);
+        let sockets = accept_clients(socket, self.limits(), tls, HTTP2);
         let handler = self.client_services(listener)?;
         let limits = self.service.config.limits.streams_per_connection;
         let limits = Http2Limits::new(limits, env::memory_bytes());
@@ -199,15 +199,15 @@ impl Servers {
     ) -> Result<CallHandler, tonic_reflection::server::Error> {
         let context = ListenerContext::new(Arc::clone(&self.service), listener);
         let mut calls = Calls::new(MESSAGE_BYTES_MAX);
-        produce::add_to(&mut calls, &context);
-        consume::add_to(&mut calls, &context);
-        topics::add_to(&mut calls, &context);
-        groups::add_to(&mut calls, &context);
-        clusters::add_to(&mut calls, &context);
-        access::add_to(&mut calls, &context);
-        acls::add_to(&mut calls, &context);
-        registry::add_to(&mut calls, &context);
-        ask::add_to(&mut calls, &context);
+        produce::register_methods(&mut calls, &context);
+        consume::register_methods(&mut calls, &context);
+        topics::register_methods(&mut calls, &context);
+        groups::register_methods(&mut calls, &context);
+        clusters::register_methods(&mut calls, &context);
+        access::register_methods(&mut calls, &context);
+        acls::register_methods(&mut calls, &context);
+        registry::register_methods(&mut calls, &context);
+        ask::register_methods(&mut calls, &context);
         let services = calls.methods.services();
         let health =
             HealthServer::new(HealthReporter { is_serving: self.is_serving.subscribe(), services });
@@ -231,7 +231,7 @@ impl Servers {
             traces: Arc::clone(&self.service.traces),
             methods: Arc::clone(&methods),
         };
-        Ok(observer.observed(guarded(context, methods, calls.into_handler(others))))
+        Ok(observer.instrument(with_authentication(context, methods, calls.into_handler(others))))
     }
 
     /// Serves other nodes until shutdown.
@@ -243,11 +243,12 @@ impl Servers {
         let metrics = Arc::clone(&self.service.metrics);
         let closing = self.closing.clone();
         let mut calls = Calls::new(INTERNAL_MESSAGE_BYTES_MAX);
-        peers::Nodes { context, in_flight: Arc::clone(&in_flight) }.add_to(&mut calls);
-        peers::RaftTransport::new(&self.service, closing).add_to(&mut calls);
+        peers::NodeService { context, in_flight: Arc::clone(&in_flight) }
+            .register_methods(&mut calls);
+        peers::RaftTransport::new(&self.service, closing).register_methods(&mut calls);
         let handler =
             self.with_forwarded_admin_calls(calls.into_handler(Routes::default()), in_flight);
-        let sockets = from_nodes(socket, metrics, self.tls.nodes, HTTP2);
+        let sockets = accept_nodes(socket, metrics, self.tls.nodes, HTTP2);
         // Use the largest windows: there are few nodes, and their messages are read promptly.
         let limits = Http2Limits::new(self.service.config.limits.streams_per_connection, None);
         serve(sockets, handler, limits, self.service.tasks.clone(), self.closing).await;

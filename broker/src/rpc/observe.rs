@@ -32,7 +32,7 @@ pub(super) struct Observer {
 
 impl Observer {
     /// Wraps `handler` with metrics and tracing.
-    pub(super) fn observed(self, handler: CallHandler) -> CallHandler {
+    pub(super) fn instrument(self, handler: CallHandler) -> CallHandler {
         Arc::new(move |request| {
             let mut call = Call::begin(self.clone(), request.uri().path());
             call.start_trace(request.headers());
@@ -42,7 +42,7 @@ impl Observer {
                 // passed, counts as cancelled.
                 let response = match &call.traced {
                     None => response.await?,
-                    Some(traced) => traced.around(response).await?,
+                    Some(traced) => traced.instrument(response).await?,
                 };
                 Ok(call.continue_with(response))
             })
@@ -56,7 +56,7 @@ struct Call {
     method: &'static str,
     started: Option<Duration>,
     is_counted: bool,
-    traced: Option<traces::Call>,
+    traced: Option<traces::ActiveSpan>,
 }
 
 impl Call {
@@ -69,7 +69,7 @@ impl Call {
 
     /// Starts a span for a traced unary call. Streams get none, because they span many traces.
     fn start_trace(&mut self, headers: &HeaderMap) {
-        self.traced = self.started.and_then(|_| self.observer.traces.begin(headers));
+        self.traced = self.started.and_then(|_| self.observer.traces.start_span(headers));
     }
 
     fn continue_with(mut self, response: Response<Body>) -> Response<Body> {
@@ -89,7 +89,7 @@ impl Call {
         let seconds = self.started.map(|started| now.saturating_sub(started).as_secs_f64());
         self.observer.metrics.request_done(self.method, code_name(code), seconds);
         if let Some(traced) = self.traced.take() {
-            self.observer.traces.end(traced, self.method, code_name(code));
+            self.observer.traces.end_span(traced, self.method, code_name(code));
         }
     }
 

@@ -11,7 +11,7 @@ use super::{caller_of, connection_of, produce_stream};
 use crate::net::Connection;
 use crate::service::TIMEOUT_MS_DEFAULT;
 
-pub(super) fn add_to(calls: &mut Calls, context: &ListenerContext) {
+pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.ProducerService/Produce", context, produce);
     calls.stream(grpc::PRODUCE_STREAM, context, produce_stream);
 }

@@ -18,12 +18,12 @@ use v1::produce_stream_response::Message as Response;
 
 use super::calls::ResponseStream;
 use super::listener_context::{ListenerContext, expired, permissions_changed};
-use super::turned_on;
+use super::wait_until_set;
 use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::metrics::GaugeGuard;
 use crate::net::InFlight;
-use crate::service::{BatchOrigin, Ordered, PublishCache, Throttle};
+use crate::service::{BatchOrigin, OrderedLanes, PublishCache, Throttle};
 
 /// The capacity of the response queue. If a client reads no responses, the broker eventually stops
 /// reading its requests.
@@ -33,14 +33,14 @@ const QUEUED_MAX: usize = 1_024;
 const GOODBYE_LINGER: Duration = Duration::from_secs(1);
 
 /// The unit of ordering: a topic and partition.
-type Lane = (Arc<str>, u32);
+type PartitionKey = (Arc<str>, u32);
 
 /// An item that the reader queues for the writer.
-enum Queued {
+enum WriterItem {
     /// Sent ahead of outstanding results.
     Message(Response),
-    /// Sent when it completes, in its lane's order.
-    Pending(Lane, BoxFuture<'static, Response>),
+    /// Sent when it completes, in order within its partition.
+    Pending(PartitionKey, BoxFuture<'static, Response>),
     /// Ends the stream with this status, after all outstanding results.
     End(Status),
 }
@@ -74,7 +74,7 @@ pub(super) fn serve(
     let writer = Writer {
         queued: Some(queued),
         ready: VecDeque::new(),
-        outstanding: Ordered::new(),
+        outstanding: OrderedLanes::new(),
         end: None,
         _guard: guard,
     };
@@ -89,17 +89,17 @@ struct Reader {
     context: ListenerContext,
     caller: Principal,
     in_flight: Arc<InFlight>,
-    queue: mpsc::Sender<Queued>,
+    queue: mpsc::Sender<WriterItem>,
 }
 
 impl Reader {
     /// Queues an item for the writer. A closed queue means that the client has disconnected.
-    async fn send(&self, queued: Queued) {
+    async fn send(&self, queued: WriterItem) {
         let _ = self.queue.send(queued).await;
     }
 
     async fn end(&self, status: Status) {
-        self.send(Queued::End(status)).await;
+        self.send(WriterItem::End(status)).await;
     }
 
     async fn run(
@@ -109,14 +109,14 @@ impl Reader {
     ) {
         match self.initialize(&mut inbound).await {
             Ok(Some(initialized)) => {
-                self.send(Queued::Message(Response::Initialized(initialized))).await;
+                self.send(WriterItem::Message(Response::Initialized(initialized))).await;
             }
             Ok(None) => return,
             Err(status) => return self.end(status).await,
         }
         let read = tokio::select! {
             read = self.read(&mut inbound) => read,
-            () = turned_on(stopping) => {
+            () = wait_until_set(stopping) => {
                 self.send_goodbye(&mut inbound).await;
                 Ok(())
             }
@@ -157,24 +157,34 @@ impl Reader {
 
     /// Reads batches until the client has sent its last one.
     async fn read(&self, inbound: &mut Streaming<v1::ProduceStreamRequest>) -> Result<(), Status> {
-        let mut allowed = PublishCache::default();
+        let mut publish_cache = PublishCache::default();
         while let Some(batch) = next_batch(inbound).await? {
             let throttle =
                 self.context.throttle_publish(&self.caller, batch.batch.len() as u64).await;
-            self.take(batch, throttle.map_err(|_| permissions_changed())?, &mut allowed).await;
+            self.enqueue_batch(
+                batch,
+                throttle.map_err(|_| permissions_changed())?,
+                &mut publish_cache,
+            )
+            .await;
         }
         Ok(())
     }
 
     /// Enqueues one batch at its replica, and its pending result for the writer.
-    async fn take(&self, batch: v1::ProduceBatch, throttle: Throttle, allowed: &mut PublishCache) {
+    async fn enqueue_batch(
+        &self,
+        batch: v1::ProduceBatch,
+        throttle: Throttle,
+        publish_cache: &mut PublishCache,
+    ) {
         let request_id = batch.request_id;
         let topic = batch.topic.clone();
         let partition = batch.partition;
-        let lane = (Arc::from(topic.as_str()), partition);
+        let partition_key = (Arc::from(topic.as_str()), partition);
         let enqueued = self
             .context
-            .append(&self.caller, allowed, &self.in_flight, batch, BatchOrigin::Native)
+            .append(&self.caller, publish_cache, &self.in_flight, batch, BatchOrigin::Native)
             .await;
         let context = self.context.clone();
         let response = async move {
@@ -188,21 +198,22 @@ impl Reader {
             let ack = |ack| Response::Ack(v1::ProduceAck { throttled_ms, ..ack });
             outcome.map_or_else(|error| failure(&context, request_id, &error), ack)
         };
-        self.send(Queued::Pending(lane, response.boxed())).await;
+        self.send(WriterItem::Pending(partition_key, response.boxed())).await;
     }
 
     /// Sends `Goodbye`, then rejects batches still in flight, so the client knows that they were
     /// not written.
     async fn send_goodbye(&self, inbound: &mut Streaming<v1::ProduceStreamRequest>) {
         let message = "this node is shutting down; follow the new leaders".to_owned();
-        self.send(Queued::Message(Response::Goodbye(v1::Goodbye { message }))).await;
+        self.send(WriterItem::Message(Response::Goodbye(v1::Goodbye { message }))).await;
         let reject = async {
             while let Ok(Some(batch)) = next_batch(inbound).await {
                 let why = "it is shutting down".to_owned();
                 let error = BrokerError::NotReady { why };
                 let response = failure(&self.context, batch.request_id, &error);
-                let lane = (Arc::from(batch.topic.as_str()), batch.partition);
-                self.send(Queued::Pending(lane, std::future::ready(response).boxed())).await;
+                let partition_key = (Arc::from(batch.topic.as_str()), batch.partition);
+                self.send(WriterItem::Pending(partition_key, std::future::ready(response).boxed()))
+                    .await;
             }
         };
         // The stream ends either way. A batch that arrives later is neither read nor written.
@@ -240,9 +251,9 @@ fn failure(context: &ListenerContext, request_id: u64, error: &BrokerError) -> R
 /// Yields the responses.
 struct Writer {
     /// `None` when the reader has ended.
-    queued: Option<mpsc::Receiver<Queued>>,
+    queued: Option<mpsc::Receiver<WriterItem>>,
     ready: VecDeque<Response>,
-    outstanding: Ordered<Lane, Response>,
+    outstanding: OrderedLanes<PartitionKey, Response>,
     end: Option<Status>,
     _guard: GaugeGuard,
 }
@@ -266,11 +277,13 @@ impl Writer {
         }
     }
 
-    fn handle_queued(&mut self, queued: Option<Queued>) {
+    fn handle_queued(&mut self, queued: Option<WriterItem>) {
         match queued {
-            Some(Queued::Message(message)) => self.ready.push_back(message),
-            Some(Queued::Pending(lane, response)) => self.outstanding.push(lane, response),
-            Some(Queued::End(status)) => {
+            Some(WriterItem::Message(message)) => self.ready.push_back(message),
+            Some(WriterItem::Pending(partition_key, response)) => {
+                self.outstanding.push(partition_key, response)
+            }
+            Some(WriterItem::End(status)) => {
                 self.end = Some(status);
                 self.queued = None;
             }
@@ -280,7 +293,7 @@ impl Writer {
 }
 
 /// Receives the reader's next item. Never completes once the reader has ended.
-async fn receive(queued: &mut Option<mpsc::Receiver<Queued>>) -> Option<Queued> {
+async fn receive(queued: &mut Option<mpsc::Receiver<WriterItem>>) -> Option<WriterItem> {
     match queued {
         Some(queued) => queued.recv().await,
         None => std::future::pending().await,
@@ -294,12 +307,12 @@ mod tests {
     use super::*;
     use crate::metrics::Metrics;
 
-    fn writer() -> (mpsc::Sender<Queued>, Writer) {
+    fn writer() -> (mpsc::Sender<WriterItem>, Writer) {
         let (sender, receiver) = mpsc::channel(8);
         let writer = Writer {
             queued: Some(receiver),
             ready: VecDeque::new(),
-            outstanding: Ordered::new(),
+            outstanding: OrderedLanes::new(),
             end: None,
             _guard: Metrics::new().stream_opened("produce"),
         };
@@ -311,14 +324,14 @@ mod tests {
     }
 
     fn queued_result(
-        lane: &str,
+        partition_key: &str,
         response: impl Future<Output = Response> + Send + 'static,
-    ) -> Queued {
-        Queued::Pending((Arc::from(lane), 0), response.boxed())
+    ) -> WriterItem {
+        WriterItem::Pending((Arc::from(partition_key), 0), response.boxed())
     }
 
     /// Returns the request ids of the messages that are ready; 0 for anything but an ack.
-    fn now(writer: &mut Writer) -> Vec<Result<u64, tonic::Code>> {
+    fn ready_ids(writer: &mut Writer) -> Vec<Result<u64, tonic::Code>> {
         let mut all = Vec::new();
         while let Some(Some(item)) = writer.next().now_or_never() {
             all.push(item.map_err(|status| status.code()).map(|response| match response.message {
@@ -339,13 +352,13 @@ mod tests {
             .ok()
             .unwrap();
         drop(queue);
-        assert!(now(&mut writer).is_empty());
+        assert!(ready_ids(&mut writer).is_empty());
         assert!(
             writer.next().now_or_never().is_none(),
             "the stream stays open for a pending result"
         );
         late.send(7).unwrap();
-        assert_eq!(now(&mut writer), [Ok(7)]);
+        assert_eq!(ready_ids(&mut writer), [Ok(7)]);
         assert!(writer.next().now_or_never().unwrap().is_none());
     }
 
@@ -353,8 +366,8 @@ mod tests {
     async fn client_error_ends_the_stream_after_outstanding_results() {
         let (queue, mut writer) = writer();
         queue.send(queued_result("a", ready(ack(1)))).await.ok().unwrap();
-        queue.send(Queued::End(Status::invalid_argument("x"))).await.ok().unwrap();
-        assert_eq!(now(&mut writer), [Ok(1), Err(tonic::Code::InvalidArgument)]);
+        queue.send(WriterItem::End(Status::invalid_argument("x"))).await.ok().unwrap();
+        assert_eq!(ready_ids(&mut writer), [Ok(1), Err(tonic::Code::InvalidArgument)]);
         assert!(writer.next().now_or_never().unwrap().is_none());
     }
 
@@ -363,7 +376,7 @@ mod tests {
         let (queue, mut writer) = writer();
         queue.send(queued_result("a", pending())).await.ok().unwrap();
         let goodbye = Response::Goodbye(v1::Goodbye::default());
-        queue.send(Queued::Message(goodbye)).await.ok().unwrap();
-        assert_eq!(now(&mut writer), [Ok(0)]);
+        queue.send(WriterItem::Message(goodbye)).await.ok().unwrap();
+        assert_eq!(ready_ids(&mut writer), [Ok(0)]);
     }
 }

@@ -9,7 +9,7 @@ use super::calls::{Calls, ResponseStream};
 use super::listener_context::{ListenerContext, deadline};
 use super::methods::Admission;
 
-pub(super) fn add_to(calls: &mut Calls, context: &ListenerContext) {
+pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.RegistryService/Register", context, register);
     calls.unary("/highwater.v1.RegistryService/Renew", context, renew).admit(Admission::Session);
     calls.unary("/highwater.v1.RegistryService/Deregister", context, deregister);
@@ -65,7 +65,7 @@ async fn watch(
     let changes =
         context.watch_instances(&caller, service).map_err(|error| context.status(&error.into()))?;
     let guard = context.metrics.stream_opened("registry");
-    let ended = context.clone().watch_ended(caller, time_left);
+    let ended = context.clone().wait_for_watch_end(caller, time_left);
     let changes = changes.map(move |message| {
         let _open = &guard;
         Ok(message)

@@ -22,26 +22,26 @@ use super::{
     FRAME_BYTES_MAX, HEADER_BYTES_MAX, Http2Limits, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT,
 };
 use crate::env::Tasks;
-use crate::net::{Accepted, Socket, run_http, serve_each};
+use crate::net::{ConnectionStream, Socket, run_http, serve_each};
 
 /// Serves connections until `closing` is set, then stops accepting and lets open calls finish.
 /// Dropping the future closes them immediately.
 pub(super) async fn serve<I: Clone + Send + Sync + 'static>(
-    sockets: Accepted<I>,
+    sockets: ConnectionStream<I>,
     handler: CallHandler,
     limits: Http2Limits,
     tasks: Tasks,
     closing: watch::Receiver<bool>,
 ) {
     let http2 = settings(limits, tasks);
-    let until = closing.clone();
+    let shutdown = closing.clone();
     let serve = |(info, socket): (I, Socket)| {
         let handler = Arc::clone(&handler);
         let with_info: CallHandler = Arc::new(move |mut request| {
             request.extensions_mut().insert(info.clone());
             handler(request)
         });
-        serve_one(&http2, socket, with_info, until.clone())
+        serve_one(&http2, socket, with_info, shutdown.clone())
     };
     serve_each(sockets, closing, serve).await;
 }
@@ -49,12 +49,12 @@ pub(super) async fn serve<I: Clone + Send + Sync + 'static>(
 /// Serves one HTTP/2 connection with plain HTTP routes instead of gRPC methods.
 pub(crate) fn serve_http2(
     socket: Socket,
-    pages: impl Into<Routes>,
+    routes: impl Into<Routes>,
     tasks: Tasks,
     closing: watch::Receiver<bool>,
 ) -> impl Future<Output = ()> {
-    let http2 = settings(Http2Limits::PAGES, tasks);
-    serve_one(&http2, socket, Calls::new(0).into_handler(pages.into()), closing)
+    let http2 = settings(Http2Limits::MONITORING, tasks);
+    serve_one(&http2, socket, Calls::new(0).into_handler(routes.into()), closing)
 }
 
 fn settings(limits: Http2Limits, tasks: Tasks) -> Builder<Tasks> {
@@ -75,11 +75,11 @@ fn serve_one(
     http2: &Builder<Tasks>,
     socket: Socket,
     handler: CallHandler,
-    until: watch::Receiver<bool>,
+    shutdown: watch::Receiver<bool>,
 ) -> impl Future<Output = ()> + use<> {
     let call =
         move |request: Request<Incoming>| call_with_deadline(&handler, request.map(Body::new));
-    run_http(http2.serve_connection(TokioIo::new(socket), service_fn(call)), until)
+    run_http(http2.serve_connection(TokioIo::new(socket), service_fn(call)), shutdown)
 }
 
 /// Runs a call under its deadline. For a stream, this covers only the response headers.

@@ -13,13 +13,13 @@ use v1::subscribe_response::Message as Response;
 
 use super::calls::ResponseStream;
 use super::listener_context::{ListenerContext, expired, permissions_changed};
-use super::turned_on;
-use super::unsent::Unsent;
+use super::response_memory::ResponseMemory;
+use super::wait_until_set;
 use crate::access::Principal;
 use crate::budget::Reservation;
 use crate::error::BrokerError;
 use crate::service::NodeId;
-use crate::service::subscription::{End, Event, Subscription};
+use crate::service::subscription::{EndReason, Event, Subscription};
 
 /// The capacity of the queue to the connection: one message being sent, and one being prepared.
 const QUEUED_MAX: usize = 2;
@@ -31,47 +31,47 @@ pub(super) fn serve(
     inbound: Streaming<v1::SubscribeRequest>,
     deadline: Option<Duration>,
 ) -> tonic::Response<ResponseStream<v1::SubscribeResponse>> {
-    let (outbound, pushed) = mpsc::channel(QUEUED_MAX);
+    let (outbound, responses) = mpsc::channel(QUEUED_MAX);
     let guard = context.metrics.stream_opened("subscribe");
     let tasks = context.tasks.clone();
     let client = Client { context, outbound };
     tasks.spawn(async move {
         let _guard = guard;
-        let ended = tokio::select! {
+        let end_reason = tokio::select! {
             // The connection dropped the receiver, so the client has disconnected.
             () = client.outbound.closed() => return,
-            () = expired(deadline) => Err(Ended::Failed(Status::deadline_exceeded(
+            () = expired(deadline) => Err(StreamEnd::Failed(Status::deadline_exceeded(
                 "the stream's deadline has passed",
             ))),
-            () = client.context.access_revoked(&caller) => Err(Ended::Failed(permissions_changed())),
-            ended = client.run(caller.clone(), inbound) => ended,
+            () = client.context.access_revoked(&caller) => Err(StreamEnd::Failed(permissions_changed())),
+            end_reason = client.run(caller.clone(), inbound) => end_reason,
         };
-        if let Err(Ended::Failed(status)) = ended {
+        if let Err(StreamEnd::Failed(status)) = end_reason {
             // This fails only if the client has disconnected.
             let _ = client.outbound.send(Err(status)).await;
         }
     });
-    let unsent = Unsent::default();
-    let encoding = unsent.clone();
-    let messages = ReceiverStream::new(pushed).map(move |queued| {
+    let response_memory = ResponseMemory::default();
+    let encoding = response_memory.clone();
+    let messages = ReceiverStream::new(responses).map(move |queued| {
         let (message, memory) = queued?;
         encoding.set(memory);
         Ok(message)
     });
     let mut response = tonic::Response::new(messages.boxed());
-    response.extensions_mut().insert(unsent);
+    response.extensions_mut().insert(response_memory);
     response
 }
 
 /// The reason that a stream ended without being drained.
-enum Ended {
+enum StreamEnd {
     /// An error occurred, and must be sent to the client.
     Failed(Status),
     /// The client finished or disconnected.
-    Gone,
+    Closed,
 }
 
-impl From<Status> for Ended {
+impl From<Status> for StreamEnd {
     fn from(status: Status) -> Self {
         Self::Failed(status)
     }
@@ -88,13 +88,13 @@ impl Client {
         &self,
         caller: Principal,
         mut inbound: Streaming<v1::SubscribeRequest>,
-    ) -> Result<(), Ended> {
+    ) -> Result<(), StreamEnd> {
         let init = match inbound.message().await? {
             Some(v1::SubscribeRequest { message: Some(Request::Init(init)) }) => init,
             Some(_) => {
                 return Err(Status::invalid_argument("the first message must be init").into());
             }
-            None => return Err(Ended::Gone),
+            None => return Err(StreamEnd::Closed),
         };
         let (service, context) = (Arc::clone(self.context.shared()), self.context.clone());
         let can_reach = Box::new(move |node| context.address_of(node).is_some());
@@ -103,8 +103,8 @@ impl Client {
         self.assign(&mut subscription, init.partitions).await?;
         let mut stopping = self.context.watch_stopping();
         let mut is_inbound_open = true;
-        let mut next = Next::Continue;
-        while next == Next::Continue {
+        let mut next = NextAction::Continue;
+        while next == NextAction::Continue {
             tokio::select! {
                 biased;
                 request = inbound.message(), if is_inbound_open => match request? {
@@ -112,9 +112,9 @@ impl Client {
                     // A receive-only client, such as grpcurl, closes its side immediately.
                     None => is_inbound_open = false,
                 },
-                () = turned_on(&mut stopping) => {
+                () = wait_until_set(&mut stopping) => {
                     subscription.end_for_shutdown();
-                    next = Next::End;
+                    next = NextAction::End;
                 }
                 due = subscription.due() => subscription.advance(due).await,
             }
@@ -127,15 +127,17 @@ impl Client {
         &self,
         subscription: &mut Subscription,
         request: v1::SubscribeRequest,
-    ) -> Result<Next, Ended> {
+    ) -> Result<NextAction, StreamEnd> {
         match request.message {
             Some(Request::Init(_)) => {
                 return Err(Status::invalid_argument("init must be sent only once").into());
             }
             Some(Request::Credit(credit)) => subscription.add_credit(&credit),
-            Some(Request::Seek(wanted)) => {
-                subscription.check_room(&wanted).map_err(|error| self.status(error))?;
-                self.assign(subscription, vec![wanted]).await?;
+            Some(Request::Seek(partition)) => {
+                subscription
+                    .check_partition_limit(&partition)
+                    .map_err(|error| self.status(error))?;
+                self.assign(subscription, vec![partition]).await?;
             }
             // Offsets are stored only for group members. Unknown messages from newer clients are
             // ignored.
@@ -143,10 +145,10 @@ impl Client {
             Some(Request::Stop(stop)) => subscription.stop(stop.topic, stop.partition),
             Some(Request::Drain(_)) => {
                 subscription.drain();
-                return Ok(Next::End);
+                return Ok(NextAction::End);
             }
         }
-        Ok(Next::Continue)
+        Ok(NextAction::Continue)
     }
 
     /// Assigns partitions, and notifies the client of each as soon as its position is known.
@@ -154,7 +156,7 @@ impl Client {
         &self,
         subscription: &mut Subscription,
         partitions: Vec<v1::SubscribePartition>,
-    ) -> Result<(), Ended> {
+    ) -> Result<(), StreamEnd> {
         let mut opening = subscription.open(partitions);
         while let Some(opened) = opening.next().await {
             subscription.begin(opened);
@@ -163,14 +165,14 @@ impl Client {
         Ok(())
     }
 
-    async fn send_events(&self, subscription: &mut Subscription) -> Result<(), Ended> {
+    async fn send_events(&self, subscription: &mut Subscription) -> Result<(), StreamEnd> {
         while let Some(mut event) = subscription.next_event() {
             let memory = match &mut event {
                 Event::Batch(_, memory) => std::mem::take(memory),
                 _ => Reservation::default(),
             };
             let response = v1::SubscribeResponse { message: Some(self.message(event)) };
-            self.outbound.send(Ok((response, memory))).await.map_err(|_| Ended::Gone)?;
+            self.outbound.send(Ok((response, memory))).await.map_err(|_| StreamEnd::Closed)?;
         }
         Ok(())
     }
@@ -188,7 +190,7 @@ impl Client {
     }
 
     /// Builds the message that revokes a partition or redirects the client.
-    fn last_message(&self, topic: String, partition: u32, why: End) -> Response {
+    fn last_message(&self, topic: String, partition: u32, why: EndReason) -> Response {
         let revoked =
             |topic, error| Response::Revoked(v1::Revoked { topic, partition, error: Some(error) });
         let redirect = |topic, node: Option<NodeId>, to_replica| {
@@ -202,10 +204,10 @@ impl Client {
             })
         };
         match why {
-            End::ToLeader(leader) => redirect(topic, leader, false),
-            End::ToReplica(node) => redirect(topic, Some(node), true),
-            End::Failed(error) => revoked(topic, self.context.detail(&error)),
-            End::Drained => {
+            EndReason::ToLeader(leader) => redirect(topic, leader, false),
+            EndReason::ToReplica(node) => redirect(topic, Some(node), true),
+            EndReason::Failed(error) => revoked(topic, self.context.detail(&error)),
+            EndReason::Drained => {
                 let error = v1::ErrorDetail {
                     code: tonic::Code::Ok.into(),
                     reason: "DRAINED".to_owned(),
@@ -224,7 +226,7 @@ impl Client {
 
 /// Whether the stream continues after a request.
 #[derive(PartialEq, Eq)]
-enum Next {
+enum NextAction {
     Continue,
     End,
 }

@@ -11,7 +11,7 @@ use crate::error::BrokerError;
 use crate::net::Connection;
 use crate::service::topic_config;
 
-pub(super) fn add_to(calls: &mut Calls, context: &ListenerContext) {
+pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.TopicService/Create", context, create);
     calls.unary("/highwater.v1.TopicService/Update", context, update);
     calls.unary("/highwater.v1.TopicService/Get", context, get);

@@ -59,7 +59,7 @@ impl Service {
         &self,
         principal: &Principal,
     ) -> Result<Vec<RightImage>, BrokerError> {
-        Ok(self.current_access(principal).await?.rights.iter().cloned().collect())
+        Ok(self.current_access(principal).await?.acls.iter().cloned().collect())
     }
 
     /// Evaluates the rules as if authorization were on.
@@ -73,7 +73,7 @@ impl Service {
             let why = format!("{} checks exceed the limit of {CHECKS_MAX} per call", checks.len());
             return Err(BrokerError::InvalidArgument { field: "checks".to_owned(), why });
         }
-        checks.iter().map(|check| Ok(evaluate(&access.rights, &check.try_into()?))).collect()
+        checks.iter().map(|check| Ok(evaluate(&access.acls, &check.try_into()?))).collect()
     }
 
     /// Returns the users and rules once this node has applied every acknowledged change. An export
@@ -88,8 +88,8 @@ impl Service {
 
 /// Finds the rules that apply to a check. It repeats the real decision, removing one matching deny
 /// rule each time, so that the result cannot differ from enforcement.
-fn evaluate(rights: &AclRules, check: &AclCheck<'_>) -> AclDecision {
-    let mut remaining = rights.clone();
+fn evaluate(acls: &AclRules, check: &AclCheck<'_>) -> AclDecision {
+    let mut remaining = acls.clone();
     let mut denied_by = Vec::new();
     loop {
         match remaining.decide(check.principal, check.host, check.operation, check.resource) {
@@ -122,14 +122,14 @@ mod tests {
         };
         let allow = rule("User:a", "*", false);
         let denials = vec![rule("User:a", "pay", true), rule("User:*", "pay", true)];
-        let mut rights = AclRules::default();
+        let mut acls = AclRules::default();
         for rule in [allow.clone(), rule("User:b", "pay", true)].into_iter().chain(denials.clone())
         {
-            rights.add(rule);
+            acls.add(rule);
         }
         let (operation, resource) = (Operation::READ, Resource::Topic("pay"));
         let check = AclCheck { principal: "User:a", host: "", operation, resource };
         let expected = AclDecision { allowed_by: Some(allow), denied_by: denials };
-        assert_eq!(evaluate(&rights, &check), expected);
+        assert_eq!(evaluate(&acls, &check), expected);
     }
 }

@@ -30,7 +30,7 @@ const KAFKA_OVERHEAD_BYTES: usize = 12;
 
 /// The largest record in a batch from a Kafka client. Kafka limits only whole, compressed batches;
 /// this limit ensures that every reader can receive the record.
-pub(super) const ADOPTED_RECORD_BYTES_MAX: usize = 3 << 20;
+pub(super) const KAFKA_RECORD_BYTES_MAX: usize = 3 << 20;
 
 /// The source of a batch, which determines how it is validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub(crate) enum BatchOrigin {
 }
 
 /// A batch that is in its replica's queue.
-pub(crate) struct Enqueued {
+pub(crate) struct PendingAppend {
     ticket: AppendTicket,
     records: u32,
     bytes: u64,
@@ -56,7 +56,7 @@ pub(crate) struct Enqueued {
     handle: PartitionHandle,
 }
 
-impl Enqueued {
+impl PendingAppend {
     /// Whether the append has already completed, on the calling thread.
     pub(crate) fn is_done(&self) -> bool {
         self.ticket.is_done()
@@ -78,7 +78,7 @@ impl Service {
         in_flight: &InFlight,
         produce: v1::ProduceBatch,
         origin: BatchOrigin,
-    ) -> Result<Enqueued, BrokerError> {
+    ) -> Result<PendingAppend, BrokerError> {
         self.authorize_batch(allowed, principal, &produce.topic)?;
         let may_create = match origin {
             BatchOrigin::Kafka { .. } => {
@@ -123,7 +123,7 @@ impl Service {
         if !self.may_publish_to_some_topic(principal)
             && !self.is_allowed(principal, Operation::IDEMPOTENT_WRITE, Resource::Cluster)
         {
-            self.metrics.denied(Right::Publish.word());
+            self.metrics.denied(Right::Publish.name());
             let why = format!("{principal} does not have permission to publish to any topic");
             let error = BrokerError::NotAllowed { why };
             let operation = Operation::IDEMPOTENT_WRITE;
@@ -145,7 +145,7 @@ impl Service {
         produce: v1::ProduceBatch,
         origin: BatchOrigin,
         may_create: bool,
-    ) -> Result<Enqueued, BrokerError> {
+    ) -> Result<PendingAppend, BrokerError> {
         let acks = acks(produce.acks)?;
         check_batch_bytes(produce.batch.len())?;
         if origin != BatchOrigin::Internal {
@@ -157,7 +157,7 @@ impl Service {
             self.node.route(&produce.topic, &produce.topic_id, produce.partition)?;
         let config = TopicConfig::read(&topic.config);
         let (batch, header) =
-            self.checked(&topic.name, &handle, produce.batch, &config, origin).await?;
+            self.validate_batch(&topic.name, &handle, produce.batch, &config, origin).await?;
         let bytes = batch.len();
         // A producer that pipelines batches gains more from group commit than from an inline fsync.
         // This thread would sync each batch separately, delaying responses and the readers that it
@@ -166,8 +166,8 @@ impl Service {
         let permit = in_flight.acquire(bytes).await;
         let first_sequence = self.first_sequence(&produce.topic, &header, origin);
         let conditions = Conditions { first_sequence, ..Conditions::default() };
-        let ticket = handle.append_on(batch, &header, acks, conditions, may_sync)?;
-        Ok(Enqueued {
+        let ticket = handle.append_with(batch, &header, acks, conditions, may_sync)?;
+        Ok(PendingAppend {
             ticket,
             records: header.offset_span(),
             bytes: bytes as u64,
@@ -196,18 +196,18 @@ impl Service {
     /// Waits until a batch has reached the requested durability, or its timeout expires.
     pub(crate) async fn wait_for_append(
         &self,
-        enqueued: Enqueued,
+        enqueued: PendingAppend,
         request_id: u64,
         topic: String,
         partition: u32,
     ) -> Result<v1::ProduceAck, BrokerError> {
         let remaining = enqueued.expires_at.saturating_sub(self.clock.monotonic());
-        let late =
+        let timed_out =
             || BrokerError::OutcomeUnknown { why: "the batch was not durable within its timeout" };
         let outcome = tokio::time::timeout(remaining, enqueued.ticket).await;
         let Appended { base_offset, leader_epoch, duplicate, append_time_ms } =
-            outcome.map_err(|_| late())??;
-        traces::published(append_time_ms, &*self.clock);
+            outcome.map_err(|_| timed_out())??;
+        traces::record_publish_events(append_time_ms, &*self.clock);
         self.metrics.produced(u64::from(enqueued.records), enqueued.bytes);
         enqueued.handle.traffic(|| self.metrics.topic(&topic)).produced(enqueued.bytes);
         Ok(v1::ProduceAck {
@@ -225,7 +225,7 @@ impl Service {
     }
 
     /// Validates a batch, and recompresses it if the topic has a different codec.
-    async fn checked(
+    async fn validate_batch(
         &self,
         topic: &str,
         handle: &PartitionHandle,
@@ -237,7 +237,7 @@ impl Service {
             BatchOrigin::Native | BatchOrigin::Internal => batch_limits(config),
             BatchOrigin::Kafka { .. } => BatchLimits {
                 batch_bytes_max: batch_limits(config).record_bytes_max + KAFKA_OVERHEAD_BYTES,
-                record_bytes_max: ADOPTED_RECORD_BYTES_MAX,
+                record_bytes_max: KAFKA_RECORD_BYTES_MAX,
                 ..batch_limits(config)
             },
         };
@@ -262,14 +262,14 @@ fn check(
     origin: BatchOrigin,
 ) -> Result<(Bytes, BatchHeader), BrokerError> {
     let (batch, header) = match origin {
-        BatchOrigin::Kafka { .. } => batch::adopt(batch, limits)?,
+        BatchOrigin::Kafka { .. } => batch::validate_and_normalize(batch, limits)?,
         BatchOrigin::Native | BatchOrigin::Internal => {
             let header = batch::validate(&batch, ValidateDepth::Structure, limits)?;
             (batch, header)
         }
     };
     match codec {
-        Some(codec) if codec != header.compression()? => recompressed(batch, codec),
+        Some(codec) if codec != header.compression()? => recompress(batch, codec),
         _ => Ok((batch, header)),
     }
 }
@@ -278,7 +278,7 @@ fn check(
 /// still deduplicated.
 ///
 /// The batch has been validated, so it decompresses within the limit of the caller's slot.
-fn recompressed(batch: Bytes, codec: Compression) -> Result<(Bytes, BatchHeader), BrokerError> {
+fn recompress(batch: Bytes, codec: Compression) -> Result<(Bytes, BatchHeader), BrokerError> {
     let view = BatchView::parse(batch)?;
     let header = *view.header();
     let mut builder = BatchBuilder::new(codec);

@@ -15,10 +15,10 @@ use litemap::LiteMap;
 use prost::Message;
 use v1::ask_all_response::Message as AskAllMessage;
 
-use super::accounts::Limit;
 use super::error::{CallError, from_peer};
-use super::responders::{Dispatch, Pending, ResponderSession, check_size, millis};
-use super::throttle::Credit;
+use super::quota_buckets::Limit;
+use super::responders::{Dispatch, PendingReply, ResponderSession, check_size, millis};
+use super::throttle::PrepaidQuota;
 use super::{NodeId, Service};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::check_service_name;
@@ -31,24 +31,24 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(300);
 /// Concurrent deliveries of one broadcast request.
 const BROADCAST_CONCURRENCY: usize = 1_000;
 /// The default and maximum number of concurrent requests per instance.
-const QUESTIONS_DEFAULT: u32 = 16;
-const QUESTIONS_MAX: u32 = 1_000;
+const CONCURRENCY_DEFAULT: u32 = 16;
+const CONCURRENCY_MAX: u32 = 1_000;
 /// The initial and maximum backoff between attempts to find capacity on other nodes.
 const BACKOFF_MIN: Duration = Duration::from_millis(5);
 const BACKOFF_MAX: Duration = Duration::from_millis(100);
 /// The instance attribute that holds the ID of the node it is connected to.
 const NODE_ATTRIBUTE: &str = "highwater.node";
 /// Lease renewals per lease period.
-const RENEWALS: u32 = 3;
+const RENEWALS_PER_LEASE: u32 = 3;
 /// The lease of an instance. It removes the registration if the instance's node crashes.
 const LEASE_MS: u32 = 10_000;
 /// Timeout for deregistering an instance.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(5);
 
-fn check(question: &v1::AskRequest) -> Result<Duration, BrokerError> {
-    check_service_name(&question.service)?;
-    check_size("question", question.encoded_len())?;
-    match Duration::from_millis(question.timeout_ms.into()) {
+fn validate_request(request: &v1::AskRequest) -> Result<Duration, BrokerError> {
+    check_service_name(&request.service)?;
+    check_size("question", request.encoded_len())?;
+    match Duration::from_millis(request.timeout_ms.into()) {
         Duration::ZERO => Ok(TIMEOUT),
         timeout if timeout <= TIMEOUT_MAX => Ok(timeout),
         timeout => Err(BrokerError::InvalidArgument {
@@ -72,43 +72,43 @@ impl RegisteredInstance {
 pub(crate) struct AskPermit<'a> {
     service: &'a Arc<Service>,
     principal: &'a Principal,
-    deposit: Credit,
+    deposit: PrepaidQuota,
 }
 
 impl AskPermit<'_> {
     /// Sends the request to one instance of the service.
-    pub(crate) async fn ask(self, question: v1::AskRequest) -> Result<v1::AskResponse, CallError> {
+    pub(crate) async fn ask(self, request: v1::AskRequest) -> Result<v1::AskResponse, CallError> {
         let Self { service, principal, deposit } = self;
-        service.settle(deposit, || question.encoded_len() as u64);
-        service.reauthorize(principal, Right::Consume, Resource::Group(&question.service))?;
-        let name = question.service.clone();
-        let answer = service.ask_any(question).await?;
-        let bytes = answer.encoded_len() as u64;
-        if service.pay(principal, Limit::ConsumeBytes, bytes).await.is_err() {
+        service.reconcile_quota(deposit, || request.encoded_len() as u64);
+        service.reauthorize(principal, Right::Consume, Resource::Group(&request.service))?;
+        let name = request.service.clone();
+        let reply = service.ask_any(request).await?;
+        let bytes = reply.encoded_len() as u64;
+        if service.charge_quota(principal, Limit::ConsumeBytes, bytes).await.is_err() {
             // The request has been handled, so the error must not invite a retry.
             return Err(BrokerError::NoAnswer { service: name }.into());
         }
-        Ok(answer)
+        Ok(reply)
     }
 
     /// Sends the request to all current instances. The stream yields the replies as they arrive,
     /// then an end marker. It is cut short if the principal's access is revoked.
     pub(crate) async fn ask_all(
         self,
-        question: v1::AskRequest,
-        answers_max: u32,
+        request: v1::AskRequest,
+        replies_max: u32,
     ) -> Result<impl Stream<Item = AskAllMessage> + Send + use<>, BrokerError> {
         let (service, principal) = (Arc::clone(self.service), self.principal.clone());
-        service.settle(self.deposit, || question.encoded_len() as u64);
+        service.reconcile_quota(self.deposit, || request.encoded_len() as u64);
         // Replies cannot be throttled while the request's timeout runs, so they are charged
         // afterwards and delay the next request.
-        service.pay(&principal, Limit::ConsumeBytes, 0).await?;
-        service.reauthorize(&principal, Right::Consume, Resource::Group(&question.service))?;
+        service.charge_quota(&principal, Limit::ConsumeBytes, 0).await?;
+        service.reauthorize(&principal, Right::Consume, Resource::Group(&request.service))?;
         let (meter, reader) = (Arc::clone(&service), principal.clone());
-        let answers = service.ask_each(question, answers_max)?.inspect(move |message| {
+        let replies = service.ask_each(request, replies_max)?.inspect(move |message| {
             meter.overdraw(&reader, Limit::ConsumeBytes, message.encoded_len() as u64);
         });
-        Ok(answers.take_until(Box::pin(async move { service.access_revoked(&principal).await })))
+        Ok(replies.take_until(Box::pin(async move { service.access_revoked(&principal).await })))
     }
 }
 
@@ -126,42 +126,42 @@ impl Service {
         Ok(AskPermit { service: self, principal, deposit })
     }
 
-    async fn ask_any(&self, question: v1::AskRequest) -> Result<v1::AskResponse, CallError> {
-        let timeout = check(&question)?;
+    async fn ask_any(&self, request: v1::AskRequest) -> Result<v1::AskResponse, CallError> {
+        let timeout = validate_request(&request)?;
         let deadline = self.clock.monotonic() + timeout;
         // Whether an instance may have received the request.
         let is_delivered = AtomicBool::new(false);
-        let asking = async {
-            let _asker = self.request_limits.take(&question).await?;
-            self.ask_until(&question, deadline, &is_delivered).await
+        let delivery = async {
+            let _permit = self.request_limits.take(&request).await?;
+            self.ask_until(&request, deadline, &is_delivered).await
         };
-        match tokio::time::timeout(timeout, asking).await {
+        match tokio::time::timeout(timeout, delivery).await {
             Ok(outcome) => outcome,
-            Err(_late) => Err(timeout_error(question.service, is_delivered.into_inner()).into()),
+            Err(_elapsed) => Err(timeout_error(request.service, is_delivered.into_inner()).into()),
         }
     }
 
     /// Tries instances with capacity, first on this node and then on others, until one replies.
     async fn ask_until(
         &self,
-        question: &v1::AskRequest,
+        request: &v1::AskRequest,
         deadline: Duration,
         is_delivered: &AtomicBool,
     ) -> Result<v1::AskResponse, CallError> {
-        let service = &question.service;
+        let service = &request.service;
         let lost = || BrokerError::ResponderLost { service: service.clone() };
-        let freed = self.responders.freed(service);
+        let freed = self.responders.capacity_notifier(service);
         let mut delay = BACKOFF_MIN;
         loop {
-            let mut room = std::pin::pin!(freed.notified());
-            room.as_mut().enable();
+            let mut capacity_freed = std::pin::pin!(freed.notified());
+            capacity_freed.as_mut().enable();
             let mut has_instances = true;
-            match self.responders.dispatch(question, self.time_left(deadline)) {
+            match self.responders.dispatch(request, self.time_left(deadline)) {
                 Dispatch::To(pending) => {
                     is_delivered.store(true, Ordering::Relaxed);
-                    match pending.answer().await {
-                        Some(answer) => return Ok(answer?),
-                        None if question.idempotent => continue,
+                    match pending.reply().await {
+                        Some(reply) => return Ok(reply?),
+                        None if request.idempotent => continue,
                         None => return Err(lost().into()),
                     }
                 }
@@ -170,13 +170,13 @@ impl Service {
             }
             for node in self.nodes_with_instances(service)? {
                 let was_delivered = is_delivered.swap(true, Ordering::Relaxed);
-                match self.ask_at(node, question.clone(), "", deadline).await {
-                    Ok(answer) => return Ok(answer),
+                match self.ask_at(node, request.clone(), "", deadline).await {
+                    Ok(reply) => return Ok(reply),
                     Err(error) => match error.reason() {
                         // No instance has received the request.
                         "BUSY" => has_instances = true,
                         "NO_RESPONDERS" => {}
-                        "RESPONDER_LOST" if question.idempotent => {
+                        "RESPONDER_LOST" if request.idempotent => {
                             has_instances = true;
                             continue;
                         }
@@ -189,7 +189,7 @@ impl Service {
                 return Err(BrokerError::NoResponders { service: service.clone() }.into());
             }
             tokio::select! {
-                () = room => {}
+                () = capacity_freed => {}
                 () = tokio::time::sleep(delay) => delay = (delay * 2).min(BACKOFF_MAX),
             }
         }
@@ -204,41 +204,41 @@ impl Service {
     async fn ask_at(
         &self,
         node: NodeId,
-        mut question: v1::AskRequest,
+        mut request: v1::AskRequest,
         id: &str,
         deadline: Duration,
     ) -> Result<v1::AskResponse, CallError> {
         let address = self.internal_address_of(node)?;
-        let service = question.service.clone();
+        let service = request.service.clone();
         // 0 would mean the default.
-        question.timeout_ms = millis(self.time_left(deadline)).max(1);
-        let request =
-            internal::ForwardAskRequest { question: Some(question), instance_id: id.to_owned() };
-        self.calls.forward_ask(&address, request).await.map_err(|error| match error {
+        request.timeout_ms = millis(self.time_left(deadline)).max(1);
+        let forwarded =
+            internal::ForwardAskRequest { question: Some(request), instance_id: id.to_owned() };
+        self.calls.forward_ask(&address, forwarded).await.map_err(|error| match error {
             // The node may have delivered the request before it became unreachable.
             PeerError::Unreachable { .. } => BrokerError::ResponderLost { service }.into(),
-            refused => from_peer(refused),
+            rejected => from_peer(rejected),
         })
     }
 
     /// Delivers a request that another node forwarded. It is not forwarded again.
     pub(crate) async fn ask_here(
         &self,
-        request: internal::ForwardAskRequest,
+        forwarded: internal::ForwardAskRequest,
     ) -> Result<v1::AskResponse, BrokerError> {
-        let internal::ForwardAskRequest { question, instance_id } = request;
-        let question = question.unwrap_or_default();
-        let timeout = check(&question)?;
+        let internal::ForwardAskRequest { question: request, instance_id } = forwarded;
+        let request = request.unwrap_or_default();
+        let timeout = validate_request(&request)?;
         let deadline = self.clock.monotonic() + timeout;
-        let service = || question.service.clone();
+        let service = || request.service.clone();
         let is_delivered = AtomicBool::new(false);
-        let asking = async {
+        let delivery = async {
             let pending = match instance_id.as_str() {
-                "" => self.responders.dispatch(&question, timeout),
+                "" => self.responders.dispatch(&request, timeout),
                 id => {
                     match self
                         .responders
-                        .dispatch_to(id, &question, || self.time_left(deadline))
+                        .dispatch_to(id, &request, || self.time_left(deadline))
                         .await
                     {
                         Some(pending) => Dispatch::To(pending),
@@ -249,14 +249,14 @@ impl Service {
             match pending {
                 Dispatch::To(pending) => {
                     is_delivered.store(true, Ordering::Relaxed);
-                    answer_of(pending, service()).await
+                    wait_for_reply(pending, service()).await
                 }
                 Dispatch::AllBusy => Err(BrokerError::Busy { service: service() }),
                 Dispatch::NoInstance => Err(BrokerError::NoResponders { service: service() }),
             }
         };
-        let outcome = tokio::time::timeout(timeout, asking).await;
-        outcome.unwrap_or_else(|_late| {
+        let outcome = tokio::time::timeout(timeout, delivery).await;
+        outcome.unwrap_or_else(|_elapsed| {
             Err(timeout_error(service(), is_delivered.load(Ordering::Relaxed)))
         })
     }
@@ -291,49 +291,52 @@ impl Service {
                 .filter(|node| *node != self.node.id())
         };
         let instances = registry.service(service);
-        let answering = instances
+        let remote = instances
             .values()
             .filter_map(|lease| Some((lease.instance.id.clone(), node_of(&lease.instance)?)));
-        Ok(answering.collect())
+        Ok(remote.collect())
     }
 
     fn ask_each(
         self: &Arc<Self>,
-        question: v1::AskRequest,
-        answers_max: u32,
+        request: v1::AskRequest,
+        replies_max: u32,
     ) -> Result<impl Stream<Item = AskAllMessage> + Send + use<>, BrokerError> {
-        let timeout = check(&question)?;
+        let timeout = validate_request(&request)?;
         let deadline = self.clock.monotonic() + timeout;
-        let mut targets = self.remote_instances(&question.service)?;
-        let here = self.responders.ids(&question.service);
-        targets.extend(here.into_iter().map(|id| (id, self.node.id())));
+        let mut targets = self.remote_instances(&request.service)?;
+        let local_ids = self.responders.ids(&request.service);
+        targets.extend(local_ids.into_iter().map(|id| (id, self.node.id())));
         if targets.is_empty() {
-            return Err(BrokerError::NoResponders { service: question.service });
+            return Err(BrokerError::NoResponders { service: request.service });
         }
-        let place = self.request_limits.try_take_slot(&question.service)?;
-        let silent: Vec<String> = targets.keys().cloned().collect();
+        let slot = self.request_limits.try_take_slot(&request.service)?;
+        let unanswered_ids: Vec<String> = targets.keys().cloned().collect();
         let service = Arc::clone(self);
-        let one = move |(id, node): (String, NodeId)| -> BoxFuture<'static, _> {
-            let (service, question) = (Arc::clone(&service), question.clone());
-            Box::pin(async move { service.ask_one(node, question, &id, deadline).await })
+        let ask_instance = move |(id, node): (String, NodeId)| -> BoxFuture<'static, _> {
+            let (service, request) = (Arc::clone(&service), request.clone());
+            Box::pin(async move { service.ask_one(node, request, &id, deadline).await })
         };
-        let answers = stream::iter(targets).map(one).buffer_unordered(BROADCAST_CONCURRENCY);
-        let answers = answers.filter_map(|answer| std::future::ready(answer.ok()));
-        let answers_max = match answers_max {
+        let replies =
+            stream::iter(targets).map(ask_instance).buffer_unordered(BROADCAST_CONCURRENCY);
+        let replies = replies.filter_map(|reply| std::future::ready(reply.ok()));
+        let replies_max = match replies_max {
             0 => usize::MAX,
             max => usize::try_from(max).unwrap_or(usize::MAX),
         };
-        let over = Box::pin(tokio::time::sleep(timeout));
-        let answers = Box::pin(answers.take(answers_max).take_until(over));
-        let state = Some((answers, silent, place));
+        let timer = Box::pin(tokio::time::sleep(timeout));
+        let replies = Box::pin(replies.take(replies_max).take_until(timer));
+        let state = Some((replies, unanswered_ids, slot));
         Ok(stream::unfold(state, |state| async {
-            let (mut answers, mut silent, place) = state?;
-            match answers.next().await {
-                Some(answer) => {
-                    silent.retain(|id| *id != answer.instance_id);
-                    Some((AskAllMessage::Answer(answer), Some((answers, silent, place))))
+            let (mut replies, mut unanswered_ids, slot) = state?;
+            match replies.next().await {
+                Some(reply) => {
+                    unanswered_ids.retain(|id| *id != reply.instance_id);
+                    Some((AskAllMessage::Answer(reply), Some((replies, unanswered_ids, slot))))
                 }
-                None => Some((AskAllMessage::End(v1::AskAllEnd { silent_ids: silent }), None)),
+                None => {
+                    Some((AskAllMessage::End(v1::AskAllEnd { silent_ids: unanswered_ids }), None))
+                }
             }
         }))
     }
@@ -342,16 +345,16 @@ impl Service {
     async fn ask_one(
         &self,
         node: NodeId,
-        question: v1::AskRequest,
+        request: v1::AskRequest,
         id: &str,
         deadline: Duration,
     ) -> Result<v1::AskResponse, CallError> {
         if node != self.node.id() {
-            return self.ask_at(node, question, id, deadline).await;
+            return self.ask_at(node, request, id, deadline).await;
         }
-        let no_responders = || BrokerError::NoResponders { service: question.service.clone() };
-        let pending = self.responders.dispatch_to(id, &question, || self.time_left(deadline)).await;
-        Ok(answer_of(pending.ok_or_else(no_responders)?, question.service.clone()).await?)
+        let no_responders = || BrokerError::NoResponders { service: request.service.clone() };
+        let pending = self.responders.dispatch_to(id, &request, || self.time_left(deadline)).await;
+        Ok(wait_for_reply(pending.ok_or_else(no_responders)?, request.service.clone()).await?)
     }
 
     /// Registers an instance that serves requests over a stream to this node.
@@ -363,12 +366,12 @@ impl Service {
         let mut instance = init.instance.unwrap_or_default();
         self.authorize(principal, Right::Consume, Resource::Group(&instance.service))?;
         let questions_max = match init.questions_max {
-            0 => QUESTIONS_DEFAULT,
-            1..=QUESTIONS_MAX => init.questions_max,
+            0 => CONCURRENCY_DEFAULT,
+            1..=CONCURRENCY_MAX => init.questions_max,
             other => {
                 return Err(BrokerError::InvalidArgument {
                     field: "questions_max".to_owned(),
-                    why: format!("{other} exceeds the maximum of {QUESTIONS_MAX}"),
+                    why: format!("{other} exceeds the maximum of {CONCURRENCY_MAX}"),
                 });
             }
         };
@@ -376,13 +379,16 @@ impl Service {
         instance.lease_ms = LEASE_MS;
         let instance = self.node.register_instance(instance).await?;
         let questions_max = usize::try_from(questions_max).unwrap_or(1);
-        let session = self.responders.enter(&instance.service, &instance.id, questions_max);
+        let session = self.responders.register(&instance.service, &instance.id, questions_max);
         Ok((session, RegisteredInstance(instance)))
     }
 
     /// Renews an instance's lease forever, and registers it again if the lease has expired.
-    pub(crate) async fn keep_registered(&self, RegisteredInstance(instance): &RegisteredInstance) {
-        let delay = Duration::from_millis(LEASE_MS.into()) / RENEWALS;
+    pub(crate) async fn renew_lease_forever(
+        &self,
+        RegisteredInstance(instance): &RegisteredInstance,
+    ) {
+        let delay = Duration::from_millis(LEASE_MS.into()) / RENEWALS_PER_LEASE;
         let (service, id) = (instance.service.clone(), instance.id.clone());
         let renewal = v1::RegistryServiceRenewRequest { service, id };
         loop {
@@ -406,16 +412,19 @@ impl Service {
         &self,
         RegisteredInstance(instance): &RegisteredInstance,
     ) {
-        let leaving = self.node.end_instance(instance);
-        if !matches!(tokio::time::timeout(DEREGISTER_TIMEOUT, leaving).await, Ok(Ok(()))) {
+        let deregistration = self.node.deregister_if_unchanged(instance);
+        if !matches!(tokio::time::timeout(DEREGISTER_TIMEOUT, deregistration).await, Ok(Ok(()))) {
             let (service, id) = (&instance.service, &instance.id);
             tracing::debug!(service, id, "cannot deregister an instance; its lease will expire");
         }
     }
 }
 
-async fn answer_of(pending: Pending, service: String) -> Result<v1::AskResponse, BrokerError> {
-    pending.answer().await.unwrap_or(Err(BrokerError::ResponderLost { service }))
+async fn wait_for_reply(
+    pending: PendingReply,
+    service: String,
+) -> Result<v1::AskResponse, BrokerError> {
+    pending.reply().await.unwrap_or(Err(BrokerError::ResponderLost { service }))
 }
 
 /// Returns the error for a timeout, which depends on whether an instance may have the request.

@@ -13,7 +13,7 @@ use super::{BatchOrigin, CallError, Service};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
-use crate::net::{ByteBudget, LogThrottle, turned_on};
+use crate::net::{ByteBudget, LogThrottle, wait_until_set};
 
 /// The audit topic. Clients cannot write to it.
 pub(crate) const AUDIT_TOPIC: &str = "__audit";
@@ -21,7 +21,7 @@ pub(crate) const AUDIT_TOPIC: &str = "__audit";
 const RETENTION_MS: &str = "7776000000";
 const REPLICAS_MAX: u32 = 3;
 /// How long repeats of an event are counted before they are written.
-const SUM_INTERVAL: Duration = Duration::from_secs(60);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 /// How long events are collected into one batch.
 const LINGER: Duration = Duration::from_millis(50);
 /// Backoff after a failed write.
@@ -69,13 +69,13 @@ impl Service {
     pub(crate) async fn run_audit_writer(self: Arc<Self>, mut closing: watch::Receiver<bool>) {
         tokio::select! {
             () = self.write_audit_forever() => {}
-            () = turned_on(&mut closing) => self.metrics.audit_lost(self.audit.len() as u64),
+            () = wait_until_set(&mut closing) => self.metrics.audit_lost(self.audit.len() as u64),
         }
     }
 
     async fn write_audit_forever(&self) {
         let failures = LogThrottle::new(Arc::clone(&self.clock));
-        let mut interval_end = self.clock.monotonic() + SUM_INTERVAL;
+        let mut interval_end = self.clock.monotonic() + REPEAT_INTERVAL;
         loop {
             while let Err(error) = self.write_audit_queue().await {
                 failures.log(|times| {
@@ -86,7 +86,7 @@ impl Service {
             let remaining = interval_end.saturating_sub(self.clock.monotonic());
             if remaining.is_zero() {
                 self.audit.queue_counts(true);
-                interval_end = self.clock.monotonic() + SUM_INTERVAL;
+                interval_end = self.clock.monotonic() + REPEAT_INTERVAL;
             } else if tokio::time::timeout(remaining, self.audit.queued.notified()).await.is_ok() {
                 tokio::time::sleep(LINGER).await;
             }

@@ -90,12 +90,12 @@ pub(super) struct AuditQueue {
 #[derive(Debug, Default)]
 struct State {
     queue: VecDeque<(AuditEvent, Count)>,
-    by_category: [Tally; Category::ALL.len()],
+    by_category: [CategoryState; Category::ALL.len()],
 }
 
 /// The events of one category.
 #[derive(Debug, Default)]
-struct Tally {
+struct CategoryState {
     /// The events of this interval, with their repeats that are not queued yet.
     repeats: HashMap<AuditEvent, Count>,
     queued: usize,
@@ -127,10 +127,10 @@ impl AuditEvent {
             from: principal.host().to_owned(),
             call: principal.call(),
             operation: operation.name(),
-            on: cut(resource.to_string()),
+            on: truncated(resource.to_string()),
             allowed: denial.is_none(),
             filtered: false,
-            why: cut(denial.map(ToString::to_string).unwrap_or_default()),
+            why: truncated(denial.map(ToString::to_string).unwrap_or_default()),
             change: String::new(),
         }
     }
@@ -147,14 +147,14 @@ impl AuditEvent {
 
     /// Adds the target and description of an administrative change.
     pub(super) fn with_change(self, on: String, change: String) -> Self {
-        Self { on: cut(on), change: cut(change), ..self }
+        Self { on: truncated(on), change: truncated(change), ..self }
     }
 
     /// A failed login.
     pub(super) fn failed_login(user: &str, host: &str, call: &'static str, why: String) -> Self {
         Self {
             category: Category::Unauthenticated,
-            user: cut(user.to_owned()),
+            user: truncated(user.to_owned()),
             proof: "wrong",
             from: host.to_owned(),
             call,
@@ -162,7 +162,7 @@ impl AuditEvent {
             on: Resource::Cluster.to_string(),
             allowed: false,
             filtered: false,
-            why: cut(why),
+            why: truncated(why),
             change: String::new(),
         }
     }
@@ -189,7 +189,7 @@ impl AuditEvent {
     }
 }
 
-fn cut(mut text: String) -> String {
+fn truncated(mut text: String) -> String {
     text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
     text
 }
@@ -205,17 +205,17 @@ impl AuditQueue {
     pub(super) fn record(&self, now_ms: i64, event: AuditEvent) -> bool {
         let mut guard = self.state.lock();
         let State { queue, by_category } = &mut *guard;
-        let tally = &mut by_category[event.category as usize];
-        if let Some(repeats) = tally.repeats.get_mut(&event) {
+        let events = &mut by_category[event.category as usize];
+        if let Some(repeats) = events.repeats.get_mut(&event) {
             repeats.add(now_ms);
             return true;
         }
-        if tally.repeats.len().max(tally.queued) >= EVENTS_MAX {
-            tally.dropped.add(now_ms);
+        if events.repeats.len().max(events.queued) >= EVENTS_MAX {
+            events.dropped.add(now_ms);
             return false;
         }
-        tally.repeats.insert(event.clone(), Count::default());
-        tally.queued += 1;
+        events.repeats.insert(event.clone(), Count::default());
+        events.queued += 1;
         queue.push_back((event, Count { times: 1, last_ms: now_ms }));
         drop(guard);
         self.queued.notify_one();
@@ -227,15 +227,15 @@ impl AuditQueue {
     /// afterwards.
     pub(super) fn queue_counts(&self, ends_interval: bool) {
         let State { queue, by_category } = &mut *self.state.lock();
-        for (category, tally) in Category::ALL.into_iter().zip(by_category) {
+        for (category, events) in Category::ALL.into_iter().zip(by_category) {
             let overflow = AuditEvent::overflow(category);
-            let counts = tally.repeats.iter_mut().chain([(&overflow, &mut tally.dropped)]);
+            let counts = events.repeats.iter_mut().chain([(&overflow, &mut events.dropped)]);
             for (event, count) in counts.filter(|(_, count)| count.times > 0) {
                 queue.push_back((event.clone(), std::mem::take(count)));
-                tally.queued += 1;
+                events.queued += 1;
             }
             if ends_interval {
-                tally.repeats = HashMap::new();
+                events.repeats = HashMap::new();
             }
         }
     }
@@ -298,8 +298,8 @@ mod tests {
         let audit = AuditQueue::default();
         let login =
             |user: usize| AuditEvent::failed_login(&user.to_string(), "::1", "", String::new());
-        let kept = (0..3 * EVENTS_MAX).filter(|user| audit.record(7, login(*user)));
-        assert_eq!(kept.count(), EVENTS_MAX);
+        let recorded = (0..3 * EVENTS_MAX).filter(|user| audit.record(7, login(*user)));
+        assert_eq!(recorded.count(), EVENTS_MAX);
         assert!(audit.record(7, event("orders")));
         assert_eq!(drain(&audit).len(), EVENTS_MAX + 1);
         audit.queue_counts(true);

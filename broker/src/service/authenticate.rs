@@ -13,39 +13,40 @@ use crate::net::Connection;
 
 impl Service {
     /// Authenticates a gRPC or HTTP request by its connection and its `Authorization` header.
-    pub(crate) async fn identify_on(
+    pub(crate) async fn authenticate_request(
         &self,
         connection: &Connection,
         authorization: Option<&str>,
         call: &'static str,
     ) -> Result<Principal, BrokerError> {
         // Requests without credentials are checked later, so that health probes get a response.
-        if !connection.is_socket && (authorization.is_some() || connection.user.is_some()) {
+        if !connection.is_admin_socket && (authorization.is_some() || connection.user.is_some()) {
             self.node.check_confirmed()?;
         }
-        let is_needed = !connection.is_socket && self.access().state() != AuthState::Open;
+        let is_needed = !connection.is_admin_socket && self.access().state() != AuthState::Open;
         let Some(authorization) = authorization.filter(|_| is_needed) else {
-            return self.identify_connection(connection, call);
+            return self.authenticate_connection(connection, call);
         };
-        let principal = self.identify_by(connection, authorization).await.inspect_err(|error| {
-            let named = basic(authorization).map(|(user, _)| user);
-            let user = named.as_deref().or(connection.user.as_deref()).unwrap_or_default();
-            self.audit_failed_login(user, &connection.host, call, error);
-        })?;
+        let principal =
+            self.authenticate_header(connection, authorization).await.inspect_err(|error| {
+                let basic_user = parse_basic_auth(authorization).map(|(user, _)| user);
+                let user = basic_user.as_deref().or(connection.user.as_deref()).unwrap_or_default();
+                self.audit_failed_login(user, &connection.host, call, error);
+            })?;
         if *principal.auth_method() == AuthMethod::Anonymous {
-            let user = basic(authorization).map(|(user, _)| user).unwrap_or_default();
+            let user = parse_basic_auth(authorization).map(|(user, _)| user).unwrap_or_default();
             self.audit_tolerated_login(&user, &connection.host, call);
         }
-        self.admit_on(connection, principal, call)
+        self.admit_connection(connection, principal, call)
     }
 
     /// Authenticates by the connection alone: the admin socket, or a client certificate.
-    pub(crate) fn identify_connection(
+    pub(crate) fn authenticate_connection(
         &self,
         connection: &Connection,
         call: &'static str,
     ) -> Result<Principal, BrokerError> {
-        if connection.is_socket {
+        if connection.is_admin_socket {
             return Ok(Principal::authenticated("local", AuthMethod::AdminSocket).with_call(call));
         }
         let principal = match &connection.user {
@@ -54,17 +55,17 @@ impl Service {
             }
             _ => Principal::anonymous(),
         };
-        self.admit_on(connection, principal, call)
+        self.admit_connection(connection, principal, call)
     }
 
     /// Counts the connection against the principal's quota.
-    fn admit_on(
+    fn admit_connection(
         &self,
         connection: &Connection,
         principal: Principal,
         call: &'static str,
     ) -> Result<Principal, BrokerError> {
-        let principal = principal.from(&connection.host).with_call(call);
+        let principal = principal.with_host(&connection.host).with_call(call);
         self.take_connection_slot(&principal, &connection.slot)?;
         Ok(principal)
     }
@@ -90,7 +91,7 @@ impl Service {
     }
 
     /// Checks an `Authorization` header. A client certificate must name the same user.
-    async fn identify_by(
+    async fn authenticate_header(
         &self,
         connection: &Connection,
         authorization: &str,
@@ -101,16 +102,18 @@ impl Service {
         let (scheme, value) = authorization.trim().split_once(' ').unwrap_or((authorization, ""));
         let value = value.trim();
         let principal = if !scheme.eq_ignore_ascii_case("bearer") {
-            match basic(authorization) {
-                Some((user, password)) => self.identify_user(connection, &user, &password).await,
+            match parse_basic_auth(authorization) {
+                Some((user, password)) => {
+                    self.authenticate_user(connection, &user, &password).await
+                }
                 None => self.reject_credentials(
                     "the Authorization header is neither 'Bearer KEY' nor 'Basic ...'",
                 ),
             }
         } else if self.provider.is_some() && secrets::split_key(value).is_none() {
-            self.identify_token(value).await
+            self.authenticate_token(value).await
         } else {
-            self.identify_key(None, value)
+            self.authenticate_key(None, value)
         }?;
         match (principal.auth_method(), connection.user.as_deref()) {
             (AuthMethod::Anonymous, Some(user)) => {
@@ -124,14 +127,14 @@ impl Service {
     }
 
     /// Authenticates a user by password, or by one of its API keys in place of the password.
-    pub(crate) async fn identify_user(
+    pub(crate) async fn authenticate_user(
         &self,
         connection: &Connection,
         user: &str,
         password: &str,
     ) -> Result<Principal, BrokerError> {
         if secrets::split_key(password).is_some() {
-            return self.identify_key(Some(user), password);
+            return self.authenticate_key(Some(user), password);
         }
         match self.check_password(connection, user, password).await? {
             Some(principal) => Ok(principal),
@@ -140,7 +143,7 @@ impl Service {
     }
 
     /// Authenticates a token of the identity provider.
-    pub(crate) async fn identify_token(&self, token: &str) -> Result<Principal, BrokerError> {
+    pub(crate) async fn authenticate_token(&self, token: &str) -> Result<Principal, BrokerError> {
         let Some(provider) = &self.provider else {
             return self.reject_credentials("tokens are not accepted: auth.oidc.issuer is not set");
         };
@@ -154,7 +157,7 @@ impl Service {
         }
     }
 
-    fn identify_key(&self, user: Option<&str>, key: &str) -> Result<Principal, BrokerError> {
+    fn authenticate_key(&self, user: Option<&str>, key: &str) -> Result<Principal, BrokerError> {
         let access = self.access();
         let found = secrets::split_key(key).and_then(|(id, secret)| {
             let (owner, key) = access.users.key(id)?;
@@ -179,7 +182,7 @@ impl Service {
 }
 
 /// Parses the user and password of a Basic `Authorization` header.
-fn basic(authorization: &str) -> Option<(String, String)> {
+fn parse_basic_auth(authorization: &str) -> Option<(String, String)> {
     let (scheme, value) = authorization.trim().split_once(' ')?;
     let decoded = BASE64_STANDARD.decode(value.trim()).ok();
     let decoded = decoded.and_then(|it| String::from_utf8(it).ok())?;

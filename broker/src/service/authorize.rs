@@ -29,7 +29,7 @@ const CREDENTIALS_REQUIRED: &str = "credentials are required: an API key, a user
 /// permissions change.
 #[derive(Debug, Default)]
 pub(crate) struct PublishCache {
-    under: Option<Arc<Access>>,
+    checked_against: Option<Arc<Access>>,
     topics: BTreeSet<Box<str>>,
 }
 
@@ -41,11 +41,14 @@ impl Service {
         principal: &Principal,
         topic: &str,
     ) -> Result<(), BrokerError> {
-        self.check_confirmed(principal)?;
+        self.check_access_is_current(principal)?;
         let view = self.node.shared_view();
-        if !allowed.under.as_ref().is_some_and(|under| Arc::ptr_eq(under, &view.access)) {
-            *allowed =
-                PublishCache { under: Some(Arc::clone(&view.access)), topics: BTreeSet::new() };
+        if !allowed.checked_against.as_ref().is_some_and(|access| Arc::ptr_eq(access, &view.access))
+        {
+            *allowed = PublishCache {
+                checked_against: Some(Arc::clone(&view.access)),
+                topics: BTreeSet::new(),
+            };
         }
         if view.access.state() == AuthState::Open || allowed.topics.contains(topic) {
             return Ok(());
@@ -85,7 +88,7 @@ impl Service {
         resource: Resource<'_>,
         right: Right,
     ) -> Result<(), BrokerError> {
-        self.check_confirmed(principal)?;
+        self.check_access_is_current(principal)?;
         let view = self.node.shared_view();
         let access = &view.access;
         if access.state() == AuthState::Open {
@@ -99,7 +102,7 @@ impl Service {
             return Ok(());
         };
         let error = denial(principal, right, resource, deny_rule);
-        self.metrics.denied(right.word());
+        self.metrics.denied(right.name());
         self.record_event(AuditEvent::new(principal, audited(), resource, Some(&error)));
         if access.state() == AuthState::On {
             return Err(error);
@@ -108,7 +111,7 @@ impl Service {
             AuthMethod::Anonymous => self.log_observed_denial(&format!(
                 "a client at {} has no valid credentials to {} {resource}",
                 principal.host(),
-                right.word()
+                right.name()
             )),
             _ => self.log_observed_denial(&error.to_string()),
         }
@@ -177,7 +180,7 @@ impl Service {
         let (name, host) = (principal.qualified_name(), principal.host());
         access.state() != AuthState::On
             || *principal.auth_method() == AuthMethod::AdminSocket
-            || access.rights.allows_some_topic(name, host, Operation::WRITE)
+            || access.acls.allows_some_topic(name, host, Operation::WRITE)
     }
 
     /// The operations that `principal` may do on `resource`, as Kafka's bit field (KIP-430).
@@ -201,7 +204,7 @@ impl Service {
 
     /// Audits a caller without credentials, and rejects it while authorization is enforced.
     pub(crate) fn check_authenticated(&self, principal: &Principal) -> Result<(), BrokerError> {
-        self.check_confirmed(principal)?;
+        self.check_access_is_current(principal)?;
         if *principal.auth_method() != AuthMethod::Anonymous
             || self.access().state() == AuthState::Open
         {
@@ -227,7 +230,7 @@ pub(super) fn decide<'a>(
         // Otherwise a rule for `User:*` would apply to anonymous callers.
         AuthMethod::Anonymous => Err(None),
         _ => access
-            .rights
+            .acls
             .decide(principal.qualified_name(), principal.host(), operation, resource)
             .map(drop),
     }
@@ -243,7 +246,7 @@ fn denial(
     if *principal.auth_method() == AuthMethod::Anonymous {
         return BrokerError::NotAuthenticated { why: CREDENTIALS_REQUIRED.to_owned() };
     }
-    let word = right.word();
+    let permission = right.name();
     let remedy = match deny_rule {
         Some(rule) => {
             format!("A deny rule of {} applies ({})", rule.principal, rights::format_rule(rule))
@@ -255,11 +258,13 @@ fn denial(
                 Resource::Cluster => "cluster".to_owned(),
             };
             let user = shell_quote(principal.name());
-            format!("An administrator can grant it: broker-cli user may {user} {word} {target}")
+            format!(
+                "An administrator can grant it: broker-cli user may {user} {permission} {target}"
+            )
         }
     };
     BrokerError::NotAllowed {
-        why: format!("{principal} does not have permission to {word} {resource}. {remedy}"),
+        why: format!("{principal} does not have permission to {permission} {resource}. {remedy}"),
     }
 }
 

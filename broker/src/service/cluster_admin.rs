@@ -86,7 +86,7 @@ impl Service {
     /// list every topic here; tools for capacity planning rely on that.
     pub(crate) fn log_dir(&self, principal: &Principal) -> Result<LogDir<'_>, BrokerError> {
         self.authorize(principal, Right::See, Resource::Cluster)?;
-        Ok(LogDir { path: &self.config.node.data_dir, sizes: self.sizes_here() })
+        Ok(LogDir { path: &self.config.node.data_dir, sizes: self.local_replica_sizes() })
     }
 
     pub(super) async fn authorize_on_cluster(

@@ -72,11 +72,11 @@ impl Service {
     pub(crate) fn describe_config(
         &self,
         principal: &Principal,
-        of: ConfigResource<'_>,
+        target: ConfigResource<'_>,
     ) -> Result<Vec<Setting>, BrokerError> {
-        let (operation, resource) = (Operation::DESCRIBE_CONFIGS, of.resource());
+        let (operation, resource) = (Operation::DESCRIBE_CONFIGS, target.resource());
         self.authorize_operation(principal, operation, resource, Right::See)?;
-        match of {
+        match target {
             ConfigResource::Topic(name) => {
                 Ok(topic_config::settings(&self.known_topic(name)?.config))
             }
@@ -104,13 +104,13 @@ impl Service {
     pub(crate) async fn alter_config(
         &self,
         principal: &Principal,
-        of: ConfigResource<'_>,
+        target: ConfigResource<'_>,
         change: ConfigChange,
         validate_only: bool,
     ) -> Result<(), BrokerError> {
-        let ConfigResource::Topic(name) = of else {
+        let ConfigResource::Topic(name) = target else {
             let operation = Operation::ALTER_CONFIGS;
-            self.authorize_operation(principal, operation, of.resource(), Right::Admin)?;
+            self.authorize_operation(principal, operation, target.resource(), Right::Admin)?;
             let why = "only topics can be configured by this request; brokers use files and flags";
             return Err(invalid_resource(why.to_owned()));
         };

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use highwater_proto::coverage::Coverage;
 use highwater_proto::v1;
 
-use super::{DescribeFor, NodeId, Service, SharedView, offsets_of};
+use super::{DescribeFor, NodeId, Service, SharedView, offset_range};
 use crate::error::BrokerError;
 use crate::groups::OFFSETS_TOPIC;
 
@@ -49,7 +49,7 @@ impl Service {
         let now = self.describe_topic(topic, DescribeFor::Health).await.partitions;
         let uncovered = topic.partitions.iter().zip(now).filter(|(partition, now)| {
             let is_unchanged = view.leaders.get(&partition.group) == Some(&(now.leader, now.epoch));
-            !(is_unchanged && offsets_of(now).is_some() && responded.contains(&now.leader))
+            !(is_unchanged && offset_range(now).is_some() && responded.contains(&now.leader))
         });
         uncovered.map(|(_, now)| now.partition).collect()
     }

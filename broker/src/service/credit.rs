@@ -5,12 +5,12 @@ use highwater_proto::v1;
 /// The bytes and records that the broker may still send. One message may overdraw either, so that a
 /// large batch can always be sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Credits {
+pub(super) struct CreditBalance {
     bytes: i64,
     records: i64,
 }
 
-impl Credits {
+impl CreditBalance {
     /// Adds credit, saturating at `i64::MAX`.
     pub(super) fn add(&mut self, credit: &v1::Credit) {
         let clamp = |amount: u64| i64::try_from(amount).unwrap_or(i64::MAX);
@@ -45,8 +45,8 @@ impl Credits {
 mod tests {
     use super::*;
 
-    fn credits(bytes: u64, records: u64) -> Credits {
-        let mut credits = Credits::default();
+    fn credits(bytes: u64, records: u64) -> CreditBalance {
+        let mut credits = CreditBalance::default();
         credits.add(&v1::Credit { bytes, records });
         credits
     }

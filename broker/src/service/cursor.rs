@@ -22,13 +22,13 @@ const CURSOR_PARTITIONS_MAX: usize = 256;
 const GROWN_CURSOR_PARTITIONS_MAX: u32 = 2_048;
 
 /// Partitions whose positions are looked up concurrently.
-const LOOKUPS_AT_ONCE: usize = 16;
-/// Maximum payload of one [`Piece`].
-pub(super) const PIECE_BYTES_MAX: u64 = 256 << 10;
-/// Maximum record count and memory of one [`Piece`]. The payload limit does not bound empty records
-/// and headers.
-const PIECE_RECORDS_MAX: u32 = 4_096;
-const PIECE_MEMORY_BYTES_MAX: usize = 768 << 10;
+const LOOKUP_CONCURRENCY: usize = 16;
+/// Maximum payload of one [`PartitionSlice`].
+pub(super) const SLICE_BYTES_MAX: u64 = 256 << 10;
+/// Maximum record count and memory of one [`PartitionSlice`]. The payload limit does not bound
+/// empty records and headers.
+const SLICE_RECORDS_MAX: u32 = 4_096;
+const SLICE_MEMORY_BYTES_MAX: usize = 768 << 10;
 
 /// The feature level from which all nodes accept cursors with leader epochs.
 const CURSOR_EPOCHS_LEVEL: u32 = 6;
@@ -44,7 +44,7 @@ pub(crate) struct Cursor {
     /// For each partition where it is known, a leader epoch in which the offset was valid.
     pub(crate) epochs: BTreeMap<u32, u64>,
     /// Whether the cursor covers all partitions, including those that are added later.
-    pub(crate) is_whole: bool,
+    pub(crate) covers_all_partitions: bool,
 }
 
 /// A reader's position in one partition.
@@ -57,9 +57,15 @@ pub(crate) struct LogPosition {
 
 impl Cursor {
     /// A cursor without partitions.
-    pub(crate) fn new(topic: &str, topic_id: &str, is_whole: bool) -> Self {
+    pub(crate) fn new(topic: &str, topic_id: &str, covers_all_partitions: bool) -> Self {
         let (topic, topic_id) = (topic.to_owned(), topic_id.to_owned());
-        Self { topic, topic_id, next: BTreeMap::new(), epochs: BTreeMap::new(), is_whole }
+        Self {
+            topic,
+            topic_id,
+            next: BTreeMap::new(),
+            epochs: BTreeMap::new(),
+            covers_all_partitions,
+        }
     }
 
     pub(crate) fn position(&self, partition: u32) -> LogPosition {
@@ -78,7 +84,7 @@ impl Cursor {
 
 /// Consecutive records of a partition, or a gap.
 #[derive(Debug)]
-pub(crate) struct Piece {
+pub(crate) struct PartitionSlice {
     pub(crate) partition: u32,
     pub(crate) from: i64,
     pub(crate) records: Vec<v1::FetchedRecord>,
@@ -87,17 +93,17 @@ pub(crate) struct Piece {
     pub(crate) next: LogPosition,
     /// The records between `from` and `next` are gone: deleted by retention if `next` is higher,
     /// truncated by a recovery if it is lower.
-    pub(crate) is_lost: bool,
+    pub(crate) is_gap: bool,
     /// Whether the partition can be read at `next` without waiting.
     pub(crate) has_more: bool,
     /// The memory reservation for `records`.
     pub(crate) memory: Reservation,
 }
 
-impl Piece {
-    fn lost(partition: u32, from: i64, next: LogPosition) -> Self {
+impl PartitionSlice {
+    fn gap(partition: u32, from: i64, next: LogPosition) -> Self {
         let (records, memory) = (Vec::new(), Reservation::default());
-        Self { partition, from, records, next, is_lost: true, has_more: true, memory }
+        Self { partition, from, records, next, is_gap: true, has_more: true, memory }
     }
 }
 
@@ -114,16 +120,16 @@ impl Service {
         let found = self.topic(topic, "", false).await?;
         let count = u32::try_from(found.partitions.len()).unwrap_or(u32::MAX);
         let partitions = partition.map_or(0..count, |one| one..one.saturating_add(1));
-        let refuse = |why: String| {
+        let reject = |why: String| {
             Err(BrokerError::InvalidArgument { field: "partition".to_owned(), why }.into())
         };
         if partitions.len() > CURSOR_PARTITIONS_MAX {
-            return refuse(format!(
+            return reject(format!(
                 "the topic has {count} partitions, and at most {CURSOR_PARTITIONS_MAX} can be read together: specify one"
             ));
         }
         if partitions.len() > 1 && matches!(position.at, Some(v1::position::At::Offset(_))) {
-            return refuse(format!(
+            return reject(format!(
                 "an offset needs a partition, and the topic has {count}: specify one"
             ));
         }
@@ -133,7 +139,7 @@ impl Service {
                 let resolve = || self.resolve_position(topic, &found.id, partition, position);
                 Ok::<_, CallError>((partition, self.retry_until_leader(resolve).await?))
             })
-            .buffered(LOOKUPS_AT_ONCE)
+            .buffered(LOOKUP_CONCURRENCY)
             .try_collect()
             .boxed()
             .await?;
@@ -162,7 +168,7 @@ impl Service {
         // added later, so starting them at the end would skip events that the group has not read.
         let is_prefix = committed.iter().all(|it| (it.partition as usize) < committed.len());
         let is_end = matches!(position.at, Some(v1::position::At::End(_)));
-        if cursor.is_whole && is_end && is_prefix && !committed.is_empty() {
+        if cursor.covers_all_partitions && is_end && is_prefix && !committed.is_empty() {
             cursor.next.values_mut().for_each(|next| *next = 0);
         }
         for committed in committed {
@@ -181,7 +187,8 @@ impl Service {
     ) -> Result<Range<u32>, BrokerError> {
         let view = self.node.shared_view();
         let topic = view.topics.get(&cursor.topic);
-        let Some(topic) = topic.filter(|topic| cursor.is_whole && topic.id == cursor.topic_id)
+        let Some(topic) =
+            topic.filter(|topic| cursor.covers_all_partitions && topic.id == cursor.topic_id)
         else {
             return Ok(0..0);
         };
@@ -270,7 +277,7 @@ impl Service {
             .map(|partition| async move {
                 (partition, self.divergence(cursor, partition, cursor.position(partition)).await)
             })
-            .buffer_unordered(LOOKUPS_AT_ONCE)
+            .buffer_unordered(LOOKUP_CONCURRENCY)
             .boxed();
         let mut rewound = cursor.clone();
         while let Some((partition, divergence)) = lookups.next().await {
@@ -282,22 +289,22 @@ impl Service {
     }
 
     /// Reads the records or the gap at a position, without waiting for new records or for a leader.
-    pub(super) async fn piece(
+    pub(super) async fn read_slice(
         &self,
         cursor: &Cursor,
         partition: u32,
         position: LogPosition,
         records_max: u32,
         bytes_max: u64,
-    ) -> Result<Piece, CallError> {
+    ) -> Result<PartitionSlice, CallError> {
         let from = position.offset;
         let request = v1::FetchRequest {
             topic: cursor.topic.clone(),
             topic_id: cursor.topic_id.clone(),
             partition,
             position: Some(v1::Position { at: Some(v1::position::At::Offset(from)) }),
-            bytes_max: u32::try_from(bytes_max.clamp(1, PIECE_BYTES_MAX)).unwrap_or(u32::MAX),
-            records_max: records_max.min(PIECE_RECORDS_MAX),
+            bytes_max: u32::try_from(bytes_max.clamp(1, SLICE_BYTES_MAX)).unwrap_or(u32::MAX),
+            records_max: records_max.min(SLICE_RECORDS_MAX),
             ..Default::default()
         };
         let outcome = self.fetch_at_leader(&request).await;
@@ -308,21 +315,25 @@ impl Service {
         });
         if may_be_truncated && let Some(next) = self.divergence(cursor, partition, position).await?
         {
-            return Ok(Piece::lost(partition, from, next));
+            return Ok(PartitionSlice::gap(partition, from, next));
         }
         let (mut fetched, memory) = match outcome {
             Ok(fetched) => fetched,
             Err(error) => {
                 let offset = error.log_start_above(from).ok_or(error)?;
-                return Ok(Piece::lost(partition, from, LogPosition { offset, epoch: None }));
+                return Ok(PartitionSlice::gap(
+                    partition,
+                    from,
+                    LogPosition { offset, epoch: None },
+                ));
             }
         };
-        decode::truncate(&mut fetched, PIECE_MEMORY_BYTES_MAX);
+        decode::truncate(&mut fetched, SLICE_MEMORY_BYTES_MAX);
         let v1::FetchResponse { records, next_offset, high_watermark, leader_epoch, .. } = fetched;
         let epoch = position.epoch.max(self.cursor_epoch(leader_epoch));
         let next = LogPosition { offset: next_offset, epoch };
         let has_more = from < next_offset && next_offset < high_watermark;
-        Ok(Piece { partition, from, records, next, is_lost: false, has_more, memory })
+        Ok(PartitionSlice { partition, from, records, next, is_gap: false, has_more, memory })
     }
 }
 

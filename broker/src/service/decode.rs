@@ -22,7 +22,7 @@ pub(super) enum Attempt {
 
 /// The resources that a reader acquired after an earlier [`Attempt`] lacked them.
 #[derive(Default)]
-pub(super) struct Acquired {
+pub(super) struct AcquiredResources {
     pub(super) parts: Option<(BatchKey, Parts)>,
     pub(super) memory: Reservation,
 }
@@ -47,7 +47,7 @@ struct Output {
 }
 
 /// Why decoding stopped inside a batch.
-enum Stop {
+enum StopReason {
     Full,
     NeedsParts(BatchKey),
     NeedsMemory(usize),
@@ -59,7 +59,7 @@ impl Decoder<'_> {
     pub(super) fn decode(
         &self,
         stored: impl Iterator<Item = (u64, u64, Bytes)>,
-        Acquired { parts, memory }: Acquired,
+        AcquiredResources { parts, memory }: AcquiredResources,
     ) -> Result<Attempt, BrokerError> {
         let chunk = Chunk { next_offset: self.from, memory, ..Chunk::default() };
         let mut out = Output { chunk, ..Output::default() };
@@ -71,11 +71,11 @@ impl Decoder<'_> {
             match self.push_batch(&mut out, base_offset, &batch, parts.as_ref()) {
                 // Compaction may have removed the last records of the batch.
                 Ok(()) => out.chunk.next_offset = end,
-                Err(Stop::Failed(error)) => return Err(error),
-                Err(Stop::NeedsParts(key)) if out.chunk.records.is_empty() => {
+                Err(StopReason::Failed(error)) => return Err(error),
+                Err(StopReason::NeedsParts(key)) if out.chunk.records.is_empty() => {
                     return Ok(Attempt::NeedsParts(key, batch, out.chunk.memory));
                 }
-                Err(Stop::NeedsMemory(bytes)) if out.chunk.records.is_empty() => {
+                Err(StopReason::NeedsMemory(bytes)) if out.chunk.records.is_empty() => {
                     return Ok(Attempt::NeedsMemory(bytes));
                 }
                 Err(_) => break,
@@ -90,29 +90,31 @@ impl Decoder<'_> {
         base_offset: u64,
         batch: &Bytes,
         acquired: Option<&(BatchKey, Parts)>,
-    ) -> Result<(), Stop> {
-        let damaged = |error| damaged(base_offset, &error);
-        let header = BatchHeader::read(batch).map_err(damaged)?;
-        if header.compression().map_err(damaged)? == Compression::None {
+    ) -> Result<(), StopReason> {
+        let corrupt_batch = |error| corrupt_batch(base_offset, &error);
+        let header = BatchHeader::read(batch).map_err(corrupt_batch)?;
+        if header.compression().map_err(corrupt_batch)? == Compression::None {
             let records = BatchView::parse(batch.clone()).and_then(|view| view.records());
-            return self.push_records(out, base_offset, records.map_err(damaged)?, false);
+            return self.push_records(out, base_offset, records.map_err(corrupt_batch)?, false);
         }
         let key = BatchKey::new(self.raft_group, &header);
         let parts = match acquired.filter(|(acquired, _)| *acquired == key) {
             Some((_, parts)) => Some(Parts::clone(parts)),
-            None => self.decompressor.try_parts(self.topic, key, batch).map_err(Stop::Failed)?,
+            None => {
+                self.decompressor.try_parts(self.topic, key, batch).map_err(StopReason::Failed)?
+            }
         };
-        let parts = parts.ok_or(Stop::NeedsParts(key))?;
+        let parts = parts.ok_or(StopReason::NeedsParts(key))?;
         let first = parts.partition_point(|part| part.last_offset() < wire_offset(self.from));
         for part in &parts[first..] {
             if part.decompressed_bytes() > PART_BYTES_MAX {
                 // One large record: do not decompress it unless it can be kept.
                 if self.is_full(out, 0) {
-                    return Err(Stop::Full);
+                    return Err(StopReason::Full);
                 }
-                self.cover(out, part.decompressed_bytes())?;
+                self.reserve_memory(out, part.decompressed_bytes())?;
             }
-            self.push_records(out, base_offset, part.records().map_err(damaged)?, true)?;
+            self.push_records(out, base_offset, part.records().map_err(corrupt_batch)?, true)?;
         }
         Ok(())
     }
@@ -123,9 +125,9 @@ impl Decoder<'_> {
         base_offset: u64,
         records: Records,
         is_decompressed: bool,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), StopReason> {
         for record in records {
-            let record = record.map_err(|error| damaged(base_offset, &error))?;
+            let record = record.map_err(|error| corrupt_batch(base_offset, &error))?;
             let Some(offset) = u64::try_from(record.offset).ok().filter(|it| *it >= self.from)
             else {
                 continue;
@@ -134,11 +136,11 @@ impl Decoder<'_> {
             let mut record = v1::FetchedRecord::from(record);
             out.encoded_bytes += record.encoded_len() as u64 + OVERHEAD_BYTES;
             if self.is_full(out, bytes) {
-                return Err(Stop::Full);
+                return Err(StopReason::Full);
             }
             if is_decompressed {
                 let memory_bytes = memory_bytes(&record);
-                self.cover(out, memory_bytes)?;
+                self.reserve_memory(out, memory_bytes)?;
                 out.memory_bytes += memory_bytes;
                 detach(&mut record);
             }
@@ -158,18 +160,18 @@ impl Decoder<'_> {
         is_over && !out.chunk.records.is_empty()
     }
 
-    fn cover(&self, out: &mut Output, more_bytes: usize) -> Result<(), Stop> {
+    fn reserve_memory(&self, out: &mut Output, more_bytes: usize) -> Result<(), StopReason> {
         let bytes = out.memory_bytes + more_bytes;
-        match self.budget.try_cover(self.topic, &mut out.chunk.memory, bytes) {
+        match self.budget.try_grow(self.topic, &mut out.chunk.memory, bytes) {
             true => Ok(()),
-            false => Err(Stop::NeedsMemory(bytes)),
+            false => Err(StopReason::NeedsMemory(bytes)),
         }
     }
 }
 
-fn damaged(base_offset: u64, error: &BatchError) -> Stop {
+fn corrupt_batch(base_offset: u64, error: &BatchError) -> StopReason {
     let message = format!("stored batch at offset {base_offset} cannot be read: {error}");
-    Stop::Failed(BrokerError::Internal(message))
+    StopReason::Failed(BrokerError::Internal(message))
 }
 
 /// The memory that a record occupies if it owns its payload.
@@ -248,7 +250,7 @@ mod tests {
     ) -> Result<Attempt, BrokerError> {
         let decompressor = &Decompressor::new(Arc::default());
         let decoder = Decoder { decompressor, budget, topic: "t", raft_group: 1, from, bounds };
-        decoder.decode(stored.into_iter(), Acquired { parts: None, memory })
+        decoder.decode(stored.into_iter(), AcquiredResources { parts: None, memory })
     }
 
     fn done(attempt: Result<Attempt, BrokerError>) -> Chunk {

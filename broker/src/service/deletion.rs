@@ -24,7 +24,7 @@ const LOOKAHEAD_MS: u64 = 60_000;
 /// Timeout for a leader to confirm its leadership.
 const LEADERSHIP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node has to respond.
-const RESPONSE_MAX: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Service {
     /// Reports what replacing a topic's configuration with `planned` would delete. For a principal
@@ -89,7 +89,7 @@ impl Service {
         }
         let address = self.internal_address_of(node).ok().filter(|_| self.node.is_alive(node))?;
         let response = self.calls.preview_retention(&address, request);
-        tokio::time::timeout(RESPONSE_MAX, response).await.ok()?.ok()
+        tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()
     }
 
     /// Counts the records beyond the retention limits in each requested partition that this node
@@ -103,7 +103,7 @@ impl Service {
         let bytes_max = request.retention_bytes;
         let previews = request.group_ids.iter().map(|&group_id| async move {
             let handle = self.node.replica(group_id)?;
-            let status = tokio::time::timeout(LEADERSHIP_TIMEOUT, handle.proved_status())
+            let status = tokio::time::timeout(LEADERSHIP_TIMEOUT, handle.confirmed_status())
                 .await
                 .ok()?
                 .ok()?;

@@ -27,7 +27,7 @@ const LEADERSHIP_TIMEOUT: Duration = Duration::from_millis(700);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DescribeFor {
     /// Exact end offsets. Leaders confirm their leadership, which wakes sleeping Raft groups.
-    Ends,
+    EndOffsets,
     /// Health only, from each leader's local state.
     Health,
 }
@@ -50,7 +50,7 @@ impl Service {
     ) -> Result<v1::Topic, BrokerError> {
         self.authorize(principal, Right::See, Resource::Topic(name))?;
         let topic = self.node.topic(name, "")?;
-        Ok(self.describe_permitted(principal, &topic, DescribeFor::Ends).await)
+        Ok(self.describe_permitted(principal, &topic, DescribeFor::EndOffsets).await)
     }
 
     /// Returns the partitions of each topic in `topics` that `principal` may see, with the topic's
@@ -93,7 +93,7 @@ impl Service {
             .zip(0_u32..)
             .map(|(placement, number)| {
                 let state = states.remove(&placement.group).unwrap_or_default();
-                self.partition(&view, placement, number, state)
+                self.merge_partition_state(&view, placement, number, state)
             })
             .collect();
         v1::Topic {
@@ -126,7 +126,10 @@ impl Service {
         for topic in topics {
             for (placement, number) in topic.partitions.iter().zip(0_u32..) {
                 let state = states.remove(&placement.group).unwrap_or_default();
-                all.push((topic.name.clone(), self.partition(&view, placement, number, state)));
+                all.push((
+                    topic.name.clone(),
+                    self.merge_partition_state(&view, placement, number, state),
+                ));
             }
         }
         all
@@ -134,7 +137,7 @@ impl Service {
 
     /// Returns the log start offset and high watermark of these partitions, from each leader's
     /// local state. Partitions whose leader does not respond are omitted.
-    pub(super) async fn bounds_of(
+    pub(super) async fn offset_bounds(
         &self,
         view: &SharedView,
         placements: &[&PartitionView],
@@ -154,10 +157,10 @@ impl Service {
     ) -> HashMap<GroupId, GroupState> {
         let own = self.node.id();
         let mut states: HashMap<GroupId, GroupState> = HashMap::new();
-        let mut elsewhere: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
+        let mut by_node: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
         for placement in placements {
             for (_, node) in placement.replicas.iter().filter(|(_, node)| *node != own) {
-                elsewhere.entry(*node).or_default().push(placement.group);
+                by_node.entry(*node).or_default().push(placement.group);
             }
         }
         let wanted: HashSet<GroupId> = placements.iter().map(|placement| placement.group).collect();
@@ -166,10 +169,10 @@ impl Service {
                 states.entry(group).or_default().quarantined.push(replica);
             }
         }
-        let alive = elsewhere.into_iter().filter(|(node, _)| self.node.is_alive(*node));
+        let alive = by_node.into_iter().filter(|(node, _)| self.node.is_alive(*node));
         let requests = alive.map(|(node, group_ids)| async move {
             let address = self.internal_address_of(node).ok()?;
-            let wants_ends = purpose == DescribeFor::Ends;
+            let wants_ends = purpose == DescribeFor::EndOffsets;
             let request = internal::GetPartitionsRequest { group_ids, wants_ends };
             let response = self.calls.get_partitions(&address, request);
             Some((node, tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()?))
@@ -195,7 +198,7 @@ impl Service {
     }
 
     /// Returns the quarantined replicas of the metadata group on all live nodes.
-    pub(super) async fn damaged_metadata(&self) -> Vec<v1::QuarantinedReplica> {
+    pub(super) async fn quarantined_metadata_replicas(&self) -> Vec<v1::QuarantinedReplica> {
         let view = self.node.shared_view();
         let others = view.nodes.keys().filter(|node| **node != self.node.id());
         let requests = others.filter(|node| self.node.is_alive(**node)).map(|node| async move {
@@ -221,27 +224,28 @@ impl Service {
         let led: Vec<PartitionHandle> = groups
             .filter_map(|group| self.node.replica(group).filter(PartitionHandle::is_leader))
             .collect();
-        let standing = self.node.standing_voters(&led, purpose == DescribeFor::Health);
-        let requests = led.iter().zip(standing).map(|(replica, standing)| async move {
+        let voters = self.node.usable_voter_nodes(&led, purpose == DescribeFor::Health);
+        let requests = led.iter().zip(voters).map(|(replica, voters)| async move {
             let status = match purpose {
                 DescribeFor::Health => replica.status(),
-                DescribeFor::Ends => {
-                    let proof = tokio::time::timeout(LEADERSHIP_TIMEOUT, replica.proved_status());
-                    proof.await.ok()?.ok()?
+                DescribeFor::EndOffsets => {
+                    let confirmed =
+                        tokio::time::timeout(LEADERSHIP_TIMEOUT, replica.confirmed_status());
+                    confirmed.await.ok()?.ok()?
                 }
             };
-            let mut partition = from_status(&status, self.node.id());
+            let mut partition = partition_from_status(&status, self.node.id());
             // An unreachable replica is not in sync even if it is up to date, because it would miss
             // the next batch. Neither is a replica that is being replaced.
-            let counts = |node: &u64| self.node.is_alive(*node) && standing.contains(node);
-            partition.in_sync.retain(counts);
+            let is_counted = |node: &u64| self.node.is_alive(*node) && voters.contains(node);
+            partition.in_sync.retain(is_counted);
             status.is_leader.then_some((replica.group(), partition))
         });
         join_all(requests).await.into_iter().flatten().collect()
     }
 
     /// Combines the reports on a partition with the metadata from before the query.
-    fn partition(
+    fn merge_partition_state(
         &self,
         view: &SharedView,
         placement: &PartitionView,
@@ -270,8 +274,8 @@ impl Service {
             };
         };
         partition.partition = number;
-        let is_whole = replicas.iter().all(|node| partition.in_sync.contains(node));
-        partition.set_state(match (quarantined.is_empty(), is_whole) {
+        let is_fully_in_sync = replicas.iter().all(|node| partition.in_sync.contains(node));
+        partition.set_state(match (quarantined.is_empty(), is_fully_in_sync) {
             (false, _) => v1::PartitionState::Quarantined,
             (true, true) => v1::PartitionState::Healthy,
             (true, false) => v1::PartitionState::UnderReplicated,
@@ -284,7 +288,7 @@ impl Service {
 
 /// Returns the offset range of a described partition, or `None` if no leader responded. In that
 /// case the offset and size fields are zero only because the wire format cannot omit them.
-pub(crate) fn offsets_of(partition: &v1::Partition) -> Option<Range<i64>> {
+pub(crate) fn offset_range(partition: &v1::Partition) -> Option<Range<i64>> {
     use v1::PartitionState::{Healthy, Leaderless, Quarantined, UnderReplicated, Unspecified};
     match partition.state() {
         Healthy | UnderReplicated | Quarantined => {
@@ -301,7 +305,7 @@ pub(crate) fn replication_factor(topic: &TopicView) -> u32 {
 }
 
 /// Converts a leader's status. The caller fills in the partition number and the replicas.
-fn from_status(status: &PartitionStatus, node: NodeId) -> v1::Partition {
+fn partition_from_status(status: &PartitionStatus, node: NodeId) -> v1::Partition {
     v1::Partition {
         partition: 0,
         leader: node,

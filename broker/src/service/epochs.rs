@@ -97,7 +97,8 @@ impl Service {
             None => return Err(invalid("target", "set leader_epoch or before_offset")),
         };
         let current_leader_epoch = handle.leader_epoch();
-        let EpochEnd { leader_epoch, end_offset } = self.look_up(&handle, leader_epoch).await?;
+        let EpochEnd { leader_epoch, end_offset } =
+            self.look_up_epoch_end(&handle, leader_epoch).await?;
         let end_offset = wire_offset(end_offset);
         Ok(v1::FindEpochResponse { leader_epoch, end_offset, current_leader_epoch })
     }
@@ -128,13 +129,13 @@ impl Service {
     ) -> Result<Option<EpochEnd>, BrokerError> {
         match u64::try_from(leader_epoch) {
             Ok(epoch) if epoch <= handle.leader_epoch() => {
-                self.look_up(handle, epoch).await.map(Some)
+                self.look_up_epoch_end(handle, epoch).await.map(Some)
             }
             _ => Ok(None),
         }
     }
 
-    async fn look_up(
+    async fn look_up_epoch_end(
         &self,
         handle: &PartitionHandle,
         leader_epoch: u64,

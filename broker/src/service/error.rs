@@ -38,7 +38,7 @@ impl CallError {
     }
 
     /// Returns the log start offset, if the read failed because the requested offset is below it.
-    pub(crate) fn log_start_above(&self, asked: i64) -> Option<i64> {
+    pub(crate) fn log_start_above(&self, requested: i64) -> Option<i64> {
         let log_start_offset = match self {
             Self::Local(BrokerError::OffsetOutOfRange { log_start_offset, .. }) => {
                 i64::try_from(*log_start_offset).ok()?
@@ -48,7 +48,7 @@ impl CallError {
             }
             _ => return None,
         };
-        (asked < log_start_offset).then_some(log_start_offset)
+        (requested < log_start_offset).then_some(log_start_offset)
     }
 }
 
@@ -67,7 +67,7 @@ pub(crate) fn from_peer(error: PeerError) -> CallError {
 /// Converts the error of a forwarded write, whose outcome is unknown if the connection broke.
 pub(crate) fn from_leader(error: PeerError) -> CallError {
     match error {
-        refused @ PeerError::Refused { .. } => from_peer(refused),
+        rejected @ PeerError::Refused { .. } => from_peer(rejected),
         PeerError::Unreachable { .. } => {
             let why = "the leader did not respond to the forwarded request";
             BrokerError::OutcomeUnknown { why }.into()
@@ -115,5 +115,5 @@ pub(crate) fn error_details(
 /// Whether the same request may succeed shortly. A limit on load clears without intervention, but a
 /// limit on the number of resources does not.
 pub(crate) fn is_transient_error(error: &BrokerError) -> bool {
-    error.is_retriable() && CapacityLimit::of(error).is_none()
+    error.is_retriable() && CapacityLimit::from_error(error).is_none()
 }

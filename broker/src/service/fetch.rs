@@ -11,11 +11,11 @@ use highwater_proto::batch::BatchHeader;
 use highwater_proto::v1;
 use prost::Message;
 
-use super::accounts::Limit;
-use super::decode::{self, Acquired, Attempt, Decoder};
+use super::decode::{self, AcquiredResources, Attempt, Decoder};
 use super::error::{CallError, from_peer};
 use super::excerpt::excerpt;
 use super::fault_hook::FaultPoint;
+use super::quota_buckets::Limit;
 use super::{FETCH_BYTES_MAX, Service, wire_offset};
 use crate::access::{Principal, Resource, Right};
 use crate::budget::{ReadLimits, Reservation};
@@ -73,13 +73,14 @@ impl Chunk {
         let Some((part, end)) = excerpt(first, from, bytes_max) else { return };
         let Ok(header) = BatchHeader::read(&part) else { return };
         let stored = (end - u64::from(header.offset_span()), end, part);
-        *self = as_batches(from, [stored].into_iter(), ReadBounds { bytes_max, records_max: 1 });
+        *self =
+            collect_batches(from, [stored].into_iter(), ReadBounds { bytes_max, records_max: 1 });
     }
 }
 
 /// A response, and the reservation that covers its records. Hold the reservation until they are
 /// sent.
-pub(crate) type Fetched = (v1::FetchResponse, Reservation);
+pub(crate) type FetchOutput = (v1::FetchResponse, Reservation);
 
 /// Parses the requested format.
 pub(crate) fn format(number: i32) -> Result<v1::FetchFormat, BrokerError> {
@@ -108,7 +109,7 @@ pub(super) struct Read {
 impl Read {
     /// Reads on this thread. The chunk is empty if nothing is readable yet. Stored batches are
     /// slices of the memory-mapped segment.
-    pub(super) fn attempt(&self, acquired: Acquired) -> Result<Attempt, BrokerError> {
+    pub(super) fn attempt(&self, acquired: AcquiredResources) -> Result<Attempt, BrokerError> {
         let Self { from, bounds, .. } = *self;
         let Stored { entries, next_offset } =
             self.handle.read(from, bounds.bytes_max, self.source)?;
@@ -121,7 +122,7 @@ impl Read {
             (entry.base_offset, end, entry.payload)
         });
         if self.format == v1::FetchFormat::Batches {
-            return Ok(Attempt::Done(as_batches(from, stored, bounds)));
+            return Ok(Attempt::Done(collect_batches(from, stored, bounds)));
         }
         let decoder = Decoder {
             decompressor: self.handle.decompressor(),
@@ -137,7 +138,7 @@ impl Read {
     /// Reads on a blocking thread, and waits for decompression and memory where necessary.
     pub(super) async fn run(self, tasks: &Tasks) -> Result<Chunk, BrokerError> {
         let topic = &self.topic.name;
-        let mut acquired = Acquired::default();
+        let mut acquired = AcquiredResources::default();
         loop {
             let read = self.clone();
             let attempt = move || read.attempt(acquired);
@@ -151,11 +152,11 @@ impl Read {
                 Attempt::Done(chunk) => return Ok(chunk),
                 Attempt::NeedsParts(key, batch, memory) => {
                     let parts = self.handle.decompressor().parts(tasks, topic, key, batch).await?;
-                    Acquired { parts: Some((key, parts)), memory }
+                    AcquiredResources { parts: Some((key, parts)), memory }
                 }
                 Attempt::NeedsMemory(bytes) => {
                     let memory = self.limits.records.reserve(topic, bytes).await?;
-                    Acquired { parts: None, memory }
+                    AcquiredResources { parts: None, memory }
                 }
             };
         }
@@ -163,7 +164,7 @@ impl Read {
 }
 
 /// Collects whole batches. The first may start before `from`; its earlier records are not counted.
-fn as_batches(
+fn collect_batches(
     from: u64,
     stored: impl Iterator<Item = (u64, u64, Bytes)>,
     bounds: ReadBounds,
@@ -173,10 +174,10 @@ fn as_batches(
     for (base_offset, end, batch) in stored {
         let is_first = chunk.batches.is_empty();
         response_bytes += batch.len() as u64 + OVERHEAD_BYTES;
-        let over = chunk.bytes >= bounds.bytes_max
+        let is_full = chunk.bytes >= bounds.bytes_max
             || chunk.record_count >= bounds.records_max
             || response_bytes > RESPONSE_BYTES_MAX;
-        if over && !is_first {
+        if is_full && !is_first {
             break;
         }
         chunk.bytes += batch.len() as u64;
@@ -220,10 +221,10 @@ impl Service {
         &self,
         principal: &Principal,
         request: v1::FetchRequest,
-    ) -> Result<Fetched, CallError> {
+    ) -> Result<FetchOutput, CallError> {
         let topic = Resource::Topic(&request.topic);
         self.authorize(principal, Right::Consume, topic)?;
-        let fetching = match self.rate(principal, Limit::ConsumeBytes) {
+        let fetching = match self.quota_rate(principal, Limit::ConsumeBytes) {
             None => self.fetch_anywhere(&request).left_future(),
             Some(_) => self.fetch_metered(principal, request.clone()).boxed().right_future(),
         };
@@ -236,16 +237,16 @@ impl Service {
         &self,
         principal: &Principal,
         mut request: v1::FetchRequest,
-    ) -> Result<Fetched, CallError> {
+    ) -> Result<FetchOutput, CallError> {
         check_wait(&request)?;
         let bytes_max = bytes_max(&request);
         let mut wait_ms = std::mem::take(&mut request.wait_ms_max);
         loop {
-            let mut credit = self.read_credit(principal, bytes_max).await?;
-            request.bytes_max = u32::try_from(credit.cap(bytes_max)).unwrap_or(u32::MAX);
+            let mut prepaid = self.prepay_read(principal, bytes_max).await?;
+            request.bytes_max = u32::try_from(prepaid.cap(bytes_max)).unwrap_or(u32::MAX);
             let mut fetched = self.fetch_anywhere(&request).await?;
             if is_empty(&fetched.0) && wait_ms > 0 {
-                drop(credit);
+                drop(prepaid);
                 let at = Some(v1::position::At::Offset(fetched.0.next_offset));
                 request.position = Some(v1::Position { at });
                 request.topic_id = fetched.0.topic_id;
@@ -255,20 +256,20 @@ impl Service {
                 if is_empty(&fetched.0) {
                     return Ok(fetched);
                 }
-                match self.read_credit(principal, bytes_max).now_or_never() {
-                    Some(granted) => credit = granted?,
+                match self.prepay_read(principal, bytes_max).now_or_never() {
+                    Some(granted) => prepaid = granted?,
                     None => continue,
                 }
             }
-            let throttle = self.settle(credit, || fetched.0.encoded_len() as u64);
+            let throttle = self.reconcile_quota(prepaid, || fetched.0.encoded_len() as u64);
             if fetched.1.is_empty() {
-                throttle.hold().await;
+                throttle.delay_for_debt().await;
             }
             return Ok(fetched);
         }
     }
 
-    async fn fetch_anywhere(&self, request: &v1::FetchRequest) -> Result<Fetched, CallError> {
+    async fn fetch_anywhere(&self, request: &v1::FetchRequest) -> Result<FetchOutput, CallError> {
         if request.from_replica
             && let Ok(response) = self.fetch_from_replica(request).await
         {
@@ -304,7 +305,7 @@ impl Service {
     pub(super) async fn fetch_at_leader(
         &self,
         request: &v1::FetchRequest,
-    ) -> Result<Fetched, CallError> {
+    ) -> Result<FetchOutput, CallError> {
         let leader = match self.fetch_here(request).await {
             Err(BrokerError::NotLeader { leader: Some(leader) }) if leader != self.node.id() => {
                 leader
@@ -321,14 +322,14 @@ impl Service {
         &self,
         address: &str,
         request: &v1::FetchRequest,
-    ) -> Result<Fetched, CallError> {
+    ) -> Result<FetchOutput, CallError> {
         let budget = &self.read_limits.records;
         let memory_of = |it: &v1::FetchResponse| it.records.iter().map(decode::memory_bytes).sum();
         let mut memory = Reservation::default();
         loop {
             let forwarded = self.calls.forward_fetch(address, request.clone()).await;
             let mut response = forwarded.map_err(from_peer)?;
-            if budget.try_cover(&request.topic, &mut memory, memory_of(&response)) {
+            if budget.try_grow(&request.topic, &mut memory, memory_of(&response)) {
                 return Ok((response, memory));
             }
             decode::truncate(&mut response, memory.bytes_max());
@@ -347,7 +348,7 @@ impl Service {
     pub(crate) async fn fetch_here(
         &self,
         request: &v1::FetchRequest,
-    ) -> Result<Fetched, BrokerError> {
+    ) -> Result<FetchOutput, BrokerError> {
         check_wait(request)?;
         self.check_fault(FaultPoint::Read, &request.topic)?;
         self.topic(&request.topic, &request.topic_id, false).await?;
@@ -355,13 +356,16 @@ impl Service {
             self.node.route(&request.topic, &request.topic_id, request.partition)?;
         let from = handle.resolve(request.position.as_ref().unwrap_or(&start())).await?;
         // The high watermark in the response must cover every acknowledged record.
-        handle.settled().await;
+        handle.wait_until_established().await;
         self.fetch_from(request, &topic, &handle, Source::Leader, from).await
     }
 
     /// Fetches from this node's replica, leader or not. On any error, the caller falls back to the
     /// leader.
-    async fn fetch_from_replica(&self, request: &v1::FetchRequest) -> Result<Fetched, BrokerError> {
+    async fn fetch_from_replica(
+        &self,
+        request: &v1::FetchRequest,
+    ) -> Result<FetchOutput, BrokerError> {
         check_wait(request)?;
         self.check_fault(FaultPoint::Read, &request.topic)?;
         let (topic, handle) =
@@ -381,7 +385,7 @@ impl Service {
         handle: &PartitionHandle,
         source: Source,
         from: u64,
-    ) -> Result<Fetched, BrokerError> {
+    ) -> Result<FetchOutput, BrokerError> {
         let format = format(request.format)?;
         let wait = Duration::from_millis(u64::from(request.wait_ms_max));
         // Polled at least once, so that an out-of-range offset is reported even with a zero wait.
@@ -430,7 +434,7 @@ mod tests {
         let all = [stored(0, 4, 100), stored(4, 4, 100)];
         let first = all[0].2.clone();
         let bounds = ReadBounds { bytes_max: u64::MAX, records_max: 2 };
-        let chunk = as_batches(1, all.into_iter(), bounds);
+        let chunk = collect_batches(1, all.into_iter(), bounds);
         assert_eq!(chunk.batches.len(), 1);
         assert_eq!(chunk.batches[0].as_ptr(), first.as_ptr());
         assert_eq!((chunk.next_offset, chunk.record_count), (4, 3));
@@ -441,7 +445,7 @@ mod tests {
         let bounds = ReadBounds { bytes_max: 8 << 20, records_max: u64::MAX };
         let batches = |sizes: [usize; 3]| {
             let all = (0..).zip(sizes).map(|(at, bytes)| stored(at, 1, bytes));
-            as_batches(0, all, bounds).batches.len()
+            collect_batches(0, all, bounds).batches.len()
         };
         assert_eq!(batches([1 << 20, 2 << 20, 2 << 20]), 2);
         assert_eq!(batches([4 << 20, 1, 1]), 1, "alone, however large");

@@ -7,7 +7,7 @@ use highwater_proto::coverage::Coverage;
 use highwater_proto::v1;
 
 use super::group_visibility::{hide_topics, hide_topics_of_members};
-use super::{Gathered, GroupReport, Service};
+use super::{GatheredResults, GroupReport, Service};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
@@ -18,9 +18,9 @@ impl Service {
     pub(crate) async fn list_groups(
         &self,
         principal: &Principal,
-    ) -> Result<Gathered<v1::GroupListing>, BrokerError> {
+    ) -> Result<GatheredResults<v1::GroupListing>, BrokerError> {
         let mut groups = self.gather_listings().await?;
-        groups.found.retain(|it| self.may_list_group(principal, &it.group));
+        groups.items.retain(|it| self.may_list_group(principal, &it.group));
         Ok(groups)
     }
 
@@ -94,8 +94,9 @@ impl Service {
     ) -> Result<GroupReport, BrokerError> {
         self.authorize(principal, Right::See, Resource::Group(group))?;
         let described = self.describe_groups(vec![group.to_owned()], "").await?;
-        let Gathered { mut found, silent } = self.visible_reports(principal, described).await;
-        found.pop().ok_or_else(|| match silent.into_iter().next() {
+        let GatheredResults { mut items, failures } =
+            self.visible_reports(principal, described).await;
+        items.pop().ok_or_else(|| match failures.into_iter().next() {
             // The coordinator that did not respond may have the group.
             Some(why) => BrokerError::NotReady { why },
             None => BrokerError::UnknownGroup { group: group.to_owned() },
@@ -107,7 +108,7 @@ impl Service {
         &self,
         principal: &Principal,
         mut groups: Vec<String>,
-    ) -> Result<Gathered<GroupReport>, BrokerError> {
+    ) -> Result<GatheredResults<GroupReport>, BrokerError> {
         groups.retain(|group| self.may_list_group(principal, group));
         let described = self.describe_groups(groups, "").await?;
         Ok(self.visible_reports(principal, described).await)
@@ -118,10 +119,10 @@ impl Service {
         &self,
         principal: &Principal,
         topic: &str,
-    ) -> Result<Gathered<GroupReport>, BrokerError> {
+    ) -> Result<GatheredResults<GroupReport>, BrokerError> {
         self.authorize(principal, Right::See, Resource::Topic(topic))?;
         let mut described = self.describe_groups(Vec::new(), topic).await?;
-        described.found.retain(|it| self.may_list_group(principal, &it.group));
+        described.items.retain(|it| self.may_list_group(principal, &it.group));
         Ok(self.visible_reports(principal, described).await)
     }
 
@@ -140,13 +141,13 @@ impl Service {
     async fn visible_reports(
         &self,
         principal: &Principal,
-        described: Gathered<v1::GroupServiceDescribeResponse>,
-    ) -> Gathered<GroupReport> {
-        let Gathered { mut found, silent } = described;
+        described: GatheredResults<v1::GroupServiceDescribeResponse>,
+    ) -> GatheredResults<GroupReport> {
+        let GatheredResults { mut items, failures } = described;
         let mut is_visible = self.topic_filter(principal);
-        for group in &mut found {
+        for group in &mut items {
             hide_topics(group, &mut is_visible);
         }
-        Gathered { found: self.with_lag(found).await, silent }
+        GatheredResults { items: self.with_lag(items).await, failures }
     }
 }

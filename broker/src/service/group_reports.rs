@@ -12,7 +12,7 @@ use futures::stream::{self, StreamExt};
 use highwater_proto::v1;
 
 use super::lag::next_and_lag;
-use super::{DescribeFor, Service, offsets_of};
+use super::{DescribeFor, Service, offset_range};
 use crate::cluster::TopicView;
 
 /// Concurrent reads of event timestamps.
@@ -20,7 +20,7 @@ const READ_CONCURRENCY: usize = 16;
 
 /// Whether a group is consuming a partition, or why not. The command line uses the same terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Flow {
+pub(crate) enum ConsumptionState {
     Reading,
     CaughtUp,
     NotAssigned,
@@ -32,7 +32,7 @@ pub(crate) enum Flow {
     RetentionPassed,
 }
 
-impl fmt::Display for Flow {
+impl fmt::Display for ConsumptionState {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             Self::Reading => "reading",
@@ -72,7 +72,7 @@ pub(crate) struct PartitionReport {
     pub(crate) lag: Option<i64>,
     /// The age of the first uncommitted event, if it could be read.
     pub(crate) lag_ms: Option<i64>,
-    pub(crate) flow: Flow,
+    pub(crate) flow: ConsumptionState,
 }
 
 impl GroupReport {
@@ -121,16 +121,17 @@ impl Service {
         let topics: Vec<Arc<TopicView>> =
             names.into_iter().filter_map(|name| view.topics.get(name).cloned()).collect();
         let logs: HashMap<(String, u32), Range<i64>> = self
-            .partitions_of(&topics, DescribeFor::Ends)
+            .partitions_of(&topics, DescribeFor::EndOffsets)
             .await
             .into_iter()
-            .filter_map(|(topic, it)| Some(((topic, it.partition), offsets_of(&it)?)))
+            .filter_map(|(topic, it)| Some(((topic, it.partition), offset_range(&it)?)))
             .collect();
         let mut reports: Vec<GroupReport> =
             groups.into_iter().map(|group| report(group, &logs)).collect();
         let lagging = reports.iter_mut().flat_map(|group| &mut group.partitions);
-        let lagging = lagging
-            .filter(|it| it.lag.is_some_and(|lag| lag > 0) && it.flow != Flow::LeaderMissing);
+        let lagging = lagging.filter(|it| {
+            it.lag.is_some_and(|lag| lag > 0) && it.flow != ConsumptionState::LeaderMissing
+        });
         stream::iter(lagging)
             .for_each_concurrent(READ_CONCURRENCY, |partition| async {
                 partition.lag_ms = self.age_of_first(partition).await;
@@ -139,10 +140,10 @@ impl Service {
         reports
     }
 
-    async fn age_of_first(&self, it: &PartitionReport) -> Option<i64> {
-        let offsets = it.offsets.as_ref()?;
-        let (next, _) = next_and_lag(it.committed_offset, offsets.start, offsets.end);
-        let created = self.created_ms(&it.topic, it.partition, next).await?;
+    async fn age_of_first(&self, partition: &PartitionReport) -> Option<i64> {
+        let offsets = partition.offsets.as_ref()?;
+        let (next, _) = next_and_lag(partition.committed_offset, offsets.start, offsets.end);
+        let created = self.record_timestamp_ms(&partition.topic, partition.partition, next).await?;
         Some(self.clock.wall_ms().saturating_sub(created).max(0))
     }
 }
@@ -184,21 +185,25 @@ fn report(
     }
 }
 
-fn flow(it: &v1::GroupPartition, offsets: Option<&Range<i64>>, is_away: bool) -> Flow {
+fn flow(
+    partition: &v1::GroupPartition,
+    offsets: Option<&Range<i64>>,
+    is_away: bool,
+) -> ConsumptionState {
     use v1::MemberActivity as Activity;
-    let Some(offsets) = offsets else { return Flow::LeaderMissing };
-    let (_, lag) = next_and_lag(it.committed_offset, offsets.start, offsets.end);
-    let is_lost = it.committed_offset.is_some_and(|offset| offset < offsets.start);
-    match it.activity() {
-        Activity::RetentionPassed => Flow::RetentionPassed,
-        _ if is_lost => Flow::RetentionPassed,
-        _ if it.member_id.is_empty() => Flow::NotAssigned,
-        _ if is_away => Flow::MemberAway,
-        _ if it.is_moving => Flow::Moving,
-        Activity::Paused => Flow::Paused,
-        _ if lag == 0 => Flow::CaughtUp,
-        Activity::NoLeader => Flow::LeaderMissing,
-        Activity::OutOfCredit => Flow::OutOfCredit,
-        Activity::CaughtUp | Activity::Reading | Activity::Unspecified => Flow::Reading,
+    let Some(offsets) = offsets else { return ConsumptionState::LeaderMissing };
+    let (_, lag) = next_and_lag(partition.committed_offset, offsets.start, offsets.end);
+    let is_lost = partition.committed_offset.is_some_and(|offset| offset < offsets.start);
+    match partition.activity() {
+        Activity::RetentionPassed => ConsumptionState::RetentionPassed,
+        _ if is_lost => ConsumptionState::RetentionPassed,
+        _ if partition.member_id.is_empty() => ConsumptionState::NotAssigned,
+        _ if is_away => ConsumptionState::MemberAway,
+        _ if partition.is_moving => ConsumptionState::Moving,
+        Activity::Paused => ConsumptionState::Paused,
+        _ if lag == 0 => ConsumptionState::CaughtUp,
+        Activity::NoLeader => ConsumptionState::LeaderMissing,
+        Activity::OutOfCredit => ConsumptionState::OutOfCredit,
+        Activity::CaughtUp | Activity::Reading | Activity::Unspecified => ConsumptionState::Reading,
     }
 }

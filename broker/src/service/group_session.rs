@@ -15,7 +15,7 @@ use crate::error::BrokerError;
 use crate::groups::{
     Heartbeat, JoinSpec, MemberConnection, MemberOffset, OwnedPartition, ToMember,
 };
-use crate::net::turned_on;
+use crate::net::wait_until_set;
 
 /// An authorized member's connection to its coordinator.
 pub(crate) struct GroupSession<'a> {
@@ -23,7 +23,7 @@ pub(crate) struct GroupSession<'a> {
     principal: &'a Principal,
     /// The member's join parameters. `principal` may consume all of its topics.
     spec: JoinSpec,
-    line: MemberConnection,
+    connection: MemberConnection,
     inbox: mpsc::Receiver<ToMember>,
     stopping: watch::Receiver<bool>,
 }
@@ -51,9 +51,9 @@ impl Service {
             client_id: init.client.map(|client| client.client_id).unwrap_or_default(),
             topics: init.topics.into_iter().collect(),
         };
-        let (line, inbox) = self.groups.join(&init.group, spec.clone(), init.returns).await?;
+        let (connection, inbox) = self.groups.join(&init.group, spec.clone(), init.returns).await?;
         let stopping = self.node.watch_stopping();
-        Ok(GroupSession { service: self, principal, spec, line, inbox, stopping })
+        Ok(GroupSession { service: self, principal, spec, connection, inbox, stopping })
     }
 }
 
@@ -67,7 +67,7 @@ impl GroupSession<'_> {
     pub(crate) async fn receive(&mut self) -> Result<SealedMessage, BrokerError> {
         let message = tokio::select! {
             message = self.inbox.recv() => message,
-            () = turned_on(&mut self.stopping) => None,
+            () = wait_until_set(&mut self.stopping) => None,
         };
         message.map(SealedMessage).ok_or(BrokerError::NotCoordinator { leader: None })
     }
@@ -83,11 +83,11 @@ impl GroupSession<'_> {
         if !hidden.is_empty() {
             // The member cannot release partitions that it never receives, so release them here.
             // Their previous reader is already fenced.
-            self.line.release(hidden).await;
+            self.connection.release(hidden).await;
         }
-        let passed = self.service.pass_retention(partitions).await;
-        if !passed.is_empty() {
-            self.line.skip_deleted(passed).await;
+        let skipped = self.service.skip_deleted_offsets(partitions).await;
+        if !skipped.is_empty() {
+            self.connection.skip_deleted(skipped).await;
         }
         message
     }
@@ -106,25 +106,25 @@ impl GroupSession<'_> {
             }
             self.service.check_fault(FaultPoint::Commit, topic)?;
         }
-        self.line.commit(request_id, offsets).await;
+        self.connection.commit(request_id, offsets).await;
         Ok(())
     }
 
     pub(crate) async fn heartbeat(&self, heartbeat: Heartbeat) {
-        self.line.heartbeat(heartbeat).await;
+        self.connection.heartbeat(heartbeat).await;
     }
 
     /// Releases partitions that the member has stopped reading.
     pub(crate) async fn release(&self, partitions: Vec<OwnedPartition>) {
-        self.line.release(partitions).await;
+        self.connection.release(partitions).await;
     }
 
     pub(crate) async fn leave(&self) {
-        self.line.leave().await;
+        self.connection.leave().await;
     }
 
     /// Ends the connection. The member stays in the group until its session times out.
     pub(crate) async fn disconnect(self) {
-        self.line.disconnected().await;
+        self.connection.disconnected().await;
     }
 }

@@ -15,7 +15,7 @@ use crate::error::BrokerError;
 use crate::groups::{CommittedOffset, NewOffset};
 
 /// The number of positions that a reset resolves concurrently.
-const LOOKUPS_AT_ONCE: usize = 16;
+const LOOKUP_CONCURRENCY: usize = 16;
 
 impl Service {
     /// Commits offsets of an empty group that this node coordinates, all or none. Requires
@@ -112,7 +112,7 @@ impl Service {
         };
         futures::stream::iter(partitions)
             .map(|partition| self.reset_position(request, &topic.id, partition))
-            .buffered(LOOKUPS_AT_ONCE)
+            .buffered(LOOKUP_CONCURRENCY)
             .try_collect()
             .await
     }
@@ -160,16 +160,16 @@ impl Service {
         &self,
         group: &str,
     ) -> Result<v1::FetchOffsetsResponse, BrokerError> {
-        let progress = self.groups.fetch(group).await?;
-        let offset = |((topic, partition), progress): (_, CommittedOffset)| v1::CommittedOffset {
+        let committed = self.groups.fetch(group).await?;
+        let offset = |((topic, partition), committed): (_, CommittedOffset)| v1::CommittedOffset {
             topic,
             partition,
-            offset: progress.offset,
-            metadata: progress.metadata,
-            committed_at_ms: progress.committed_at_ms,
-            topic_id: progress.topic_id,
+            offset: committed.offset,
+            metadata: committed.metadata,
+            committed_at_ms: committed.committed_at_ms,
+            topic_id: committed.topic_id,
         };
-        Ok(v1::FetchOffsetsResponse { offsets: progress.into_iter().map(offset).collect() })
+        Ok(v1::FetchOffsetsResponse { offsets: committed.into_iter().map(offset).collect() })
     }
 
     /// Returns a group's committed offsets, wherever its coordinator is.
@@ -185,20 +185,21 @@ impl Service {
         .await
     }
 
-    /// Runs `here`. If another node coordinates the group, calls `there` with that node's address.
+    /// Runs `local`. If another node coordinates the group, calls `forward` with that node's
+    /// address.
     pub(super) async fn at_coordinator<T, Forwarded>(
         &self,
-        here: impl Future<Output = Result<T, CallError>>,
-        there: impl FnOnce(String) -> Forwarded,
+        local: impl Future<Output = Result<T, CallError>>,
+        forward: impl FnOnce(String) -> Forwarded,
     ) -> Result<T, CallError>
     where
         Forwarded: Future<Output = Result<T, PeerError>>,
     {
-        match here.await {
+        match local.await {
             Err(CallError::Local(BrokerError::NotCoordinator { leader: Some(leader) }))
                 if leader != self.node.id() =>
             {
-                there(self.internal_address_of(leader)?).await.map_err(from_peer)
+                forward(self.internal_address_of(leader)?).await.map_err(from_peer)
             }
             outcome => outcome,
         }

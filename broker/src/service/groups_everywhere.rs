@@ -16,10 +16,10 @@ const DESCRIBED_MAX: usize = 100;
 
 /// The results from all nodes.
 #[derive(Debug)]
-pub(crate) struct Gathered<T> {
-    pub(crate) found: Vec<T>,
+pub(crate) struct GatheredResults<T> {
+    pub(crate) items: Vec<T>,
     /// Why results may be missing: nodes and coordinators that did not respond. Empty if complete.
-    pub(crate) silent: Vec<String>,
+    pub(crate) failures: Vec<String>,
 }
 
 impl Service {
@@ -80,14 +80,16 @@ impl Service {
     }
 
     /// All groups, by name.
-    pub(super) async fn gather_listings(&self) -> Result<Gathered<v1::GroupListing>, BrokerError> {
+    pub(super) async fn gather_listings(
+        &self,
+    ) -> Result<GatheredResults<v1::GroupListing>, BrokerError> {
         let view = self.node.shared_view();
         let here = self.groups_here().await?.listings;
-        let ask = |address: String| async move {
+        let query = |address: String| async move {
             let response = self.calls.list_groups(&address, v1::GroupServiceListRequest {}).await;
             response.map(|response| response.listings)
         };
-        Ok(self.gather(&view, here, ask, |listing| &listing.group).await)
+        Ok(self.gather(&view, here, query, |listing| &listing.group).await)
     }
 
     /// Describes the named groups, or all groups that use `topic`, with members and partitions.
@@ -95,18 +97,18 @@ impl Service {
         &self,
         groups: Vec<String>,
         topic: &str,
-    ) -> Result<Gathered<v1::GroupServiceDescribeResponse>, BrokerError> {
+    ) -> Result<GatheredResults<v1::GroupServiceDescribeResponse>, BrokerError> {
         let request = internal::DescribeGroupsRequest { groups, topic: topic.to_owned() };
         let view = self.node.shared_view();
         let here = self.describe_groups_here(&request).await?.groups;
-        let ask = |address: String| {
+        let query = |address: String| {
             let request = request.clone();
             async move {
                 let response = self.calls.describe_groups(&address, request).await;
                 response.map(|response| response.groups)
             }
         };
-        Ok(self.gather(&view, here, ask, |described| &described.group).await)
+        Ok(self.gather(&view, here, query, |described| &described.group).await)
     }
 
     /// Adds the results of the other live nodes to this node's results, `here`. `view` must have
@@ -115,19 +117,21 @@ impl Service {
         &self,
         view: &SharedView,
         here: Vec<T>,
-        ask: impl Fn(String) -> F,
+        query: impl Fn(String) -> F,
         name: impl Fn(&T) -> &String,
-    ) -> Gathered<T>
+    ) -> GatheredResults<T>
     where
         T: Send,
         F: Future<Output = Result<Vec<T>, PeerError>> + Send,
     {
         let others = view.nodes.keys().copied().filter(|node| *node != self.node.id());
         let requests = others.map(|node| {
-            let response = self.internal_address_of(node).map(&ask);
+            let response = self.internal_address_of(node).map(&query);
             async move {
                 let found = match (self.node.is_alive(node), response) {
-                    (true, Ok(response)) => response.await.map_err(|error| silent(node, &error)),
+                    (true, Ok(response)) => {
+                        response.await.map_err(|error| describe_failure(node, &error))
+                    }
                     _ => Err(format!("node {node} is unreachable")),
                 };
                 (node, found)
@@ -152,11 +156,11 @@ impl Service {
                 "no coordinator responded for {uncovered} of the partitions of {OFFSETS_TOPIC}"
             ));
         }
-        Gathered { found: by_name.into_values().collect(), silent: failures }
+        GatheredResults { items: by_name.into_values().collect(), failures }
     }
 }
 
-fn silent(node: NodeId, error: &PeerError) -> String {
+fn describe_failure(node: NodeId, error: &PeerError) -> String {
     match error {
         PeerError::Refused { message, .. } => format!("node {node} returned an error: {message}"),
         PeerError::Unreachable { why, .. } => format!("node {node} did not respond: {why}"),
@@ -180,9 +184,13 @@ fn count(number: usize) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
 }
 
-fn describe(group: String, node_id: u64, it: DescribedGroup) -> v1::GroupServiceDescribeResponse {
+fn describe(
+    group: String,
+    node_id: u64,
+    described: DescribedGroup,
+) -> v1::GroupServiceDescribeResponse {
     let millis = |time: std::time::Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-    let members = it.members.into_iter().map(|member| v1::GroupMember {
+    let members = described.members.into_iter().map(|member| v1::GroupMember {
         member_id: member.member_id,
         static_id: member.static_id,
         client_id: member.client_id,
@@ -192,10 +200,10 @@ fn describe(group: String, node_id: u64, it: DescribedGroup) -> v1::GroupService
         session_ends_in_ms: millis(member.session_ends_in),
         progress_due_in_ms: millis(member.progress_due_in),
     });
-    let partitions = it.partitions.into_iter().map(|partition| {
+    let partitions = described.partitions.into_iter().map(|partition| {
         let (topic, number) = partition.topic_partition;
         let Activity(activity) = partition.activity;
-        let progress = partition.progress;
+        let progress = partition.committed;
         v1::GroupPartition {
             topic,
             partition: number,
@@ -210,8 +218,8 @@ fn describe(group: String, node_id: u64, it: DescribedGroup) -> v1::GroupService
     });
     v1::GroupServiceDescribeResponse {
         group,
-        state: state(it.status).into(),
-        epoch: it.epoch,
+        state: state(described.status).into(),
+        epoch: described.epoch,
         coordinator_node_id: node_id,
         members: members.collect(),
         partitions: partitions.collect(),

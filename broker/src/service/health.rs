@@ -123,17 +123,18 @@ impl Service {
         health.leaderless = replicas.leaderless;
         health.under_replicated = replicas.under_replicated;
         let groups = self.groups.problems().into_iter().map(|why| (self.node.id(), why));
-        let own = nodes.problems.into_iter().chain(groups);
-        own.for_each(|(node, why)| health.problem(format!("node {node}: {why}")));
+        let node_problems = nodes.problems.into_iter().chain(groups);
+        node_problems.for_each(|(node, why)| health.problem(format!("node {node}: {why}")));
         health.in_progress =
-            self.node.in_progress_naming(|topic| self.reported_name(principal, topic));
+            self.node.in_progress_with_names(|topic| self.reported_name(principal, topic));
         health
     }
 
     /// Adds the problems of partitions, and the quarantined replicas of the metadata group.
     async fn check_replicas(&self, principal: &Principal, view: &SharedView, health: &mut Health) {
-        let (damaged, partitions) = futures::join!(self.damaged_metadata(), self.all_partitions());
-        for replica in damaged {
+        let (quarantined, partitions) =
+            futures::join!(self.quarantined_metadata_replicas(), self.all_partitions());
+        for replica in quarantined {
             health.problem(quarantine_line("the metadata group", &replica));
         }
         for (topic, partition) in partitions {
@@ -191,8 +192,10 @@ impl Service {
             health.problem(format!("the metadata group has no responding leader ({why})"));
             return Ok(health);
         }
-        for why in
-            self.node.needs_of_naming(node, |topic| self.reported_name(principal, topic)).await
+        for why in self
+            .node
+            .shutdown_blockers_with_names(node, |topic| self.reported_name(principal, topic))
+            .await
         {
             health.problem(why);
         }
@@ -210,7 +213,7 @@ impl Service {
     ) -> Option<String> {
         let at = usize::try_from(partition).ok()?;
         let placement = view.topics.get(topic)?.partitions.get(at)?;
-        let lost = self.node.given_up_on(placement);
+        let lost = self.node.nodes_with_lost_replicas(placement);
         (placement.replicas.len() - lost.len() <= placement.replicas.len() / 2).then(|| {
             format!(
                 "has permanently lost {} of {} replicas, and with them its majority: 'broker-cli cluster recover {reported_topic} -p {partition}' \
@@ -225,10 +228,10 @@ impl Service {
     fn why_leaderless(&self, partition: &v1::Partition) -> String {
         let (replicas, quarantined) = (&partition.replicas, &partition.quarantined);
         let is_quarantined = |node: NodeId| quarantined.iter().any(|replica| replica.node == node);
-        let is_fit = |node: &&NodeId| self.node.is_alive(**node) && !is_quarantined(**node);
+        let is_usable = |node: &&NodeId| self.node.is_alive(**node) && !is_quarantined(**node);
         format!(
             "has no leader: {} of {} replicas alive, and a majority of {} is needed",
-            replicas.iter().filter(is_fit).count(),
+            replicas.iter().filter(is_usable).count(),
             replicas.len(),
             replicas.len() / 2 + 1
         )

@@ -9,7 +9,7 @@ use super::{NodeId, NodeView, Service};
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::groups::classic::consumer::{self, CONSUMER};
-use crate::groups::classic::{ClassicError, JoinRequest, Joined, Reply};
+use crate::groups::classic::{ClassicError, JoinRequest, JoinResponse, Reply};
 use crate::groups::{HeartbeatRequest, HeartbeatResponse, MemberError, MemberName};
 
 /// The longest session and rebalance timeouts of a classic member.
@@ -90,7 +90,7 @@ impl Service {
 
     /// Whether `principal` may see the topics that only other members subscribe to. Only the group
     /// leader receives other members' subscriptions.
-    fn may_assign(&self, principal: &Principal, joined: &Joined) -> bool {
+    fn may_assign(&self, principal: &Principal, joined: &JoinResponse) -> bool {
         if joined.protocol_type != CONSUMER {
             return true;
         }
@@ -175,7 +175,7 @@ impl Service {
         if assignor.is_some_and(|assignor| !ASSIGNORS.contains(&assignor.as_str())) {
             return Err(HeartbeatError::UnsupportedAssignor);
         }
-        let response = self.groups.poll(member, self.topic_filter(principal)).await;
+        let response = self.groups.consumer_heartbeat(member, self.topic_filter(principal)).await;
         response.map_err(HeartbeatError::Member)
     }
 }

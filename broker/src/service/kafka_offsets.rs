@@ -8,7 +8,7 @@ use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::groups::classic::ClassicError;
 use crate::groups::{
-    CommittedOffset, MemberError, MemberName, NewOffset, NotStored, TopicPartition,
+    CommittedOffset, MemberError, MemberName, NewOffset, OffsetRejection, TopicPartition,
 };
 
 /// Why one partition of a request was left out.
@@ -23,12 +23,12 @@ pub(crate) enum PartitionError {
     Subscribed,
 }
 
-impl From<NotStored> for PartitionError {
-    fn from(why: NotStored) -> Self {
+impl From<OffsetRejection> for PartitionError {
+    fn from(why: OffsetRejection) -> Self {
         match why {
-            NotStored::NoSuchPartition => Self::UnknownPartition,
-            NotStored::MetadataTooLarge => Self::MetadataTooLarge,
-            NotStored::NotOwned => Self::NotOwned,
+            OffsetRejection::NoSuchPartition => Self::UnknownPartition,
+            OffsetRejection::MetadataTooLarge => Self::MetadataTooLarge,
+            OffsetRejection::NotOwned => Self::NotOwned,
         }
     }
 }
@@ -73,8 +73,8 @@ impl Service {
             let others = Err(CommitError::Group(error));
             return CommitOutcome { rejected: HashMap::new(), others };
         }
-        let places = offsets.iter().map(|it| (it.topic.as_str(), it.partition));
-        let mut rejected = self.reject_partitions(principal, places);
+        let partitions = offsets.iter().map(|it| (it.topic.as_str(), it.partition));
+        let mut rejected = self.reject_partitions(principal, partitions);
         if !rejected.is_empty() {
             offsets.retain(|it| !rejected.contains_key(&(it.topic.clone(), it.partition)));
         }
@@ -82,7 +82,7 @@ impl Service {
             // Even an empty commit would create the group, or restart its retention period.
             return CommitOutcome { rejected, others: Ok(()) };
         }
-        let stored = match self.groups.commit_polled(group, &member.0, &offsets).await {
+        let stored = match self.groups.commit_consumer(group, &member.0, &offsets).await {
             Some(stored) => stored.map_err(CommitError::ConsumerMember),
             None => match self.groups.commit_classic(group, member, generation, offsets).await {
                 Ok(stored) => stored.map_err(CommitError::ClassicMember),
@@ -90,7 +90,7 @@ impl Service {
             },
         };
         let others = stored.map(|not_stored| {
-            rejected.extend(not_stored.into_iter().map(|(place, why)| (place, why.into())));
+            rejected.extend(not_stored.into_iter().map(|(partition, why)| (partition, why.into())));
         });
         CommitOutcome { rejected, others }
     }
@@ -119,14 +119,16 @@ impl Service {
         &self,
         principal: &Principal,
         group: &str,
-        mut places: Vec<TopicPartition>,
+        mut partitions: Vec<TopicPartition>,
     ) -> Result<HashMap<TopicPartition, PartitionError>, BrokerError> {
         self.authorize_admin(principal, Operation::DELETE, Resource::Group(group)).await?;
-        let named = places.iter().map(|(topic, partition)| (topic.as_str(), *partition));
-        let mut rejected = self.reject_partitions(principal, named);
-        places.retain(|place| !rejected.contains_key(place));
-        let subscribed = self.groups.delete_offsets(group, places).await?;
-        rejected.extend(subscribed.into_iter().map(|place| (place, PartitionError::Subscribed)));
+        let requested = partitions.iter().map(|(topic, partition)| (topic.as_str(), *partition));
+        let mut rejected = self.reject_partitions(principal, requested);
+        partitions.retain(|partition| !rejected.contains_key(partition));
+        let subscribed = self.groups.delete_offsets(group, partitions).await?;
+        rejected.extend(
+            subscribed.into_iter().map(|partition| (partition, PartitionError::Subscribed)),
+        );
         Ok(rejected)
     }
 
@@ -135,7 +137,7 @@ impl Service {
     fn reject_partitions<'a>(
         &self,
         principal: &Principal,
-        places: impl Iterator<Item = (&'a str, u32)>,
+        partitions: impl Iterator<Item = (&'a str, u32)>,
     ) -> HashMap<TopicPartition, PartitionError> {
         let partition_count = |topic: &str| {
             if topic.is_empty() {
@@ -153,7 +155,7 @@ impl Service {
         };
         let mut counts = HashMap::new();
         let mut rejected = HashMap::new();
-        for (topic, partition) in places {
+        for (topic, partition) in partitions {
             let error = match *counts.entry(topic).or_insert_with(|| partition_count(topic)) {
                 Ok(Some(count)) if partition as usize >= count => PartitionError::UnknownPartition,
                 Ok(_) => continue,

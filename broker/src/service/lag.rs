@@ -20,7 +20,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// refresh.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Concurrent log reads.
-const READS_AT_ONCE: usize = 16;
+const READ_CONCURRENCY: usize = 16;
 
 /// An offset in a partition. The Raft group identifies the partition even if the topic's name is
 /// reused.
@@ -34,8 +34,8 @@ pub(super) struct LagCache {
     /// refresh.
     bounds: HashMap<GroupId, (i64, i64)>,
     /// The timestamps of the records that groups will consume next.
-    created: HashMap<PartitionOffset, i64>,
-    found: BTreeMap<(String, String), TopicLag>,
+    timestamps: HashMap<PartitionOffset, i64>,
+    by_group_and_topic: BTreeMap<(String, String), TopicLag>,
 }
 
 /// A group's lag in one topic.
@@ -51,7 +51,7 @@ struct Position<'a> {
     group: String,
     topic: String,
     partition: u32,
-    place: &'a PartitionView,
+    placement: &'a PartitionView,
     committed: Option<i64>,
 }
 
@@ -63,10 +63,13 @@ pub(super) fn next_and_lag(committed: Option<i64>, start: i64, end: i64) -> (i64
 
 impl Position<'_> {
     /// Returns the next offset and the lag, or `None` if the partition's offsets are unknown.
-    fn behind(&self, bounds: &HashMap<GroupId, (i64, i64)>) -> Option<(PartitionOffset, u64)> {
-        let (start, end) = *bounds.get(&self.place.group)?;
+    fn next_and_lag(
+        &self,
+        bounds: &HashMap<GroupId, (i64, i64)>,
+    ) -> Option<(PartitionOffset, u64)> {
+        let (start, end) = *bounds.get(&self.placement.group)?;
         let (next, records) = next_and_lag(self.committed, start, end);
-        Some(((self.place.group, next), records))
+        Some(((self.placement.group, next), records))
     }
 }
 
@@ -76,15 +79,15 @@ fn positions(view: &SharedView, observed: Vec<GroupOffsets>) -> Vec<Position<'_>
     for (group, partitions) in observed {
         for it in partitions {
             let (topic, partition) = it.topic_partition;
-            let places = view.topics.get(&topic).map(|topic| &topic.partitions);
+            let placements = view.topics.get(&topic).map(|topic| &topic.partitions);
             let at = usize::try_from(partition).unwrap_or(usize::MAX);
-            if let Some(place) = places.and_then(|places| places.get(at)) {
-                let committed = it.progress.map(|progress| progress.offset);
+            if let Some(placement) = placements.and_then(|placements| placements.get(at)) {
+                let committed = it.committed.map(|progress| progress.offset);
                 positions.push(Position {
                     group: group.clone(),
                     topic,
                     partition,
-                    place,
+                    placement,
                     committed,
                 });
             }
@@ -97,35 +100,36 @@ impl LagCache {
     /// Sums the lag per group and topic. A sum that lacks a partition is omitted, because it would
     /// be too low.
     fn sum_up(&mut self, positions: &[Position<'_>]) {
-        self.found.clear();
+        self.by_group_and_topic.clear();
         let mut incomplete = Vec::new();
         for position in positions {
             let name = (position.group.clone(), position.topic.clone());
-            let Some((at, records)) = position.behind(&self.bounds) else {
+            let Some((at, records)) = position.next_and_lag(&self.bounds) else {
                 incomplete.push(name);
                 continue;
             };
-            let behind = self.found.entry(name).or_default();
-            behind.records += records;
-            if let Some(created) = self.created.get(&at).filter(|_| records > 0) {
-                let oldest = behind.oldest_ms.map_or(*created, |oldest| oldest.min(*created));
-                behind.oldest_ms = Some(oldest);
+            let topic_lag = self.by_group_and_topic.entry(name).or_default();
+            topic_lag.records += records;
+            if let Some(timestamp_ms) = self.timestamps.get(&at).filter(|_| records > 0) {
+                let oldest =
+                    topic_lag.oldest_ms.map_or(*timestamp_ms, |oldest| oldest.min(*timestamp_ms));
+                topic_lag.oldest_ms = Some(oldest);
             }
         }
         for name in incomplete {
-            self.found.remove(&name);
+            self.by_group_and_topic.remove(&name);
         }
     }
 
     fn lags(&self, now_ms: i64) -> Vec<GroupLag> {
-        let lag = |((group, topic), behind): (&(String, String), &TopicLag)| {
-            let age_ms = behind.oldest_ms.map(|oldest| now_ms.saturating_sub(oldest).max(0));
-            let is_done = behind.records == 0;
+        let lag = |((group, topic), topic_lag): (&(String, String), &TopicLag)| {
+            let age_ms = topic_lag.oldest_ms.map(|oldest| now_ms.saturating_sub(oldest).max(0));
+            let is_done = topic_lag.records == 0;
             let seconds = age_ms.or(is_done.then_some(0)).map(|ms| ms as f64 / 1_000.0);
             let (group, topic) = (group.clone(), topic.clone());
-            GroupLag { group, topic, records: behind.records, seconds }
+            GroupLag { group, topic, records: topic_lag.records, seconds }
         };
-        self.found.iter().map(lag).collect()
+        self.by_group_and_topic.iter().map(lag).collect()
     }
 }
 
@@ -146,24 +150,25 @@ impl Service {
         let view = self.node.shared_view();
         // On an error or timeout, report no groups.
         let positions = positions(&view, observed.ok().and_then(Result::ok).unwrap_or_default());
-        let places: BTreeMap<GroupId, &PartitionView> =
-            positions.iter().map(|it| (it.place.group, it.place)).collect();
-        cache.bounds = self.bounds_of(&view, &places.values().copied().collect::<Vec<_>>()).await;
-        let next = positions.iter().filter_map(|it| Some((it, it.behind(&cache.bounds)?)));
+        let placements: BTreeMap<GroupId, &PartitionView> =
+            positions.iter().map(|it| (it.placement.group, it.placement)).collect();
+        cache.bounds =
+            self.offset_bounds(&view, &placements.values().copied().collect::<Vec<_>>()).await;
+        let next = positions.iter().filter_map(|it| Some((it, it.next_and_lag(&cache.bounds)?)));
         let next: HashMap<PartitionOffset, &Position<'_>> = next
             .filter(|(_, (_, records))| *records > 0)
             .map(|(position, (at, _))| (at, position))
             .collect();
         // Keep the timestamps of positions that have not moved, to avoid reading them again.
-        cache.created.retain(|at, _| next.contains_key(at));
-        let unread = next.into_iter().filter(|(at, _)| !cache.created.contains_key(at));
+        cache.timestamps.retain(|at, _| next.contains_key(at));
+        let unread = next.into_iter().filter(|(at, _)| !cache.timestamps.contains_key(at));
         let reads = unread.map(|(at, it)| async move {
-            (at, self.created_ms(&it.topic, it.partition, at.1).await)
+            (at, self.record_timestamp_ms(&it.topic, it.partition, at.1).await)
         });
-        let mut reads = stream::iter(reads.collect::<Vec<_>>()).buffer_unordered(READS_AT_ONCE);
+        let mut reads = stream::iter(reads.collect::<Vec<_>>()).buffer_unordered(READ_CONCURRENCY);
         let read_all = async {
-            while let Some((at, created)) = reads.next().await {
-                cache.created.extend(created.map(|created| (at, created)));
+            while let Some((at, timestamp_ms)) = reads.next().await {
+                cache.timestamps.extend(timestamp_ms.map(|timestamp_ms| (at, timestamp_ms)));
             }
         };
         let _ = tokio::time::timeout(RESPONSE_TIMEOUT, read_all).await;
@@ -172,7 +177,12 @@ impl Service {
     }
 
     /// Returns the timestamp of the first record at or after `offset`.
-    pub(super) async fn created_ms(&self, topic: &str, partition: u32, offset: i64) -> Option<i64> {
+    pub(super) async fn record_timestamp_ms(
+        &self,
+        topic: &str,
+        partition: u32,
+        offset: i64,
+    ) -> Option<i64> {
         let request = v1::FetchRequest {
             topic: topic.to_owned(),
             partition,
@@ -194,20 +204,20 @@ mod tests {
 
     #[test]
     fn time_lag_is_the_maximum_and_an_unknown_partition_omits_the_series() {
-        let places: Vec<PartitionView> =
+        let placements: Vec<PartitionView> =
             (1..=4).map(|group| PartitionView { group, ..Default::default() }).collect();
         let position = |at: usize, committed| Position {
             group: "billing".into(),
             topic: "orders".into(),
             partition: 0,
-            place: &places[at],
+            placement: &placements[at],
             committed,
         };
         // Retention has passed the second position, and the third has no committed offset.
         let positions = [position(0, Some(7)), position(1, Some(1)), position(2, None)];
         let mut cache = LagCache {
             bounds: [(1, (0, 9)), (2, (5, 6)), (3, (2, 2))].into(),
-            created: [((1, 7), 4_000), ((2, 5), 3_000)].into(),
+            timestamps: [((1, 7), 4_000), ((2, 5), 3_000)].into(),
             ..LagCache::default()
         };
         cache.sum_up(&positions);
@@ -218,7 +228,7 @@ mod tests {
             seconds,
         };
         assert_eq!(cache.lags(5_000), [lag(3, Some(2.0))]);
-        cache.created.clear();
+        cache.timestamps.clear();
         cache.sum_up(&positions);
         assert_eq!(cache.lags(5_000), [lag(3, None)], "an unread age is not estimated");
         cache.sum_up(&[position(2, None)]);

@@ -85,11 +85,11 @@ impl Service {
     /// Transfers leadership, forwarding the request to the current leader if necessary.
     async fn transfer(&self, request: &v1::TransferLeadershipRequest) -> Result<NodeId, CallError> {
         let topic = self.topic(&request.topic, "", false).await?;
-        let place = find_partition(&topic, request.partition)?;
+        let placement = find_partition(&topic, request.partition)?;
         let to_node_id = request.to_node_id;
-        if to_node_id != 0 && !place.replicas.iter().any(|&(_, node)| node == to_node_id) {
+        if to_node_id != 0 && !placement.replicas.iter().any(|&(_, node)| node == to_node_id) {
             let nodes: Vec<String> =
-                place.replicas.iter().map(|(_, node)| node.to_string()).collect();
+                placement.replicas.iter().map(|(_, node)| node.to_string()).collect();
             return Err(BrokerError::InvalidArgument {
                 field: "to_node_id".to_owned(),
                 why: format!(
@@ -99,15 +99,17 @@ impl Service {
             }
             .into());
         }
-        let leader = self.node.shared_view().leaders.get(&place.group).map(|&(leader, _)| leader);
+        let leader =
+            self.node.shared_view().leaders.get(&placement.group).map(|&(leader, _)| leader);
         match leader {
             None => Err(BrokerError::NotLeader { leader: None }.into()),
             Some(leader) if leader == self.node.id() => {
-                Ok(self.transfer_here(place.group, to_node_id).await?)
+                Ok(self.transfer_here(placement.group, to_node_id).await?)
             }
             Some(leader) => {
                 let address = self.internal_address_of(leader)?;
-                let transfer = internal::TransferGroupRequest { group_id: place.group, to_node_id };
+                let transfer =
+                    internal::TransferGroupRequest { group_id: placement.group, to_node_id };
                 let response = self.calls.transfer_group(&address, transfer).await;
                 Ok(response.map_err(from_peer)?.to_node_id)
             }

@@ -5,7 +5,6 @@
 //! `highwater.v1` messages as plain data, which avoids a parallel set of types. Frames, status
 //! codes and sockets belong to the protocols.
 
-mod accounts;
 mod acl_queries;
 mod admin_socket;
 mod append;
@@ -28,7 +27,6 @@ pub(crate) mod error;
 mod excerpt;
 mod fault_hook;
 mod fetch;
-mod figures;
 mod group_admin;
 mod group_reports;
 mod group_session;
@@ -41,7 +39,7 @@ mod kafka_offsets;
 mod lag;
 mod leadership;
 mod nearest;
-mod node_facts;
+mod node_info;
 mod ordered;
 mod passwords;
 mod permissions;
@@ -50,6 +48,7 @@ mod positions;
 mod produce;
 mod provider;
 mod quota_admin;
+mod quota_buckets;
 mod quotas;
 mod reauthorize;
 mod registry;
@@ -59,6 +58,7 @@ mod restore;
 mod retention_gaps;
 mod revocation;
 mod scan;
+mod scrape;
 pub(crate) mod subscription;
 mod tail;
 mod throttle;
@@ -79,29 +79,29 @@ use highwater_proto::batch::BatchLimits;
 use highwater_proto::v1;
 use tokio::sync::watch;
 
-pub(crate) use append::{BatchOrigin, Enqueued, TIMEOUT_MS_DEFAULT};
+pub(crate) use append::{BatchOrigin, PendingAppend, TIMEOUT_MS_DEFAULT};
 pub(crate) use ask::RegisteredInstance;
 pub(crate) use authenticate::TLS_REQUIRED;
 pub(crate) use authorize::PublishCache;
 pub(crate) use configs::{ConfigChange, ConfigResource, ListChange};
-pub(crate) use cursor::{Cursor, LogPosition, Piece};
+pub(crate) use cursor::{Cursor, LogPosition, PartitionSlice};
 pub(crate) use decode::memory_bytes;
-pub(crate) use describe::{DescribeFor, offsets_of, replication_factor};
+pub(crate) use describe::{DescribeFor, offset_range, replication_factor};
 pub(crate) use error::{CallError, error_details, is_transient_error};
 pub use fault_hook::{FaultHook, FaultPoint};
-pub(crate) use group_reports::{Flow, GroupReport, Lag, PartitionReport};
+pub(crate) use group_reports::{ConsumptionState, GroupReport, Lag, PartitionReport};
 pub(crate) use group_session::GroupSession;
-pub(crate) use groups_everywhere::Gathered;
+pub(crate) use groups_everywhere::GatheredResults;
 pub(crate) use kafka_members::{ASSIGNORS, ConsumerHeartbeat, HeartbeatError, JoinError};
 pub(crate) use kafka_offsets::{CommitError, CommitOutcome, PartitionError, VisibleOffsets};
 pub(crate) use leadership::Election;
-pub(crate) use ordered::Ordered;
+pub(crate) use ordered::OrderedLanes;
 use passwords::Passwords;
 pub(crate) use permissions::check_rule;
-pub(crate) use poll::{FetchTarget, PollBounds, Polled};
+pub(crate) use poll::{FetchTarget, PollBounds, PolledPartition};
 pub(crate) use positions::{FoundOffset, OffsetQuery};
 pub(crate) use provider::Provider;
-pub(crate) use quotas::in_words as quota_in_words;
+pub(crate) use quotas::format_quota;
 pub(crate) use responders::ResponderSession;
 pub(crate) use scan::{Page, PageBounds, ScanDirection};
 pub(crate) use tail::Tail;
@@ -113,8 +113,8 @@ pub(crate) use topics::{TopicUpdate, UpdatePlan, summary};
 pub(crate) use users::INVALID_CREDENTIAL;
 pub(crate) use visible_cluster::VisibleCluster;
 
-use self::accounts::Accounts;
 use self::audit_queue::AuditQueue;
+use self::quota_buckets::QuotaBuckets;
 use self::request_limits::RequestLimits;
 use self::responders::Responders;
 use crate::budget::ReadLimits;
@@ -126,7 +126,7 @@ use crate::config::Config;
 use crate::env::{Clock, Tasks};
 use crate::error::{Argument, BrokerError};
 use crate::groups::Groups;
-pub(crate) use crate::groups::{holds_dead_letters, returns_of};
+pub(crate) use crate::groups::{is_dead_letter_topic, requeue_group_of};
 pub(crate) use crate::internal_topics::is_internal;
 use crate::metrics::Metrics;
 use crate::net::{ConnectionCounts, KeyedLogThrottle};
@@ -159,7 +159,7 @@ pub(crate) struct Service {
     lags: tokio::sync::Mutex<lag::LagCache>,
     passwords: Passwords,
     audit: AuditQueue,
-    accounts: Accounts,
+    quota_buckets: QuotaBuckets,
     connection_counts: Arc<ConnectionCounts>,
     /// The OpenID Connect provider whose tokens are accepted.
     provider: Option<Provider>,
@@ -204,7 +204,7 @@ impl Service {
             lags: tokio::sync::Mutex::default(),
             passwords,
             audit: AuditQueue::default(),
-            accounts: Accounts::default(),
+            quota_buckets: QuotaBuckets::default(),
             connection_counts: Arc::default(),
             provider: None,
             responders: Arc::default(),
@@ -226,7 +226,7 @@ impl Service {
 
     /// Exports spans to the configured endpoint, until shutdown.
     pub(crate) async fn run_trace_exporter(self: Arc<Self>, closing: watch::Receiver<bool>) {
-        self.traces.keep(self.node.id(), closing).await;
+        self.traces.run_exporter(self.node.id(), closing).await;
     }
 
     /// This node's rack; empty if none is configured.

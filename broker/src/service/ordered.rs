@@ -15,12 +15,12 @@ use futures::stream::FuturesUnordered;
 /// overtake an earlier one.
 ///
 /// Invariant: a lane is in `waiting` exactly while one of its futures is in `heads`.
-pub(crate) struct Ordered<K, T> {
+pub(crate) struct OrderedLanes<K, T> {
     heads: FuturesUnordered<BoxFuture<'static, (K, T)>>,
     waiting: HashMap<K, VecDeque<BoxFuture<'static, T>>>,
 }
 
-impl<K, T> Ordered<K, T>
+impl<K, T> OrderedLanes<K, T>
 where
     K: Clone + Eq + Hash + Send + 'static,
     T: 'static,
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     fn ticket(
-        ordered: &mut Ordered<&'static str, u32>,
+        ordered: &mut OrderedLanes<&'static str, u32>,
         lane: &'static str,
     ) -> oneshot::Sender<u32> {
         let (sender, receiver) = oneshot::channel();
@@ -83,13 +83,13 @@ mod tests {
         sender
     }
 
-    fn ready(ordered: &mut Ordered<&'static str, u32>) -> Vec<u32> {
+    fn ready(ordered: &mut OrderedLanes<&'static str, u32>) -> Vec<u32> {
         std::iter::from_fn(|| ordered.next().now_or_never().flatten()).collect()
     }
 
     #[test]
     fn results_of_a_lane_keep_their_order() {
-        let mut ordered = Ordered::new();
+        let mut ordered = OrderedLanes::new();
         let (first, second) = (ticket(&mut ordered, "a"), ticket(&mut ordered, "a"));
         second.send(2).unwrap();
         assert!(ready(&mut ordered).is_empty());
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn future_pushed_after_a_poll_does_not_overtake() {
-        let mut ordered = Ordered::new();
+        let mut ordered = OrderedLanes::new();
         let first = ticket(&mut ordered, "a");
         assert!(ready(&mut ordered).is_empty());
         let second = ticket(&mut ordered, "a");
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn slow_lane_does_not_block_other_lanes() {
-        let mut ordered = Ordered::new();
+        let mut ordered = OrderedLanes::new();
         let slow = ticket(&mut ordered, "slow");
         ticket(&mut ordered, "fast").send(2).unwrap();
         ticket(&mut ordered, "fast").send(3).unwrap();
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn a_lane_can_be_used_again_after_it_emptied() {
-        let mut ordered = Ordered::new();
+        let mut ordered = OrderedLanes::new();
         for round in 0..3 {
             ticket(&mut ordered, "a").send(round).unwrap();
             assert_eq!(ready(&mut ordered), [round]);

@@ -49,11 +49,11 @@ impl Service {
         // A password skips the throttle only on the connection that has already verified it. On any
         // other, a quick response would reveal a correct guess.
         {
-            let mut proven = connection.password.lock();
-            if *proven == Some(fingerprint) {
+            let mut verified = connection.password.lock();
+            if *verified == Some(fingerprint) {
                 return Ok(Some(password_principal(&access, user)));
             }
-            *proven = None;
+            *verified = None;
         }
         if cache.is_wrong(fingerprint) {
             return Ok(None);

@@ -33,25 +33,25 @@ impl Service {
         if user.is_empty() {
             return invalid("user", "specify a user, or '*' for all");
         }
-        let rules = Rules { rules: rules_of(user, right)? };
-        let spoken = rights::format_permission(right);
+        let rules = Rules { rules: validated_rules(user, right)? };
+        let formatted = rights::format_permission(right);
         if !is_withdrawn {
             node.edit_access(Edit::AddRules(rules)).await?;
-            self.audit_change(principal, qualified(user), format!("may {spoken}"));
+            self.audit_change(principal, qualified(user), format!("may {formatted}"));
             return Ok(());
         }
         let was_removed = !node.edit_access(Edit::RemoveRules(rules.clone())).await?.is_empty();
         if was_removed {
-            self.audit_change(principal, qualified(user), format!("may not {spoken}"));
+            self.audit_change(principal, qualified(user), format!("may not {formatted}"));
         }
         let outcome = match was_removed {
-            true => format!("the rule '{spoken}' of user '{user}' was removed"),
-            false => format!("user '{user}' has no rule '{spoken}', so nothing was changed"),
+            true => format!("the rule '{formatted}' of user '{user}' was removed"),
+            false => format!("user '{user}' has no rule '{formatted}', so nothing was changed"),
         };
         let access = self.access();
-        match wider_rule(&access.rights, &rules.rules) {
+        match wider_rule(&access.acls, &rules.rules) {
             Some(wider) => {
-                let remedy = remedy(&access.rights, wider);
+                let remedy = remedy(&access.acls, wider);
                 invalid("wider_rule", format!("{outcome}, but the permission remains {remedy}"))
             }
             None if was_removed => Ok(()),
@@ -102,9 +102,9 @@ impl Service {
         Ok(removed)
     }
 
-    fn audit_rules(&self, principal: &Principal, rules: &[RightImage], what: &str) {
+    fn audit_rules(&self, principal: &Principal, rules: &[RightImage], action: &str) {
         for rule in rules {
-            let change = format!("{what}: {}", rights::format_rule(rule));
+            let change = format!("{action}: {}", rights::format_rule(rule));
             self.audit_change(principal, rule.principal.clone(), change);
         }
     }
@@ -116,7 +116,7 @@ impl Service {
         filter: &RuleFilter,
     ) -> Result<Vec<RightImage>, BrokerError> {
         self.authorize(principal, Right::See, Resource::Cluster)?;
-        let rules = &self.node.shared_member_view()?.access.rights;
+        let rules = &self.node.shared_member_view()?.access.acls;
         Ok(rules.iter().filter(|rule| filter_matches(filter, rule)).cloned().collect())
     }
 
@@ -135,20 +135,24 @@ impl Service {
                 (qualified(user), "")
             }
         };
-        let Some((word, kind)) = rights::read(right) else { return invalid_permission() };
+        let Some((permission, kind)) = rights::parse_permission(right) else {
+            return invalid_permission();
+        };
         if name == principal.qualified_name() && *principal.auth_method() == AuthMethod::AdminSocket
         {
             let why = "the admin socket has every permission".to_owned();
             return Ok(v1::ExplainResponse { is_allowed: true, why });
         }
         let resource = resource(kind, &right.name).unwrap_or(Resource::Cluster);
-        let rules = &self.node.shared_member_view()?.access.rights;
-        let (is_allowed, why) = match rules.decide(&name, host, word.required_operation(), resource)
-        {
-            Ok(rule) => (true, rights::format_rule(rule)),
-            Err(Some(rule)) => (false, rights::format_rule(rule)),
-            Err(None) => (false, format!("no rule allows {name} to {} {resource}", word.word())),
-        };
+        let rules = &self.node.shared_member_view()?.access.acls;
+        let (is_allowed, why) =
+            match rules.decide(&name, host, permission.required_operation(), resource) {
+                Ok(rule) => (true, rights::format_rule(rule)),
+                Err(Some(rule)) => (false, rights::format_rule(rule)),
+                Err(None) => {
+                    (false, format!("no rule allows {name} to {} {resource}", permission.name()))
+                }
+            };
         Ok(v1::ExplainResponse { is_allowed, why })
     }
 }
@@ -175,7 +179,10 @@ pub(crate) fn check_rule(rule: &RightImage) -> Result<(), BrokerError> {
 }
 
 /// Validates a permission, and returns the ACL rules that it is stored as.
-pub(super) fn rules_of(user: &str, right: &v1::Right) -> Result<Vec<RightImage>, BrokerError> {
+pub(super) fn validated_rules(
+    user: &str,
+    right: &v1::Right,
+) -> Result<Vec<RightImage>, BrokerError> {
     let rules = rights::to_rules(user, right);
     if rules.is_empty() {
         return invalid_permission();
@@ -206,30 +213,34 @@ fn resource(kind: u32, name: &str) -> Option<Resource<'_>> {
 /// Finds a remaining rule that still allows a `withdrawn` operation, from some address, on every
 /// name that the withdrawn rule matched.
 fn wider_rule<'a>(rules: &'a AclRules, withdrawn: &[RightImage]) -> Option<&'a RightImage> {
-    withdrawn.iter().find_map(|gone| {
+    withdrawn.iter().find_map(|removed| {
         // Build a name that stands for the whole pattern: only that pattern or a wider one matches
         // it.
-        let name = match (gone.is_prefix, gone.name.as_str()) {
+        let name = match (removed.is_prefix, removed.name.as_str()) {
             (true, prefix) => format!("{prefix}\0"),
             (false, ANY) => "\0".to_owned(),
             (false, name) => name.to_owned(),
         };
-        let resource = resource(gone.kind, &name)?;
+        let resource = resource(removed.kind, &name)?;
         // A user with ALTER on the cluster can grant itself the rest of `admin cluster`.
-        let operation = match (resource, Operation(gone.operation)) {
+        let operation = match (resource, Operation(removed.operation)) {
             (Resource::Cluster, Operation::ALL) => Operation::ALTER,
             (_, operation) => operation,
         };
-        let mut candidates = rules.of(&gone.principal).iter().chain(rules.of(&qualified(ANY)));
-        candidates.find_map(|it| rules.decide(&gone.principal, &it.host, operation, resource).ok())
+        let mut candidates = rules
+            .for_principal(&removed.principal)
+            .iter()
+            .chain(rules.for_principal(&qualified(ANY)));
+        candidates
+            .find_map(|it| rules.decide(&removed.principal, &it.host, operation, resource).ok())
     })
 }
 
 /// Describes `rule`, as a permission if it is part of one, and how to remove it.
 fn remedy(rules: &AclRules, rule: &RightImage) -> String {
     let owner = rule.principal.trim_start_matches("User:");
-    let (in_words, _) = rights::to_permissions(rules.of(&rule.principal));
-    match in_words.iter().find(|right| rights::to_rules(owner, right).contains(rule)) {
+    let (permissions, _) = rights::to_permissions(rules.for_principal(&rule.principal));
+    match permissions.iter().find(|right| rights::to_rules(owner, right).contains(rule)) {
         Some(right) => format!(
             "through the rule '{}' of {}: withdraw that rule and grant narrower ones, or add a \
              deny rule",
@@ -250,8 +261,8 @@ mod tests {
 
     use super::*;
 
-    fn rules(user: &str, word: Word, kind: Kind, name: &str) -> Vec<RightImage> {
-        let right = v1::Right { word: word.into(), kind: kind.into(), name: name.into() };
+    fn rules(user: &str, permission: Word, kind: Kind, name: &str) -> Vec<RightImage> {
+        let right = v1::Right { word: permission.into(), kind: kind.into(), name: name.into() };
         rights::to_rules(user, &right)
     }
 

@@ -10,9 +10,9 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use highwater_proto::v1;
 
-use super::accounts::Limit;
 use super::excerpt::excerpt;
 use super::positions::{check_epoch, fence_recovered};
+use super::quota_buckets::Limit;
 use super::{FaultPoint, NodeId, QueuePosition, Service, Throttle};
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
@@ -63,7 +63,7 @@ pub(crate) struct PollBounds<'a> {
 
 /// The result of polling one partition.
 #[derive(Debug, Default)]
-pub(crate) struct Polled {
+pub(crate) struct PolledPartition {
     /// Whole batches as they are stored; the first may begin before the requested offset.
     pub(crate) batches: Vec<Bytes>,
     pub(crate) high_watermark: u64,
@@ -75,12 +75,12 @@ pub(crate) struct Polled {
 }
 
 /// A partition that is being read.
-struct Reading {
+struct PartitionRead {
     handle: PartitionHandle,
     source: Source,
     next_offset: u64,
     bytes_left: u64,
-    polled: Polled,
+    polled: PolledPartition,
 }
 
 type Arrival = BoxFuture<'static, (usize, Result<(), BrokerError>)>;
@@ -88,7 +88,7 @@ type Arrival = BoxFuture<'static, (usize, Result<(), BrokerError>)>;
 /// A response under construction. Each batch is read once, however often the wait is interrupted.
 struct Poll {
     /// In the order of the request.
-    partitions: Vec<Result<Reading, BrokerError>>,
+    partitions: Vec<Result<PartitionRead, BrokerError>>,
     bytes: u64,
     bytes_max: u64,
     /// Waiting cannot help: there is an error to report, or more data than fits into the response.
@@ -108,11 +108,11 @@ impl Service {
         bounds: PollBounds<'_>,
         position: &QueuePosition,
         can_reach: impl Fn(NodeId) -> bool,
-    ) -> (Vec<Result<Polled, BrokerError>>, Throttle) {
+    ) -> (Vec<Result<PolledPartition, BrokerError>>, Throttle) {
         let deadline = self.clock.monotonic() + bounds.wait;
         let open = |target: &FetchTarget| {
             self.authorize(principal, Right::Consume, Resource::Topic(&target.topic))?;
-            let mut reading = self.open(target, bounds.rack)?;
+            let mut reading = self.open_partition(target, bounds.rack)?;
             if !bounds.rack.is_empty() {
                 let nearest = self.redirect_target(target, bounds.rack);
                 reading.polled.preferred_replica = nearest.filter(|node| can_reach(*node));
@@ -120,10 +120,10 @@ impl Service {
             Ok(reading)
         };
         let mut partitions: Vec<_> = targets.iter().map(open).collect();
-        let suspect = partitions.iter_mut().zip(targets).filter(|(reading, target)| {
+        let to_validate = partitions.iter_mut().zip(targets).filter(|(reading, target)| {
             reading.as_ref().is_ok_and(|reading| target.needs_validation(&reading.handle))
         });
-        let validations = suspect.map(|(reading, target)| async move {
+        let validations = to_validate.map(|(reading, target)| async move {
             if let Ok(open) = reading
                 && let Err(error) = self.validate(open, target).await
             {
@@ -140,7 +140,7 @@ impl Service {
             cuts_batches: false,
         };
         let access = self.access();
-        let (mut poll, throttle) = match self.rate(principal, Limit::ConsumeBytes) {
+        let (mut poll, throttle) = match self.quota_rate(principal, Limit::ConsumeBytes) {
             None => (self.fill(poll, bounds.bytes_min, deadline).await, Throttle::default()),
             Some(_) => self.fill_metered(principal, poll, bounds, deadline, position).await,
         };
@@ -156,7 +156,7 @@ impl Service {
         }
         let found: Vec<_> =
             poll.partitions.into_iter().map(|it| it.map(|reading| reading.polled)).collect();
-        self.count(&found);
+        self.count_polled(&found);
         (found, throttle)
     }
 
@@ -182,17 +182,18 @@ impl Service {
         position: &QueuePosition,
     ) -> (Poll, Throttle) {
         loop {
-            let (before, room) = (poll.bytes, bounds.bytes_max.saturating_sub(poll.bytes));
-            let credit = self.read_credit_within(principal, room, QUOTA_WAIT_MAX, position).await;
-            let Some(credit) = credit else {
-                poll.partitions.iter_mut().flatten().for_each(Reading::note_offsets);
+            let (before, space_left) = (poll.bytes, bounds.bytes_max.saturating_sub(poll.bytes));
+            let prepaid =
+                self.prepay_read_within(principal, space_left, QUOTA_WAIT_MAX, position).await;
+            let Some(prepaid) = prepaid else {
+                poll.partitions.iter_mut().flatten().for_each(PartitionRead::record_offsets);
                 let remaining = self.overdraw(principal, Limit::ConsumeBytes, 0);
                 return (poll, Throttle { waited: QUOTA_WAIT_MAX, remaining });
             };
-            poll.bytes_max = before + credit.cap(room);
-            poll.cuts_batches = credit.amount().is_some();
+            poll.bytes_max = before + prepaid.cap(space_left);
+            poll.cuts_batches = prepaid.amount().is_some();
             poll = self.read_all(poll).await;
-            let throttle = self.settle(credit, || poll.bytes.saturating_sub(before));
+            let throttle = self.reconcile_quota(prepaid, || poll.bytes.saturating_sub(before));
             let left = deadline.saturating_sub(self.clock.monotonic());
             if poll.has_enough(bounds.bytes_min)
                 || left.is_zero()
@@ -200,12 +201,19 @@ impl Service {
             {
                 // A short wait may only mean that another read had not returned its unused quota
                 // yet. Do not report that as throttling.
-                return (poll, Throttle { waited: Duration::ZERO, ..throttle }.hold().await);
+                return (
+                    poll,
+                    Throttle { waited: Duration::ZERO, ..throttle }.delay_for_debt().await,
+                );
             }
         }
     }
 
-    fn open(&self, target: &FetchTarget, rack: &str) -> Result<Reading, BrokerError> {
+    fn open_partition(
+        &self,
+        target: &FetchTarget,
+        rack: &str,
+    ) -> Result<PartitionRead, BrokerError> {
         let from_replicas = !rack.is_empty() && rack == self.own_rack();
         self.check_fault(FaultPoint::Read, &target.topic)?;
         let (handle, source) = match self.node.route(&target.topic, "", target.partition) {
@@ -229,15 +237,15 @@ impl Service {
                 log_start_offset: handle.log_start_offset(),
                 high_watermark: handle.high_watermark(),
             })?;
-        let (bytes_left, polled) = (target.bytes_max, Polled::default());
-        Ok(Reading { handle, source, next_offset, bytes_left, polled })
+        let (bytes_left, polled) = (target.bytes_max, PolledPartition::default());
+        Ok(PartitionRead { handle, source, next_offset, bytes_left, polled })
     }
 
     /// Checks a position before any data is read, so that data in other partitions cannot end the
     /// request first. The log could otherwise grow past an invalid position unnoticed.
     async fn validate(
         &self,
-        reading: &mut Reading,
+        reading: &mut PartitionRead,
         target: &FetchTarget,
     ) -> Result<(), BrokerError> {
         let (handle, from) = (&reading.handle, reading.next_offset);
@@ -266,7 +274,7 @@ impl Service {
         let position = v1::Position { at: Some(v1::position::At::Offset(target.from)) };
         match reading.source {
             Source::Leader => {
-                handle.settled().await;
+                handle.wait_until_established().await;
                 handle.resolve(&position).await.map(drop)
             }
             Source::Replica if from > handle.log_end_offset() => {
@@ -296,7 +304,7 @@ impl Service {
         })
     }
 
-    fn count(&self, found: &[Result<Polled, BrokerError>]) {
+    fn count_polled(&self, found: &[Result<PolledPartition, BrokerError>]) {
         for polled in found.iter().flatten().filter(|it| !it.batches.is_empty()) {
             let bytes: usize = polled.batches.iter().map(Bytes::len).sum();
             let headers = polled
@@ -346,31 +354,31 @@ impl Poll {
     fn read(&mut self, index: usize) {
         let partition = &mut self.partitions[index];
         if let Ok(reading) = partition {
-            let room = self.bytes_max.saturating_sub(self.bytes);
-            match reading.read(room, self.bytes == 0, self.cuts_batches) {
+            let space_left = self.bytes_max.saturating_sub(self.bytes);
+            match reading.read(space_left, self.bytes == 0, self.cuts_batches) {
                 Ok(bytes) => self.bytes += bytes,
                 Err(error) => *partition = Err(error),
             }
         }
-        self.is_complete |= !partition.as_ref().is_ok_and(Reading::is_waiting);
+        self.is_complete |= !partition.as_ref().is_ok_and(PartitionRead::is_caught_up);
     }
 }
 
-impl Reading {
+impl PartitionRead {
     /// Completes with `index` once there is more to read.
     fn arrival(&self, index: usize) -> Arrival {
         let (handle, source, offset) = (self.handle.clone(), self.source, self.next_offset);
         Box::pin(async move { (index, handle.wait_readable(offset, source).await) })
     }
 
-    fn note_offsets(&mut self) {
+    fn record_offsets(&mut self) {
         self.polled.high_watermark = self.handle.high_watermark();
         self.polled.log_start_offset = self.handle.log_start_offset();
     }
 
     /// Whether the read has reached the high watermark. A read stops short at a size limit and at
     /// the end of the compacted part; the client then fetches again immediately.
-    fn is_waiting(&self) -> bool {
+    fn is_caught_up(&self) -> bool {
         !self.is_redirected() && self.next_offset >= self.polled.high_watermark
     }
 
@@ -379,22 +387,22 @@ impl Reading {
         self.polled.diverging.is_some() || self.polled.preferred_replica.is_some()
     }
 
-    /// Adds the readable batches and returns their size. `room` is the space left in the response.
-    /// The response's first batch may exceed it; otherwise the client could never get past that
-    /// batch.
+    /// Adds the readable batches and returns their size. `space_left` applies to the whole
+    /// response. The response's first batch may exceed it; otherwise the client could never get
+    /// past that batch.
     fn read(
         &mut self,
-        room: u64,
+        space_left: u64,
         is_response_empty: bool,
         may_cut: bool,
     ) -> Result<u64, BrokerError> {
         // Record the high watermark before reading, so that a read that ends below it is known to
         // have been cut short.
-        self.note_offsets();
-        let wanted = room.min(self.bytes_left);
+        self.record_offsets();
+        let wanted = space_left.min(self.bytes_left);
         let allowed = match (is_response_empty, self.polled.batches.is_empty()) {
             (true, _) => u64::MAX,
-            (false, true) => room,
+            (false, true) => space_left,
             (false, false) => wanted,
         };
         if allowed == 0 || self.is_redirected() {
@@ -403,7 +411,7 @@ impl Reading {
         let Stored { entries, next_offset } =
             self.handle.read(self.next_offset, wanted, self.source)?;
         if let Some(first) = entries.first().filter(|_| may_cut && is_response_empty)
-            && let Some((part, next_offset)) = excerpt(&first.payload, self.next_offset, room)
+            && let Some((part, next_offset)) = excerpt(&first.payload, self.next_offset, space_left)
         {
             let bytes = part.len() as u64;
             self.next_offset = next_offset;

@@ -71,11 +71,11 @@ impl Service {
     }
 
     /// Bytes on this node's disk, by topic and partition.
-    pub(super) fn sizes_here(&self) -> Vec<(String, Vec<(i32, i64)>)> {
+    pub(super) fn local_replica_sizes(&self) -> Vec<(String, Vec<(i32, i64)>)> {
         let view = self.node.shared_view();
         let topics = view.topics.values().map(|topic| {
-            let sizes = topic.partitions.iter().zip(0_i32..).filter_map(|(place, index)| {
-                let replica = self.node.replica(place.group)?;
+            let sizes = topic.partitions.iter().zip(0_i32..).filter_map(|(placement, index)| {
+                let replica = self.node.replica(placement.group)?;
                 Some((index, i64::try_from(replica.status().size_bytes).unwrap_or(i64::MAX)))
             });
             let sizes = sizes.collect();
@@ -86,12 +86,12 @@ impl Service {
 
     /// Looks up an offset, and returns `None` if no record matches. `known_epoch` is the leader
     /// epoch that the client knows, or negative.
-    pub(crate) async fn locate(
+    pub(crate) async fn find_offset(
         &self,
         principal: &Principal,
         topic: &str,
         partition: u32,
-        sought: OffsetQuery,
+        query: OffsetQuery,
         known_epoch: i32,
     ) -> Result<Option<FoundOffset>, BrokerError> {
         self.authorize(principal, Right::See, Resource::Topic(topic))?;
@@ -99,12 +99,15 @@ impl Service {
         check_epoch(&handle, known_epoch)?;
         let leader_epoch = handle.leader_epoch();
         let at = |offset| Some(FoundOffset { offset, timestamp_ms: None, leader_epoch });
-        let of = |(offset, time)| FoundOffset { offset, timestamp_ms: Some(time), leader_epoch };
-        match sought {
+        let with_timestamp =
+            |(offset, time)| FoundOffset { offset, timestamp_ms: Some(time), leader_epoch };
+        match query {
             OffsetQuery::Start => Ok(at(handle.log_start_offset())),
             OffsetQuery::End => Ok(at(handle.end_offset().await?)),
-            OffsetQuery::Time(timestamp_ms) => Ok(handle.record_at(timestamp_ms).await?.map(of)),
-            OffsetQuery::Newest => Ok(handle.newest_record().await?.map(of)),
+            OffsetQuery::Time(timestamp_ms) => {
+                Ok(handle.record_at(timestamp_ms).await?.map(with_timestamp))
+            }
+            OffsetQuery::Newest => Ok(handle.newest_record().await?.map(with_timestamp)),
         }
     }
 }

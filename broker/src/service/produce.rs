@@ -14,7 +14,7 @@ use prost::Message;
 
 use super::audit::AUDIT_TOPIC;
 use super::error::{CallError, from_leader};
-use super::throttle::Credit;
+use super::throttle::PrepaidQuota;
 use super::{BatchOrigin, Service, batch_limits, reject_internal_topic};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::TopicConfig;
@@ -37,7 +37,7 @@ pub(crate) struct PublishPermit<'a> {
     service: &'a Service,
     principal: &'a Principal,
     topic: &'a str,
-    deposit: Credit,
+    deposit: PrepaidQuota,
 }
 
 impl PublishPermit<'_> {
@@ -49,7 +49,7 @@ impl PublishPermit<'_> {
         records: Vec<v1::Record>,
     ) -> Result<Vec<(u32, i64)>, CallError> {
         let Self { service, principal, topic, deposit } = self;
-        service.settle(deposit, || records.iter().map(|it| it.encoded_len() as u64).sum());
+        service.reconcile_quota(deposit, || records.iter().map(|it| it.encoded_len() as u64).sum());
         service.reauthorize(principal, Right::Publish, Resource::Topic(topic))?;
         service.authorize_auto_creation(principal, topic)?;
         let topic = topic.to_owned();
@@ -72,7 +72,7 @@ impl Service {
             self.reauthorize(principal, Right::Publish, topic)?;
         }
         self.authorize_auto_creation(principal, &request.topic)?;
-        let PartitionedBatches { batches, .. } = self.partitioned(&request).await?;
+        let PartitionedBatches { batches, .. } = self.partition_records(&request).await?;
         self.produce_each(in_flight, &request, batches).await
     }
 
@@ -94,7 +94,8 @@ impl Service {
         in_flight: &InFlight,
         request: v1::ProduceRequest,
     ) -> Result<Vec<(u32, i64)>, CallError> {
-        let PartitionedBatches { batches, record_partitions } = self.partitioned(&request).await?;
+        let PartitionedBatches { batches, record_partitions } =
+            self.partition_records(&request).await?;
         let acks = self.produce_each(in_flight, &request, batches).await?.acks;
         let mut next: BTreeMap<u32, i64> =
             acks.into_iter().map(|ack| (ack.partition, ack.base_offset)).collect();
@@ -168,7 +169,7 @@ impl Service {
         match self.calls.forward_produce(&address, request).await {
             Ok(response) => {
                 for ack in &response.acks {
-                    traces::published(ack.append_time_ms, &*self.clock);
+                    traces::record_publish_events(ack.append_time_ms, &*self.clock);
                 }
                 Ok(response)
             }
@@ -216,17 +217,17 @@ impl Service {
     }
 
     /// Encodes one batch for each partition that gets records.
-    async fn partitioned(
+    async fn partition_records(
         &self,
         request: &v1::ProduceRequest,
     ) -> Result<PartitionedBatches, BrokerError> {
-        let refuse = |field: &str, why: &str| {
+        let reject = |field: &str, why: &str| {
             Err(BrokerError::InvalidArgument { field: field.to_owned(), why: why.to_owned() })
         };
         match (request.batch.is_empty(), request.records.is_empty(), request.partition) {
-            (true, true, _) => return refuse("records", "there is nothing to publish"),
-            (false, false, _) => return refuse("batch", "set either records or batch, not both"),
-            (false, true, None) => return refuse("partition", "is required for an encoded batch"),
+            (true, true, _) => return reject("records", "there is nothing to publish"),
+            (false, false, _) => return reject("batch", "set either records or batch, not both"),
+            (false, true, None) => return reject("partition", "is required for an encoded batch"),
             (false, true, Some(partition)) => {
                 let batches = vec![(partition, request.batch.clone())];
                 return Ok(PartitionedBatches { batches, record_partitions: Vec::new() });
@@ -234,7 +235,7 @@ impl Service {
             (true, false, _) => {}
         }
         let Ok(compression) = v1::Compression::try_from(request.compression) else {
-            return refuse("compression", "not a known codec");
+            return reject("compression", "not a known codec");
         };
         reject_internal_topic(&request.topic)?;
         let topic = self.topic(&request.topic, "", true).await?;

@@ -23,7 +23,7 @@ use crate::cluster::StartError;
 use crate::config::{Config, OidcSection};
 use crate::env::Clock;
 use crate::error::BrokerError;
-use crate::net::{Fetcher, turned_on};
+use crate::net::{Fetcher, wait_until_set};
 
 /// Interval between refreshes while every token has a known key.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
@@ -41,7 +41,7 @@ pub(crate) struct Provider {
     expected: ExpectedClaims,
     source: Source,
     state: watch::Sender<State>,
-    refreshes_begun: AtomicU64,
+    refreshes_started: AtomicU64,
     refresh_wanted: Notify,
 }
 
@@ -49,7 +49,7 @@ pub(crate) struct Provider {
 struct State {
     /// The keys of the last refresh that succeeded.
     keys: Option<Arc<Keys>>,
-    refreshes_ended: u64,
+    refreshes_finished: u64,
     has_refresh_failed: bool,
 }
 
@@ -99,7 +99,7 @@ impl Provider {
             expected,
             source,
             state: watch::Sender::new(state),
-            refreshes_begun: AtomicU64::new(0),
+            refreshes_started: AtomicU64::new(0),
             refresh_wanted: Notify::new(),
         }))
     }
@@ -114,24 +114,24 @@ impl Provider {
         let keys = self.state.borrow().keys.clone();
         match self.verify(token, keys.as_deref(), clock) {
             Err(TokenError::UnknownKey) => {}
-            decided => return Ok(decided),
+            outcome => return Ok(outcome),
         }
         let mut states = self.state.subscribe();
-        let begun_before = self.refreshes_begun.load(Ordering::SeqCst);
+        let started_before = self.refreshes_started.load(Ordering::SeqCst);
         self.refresh_wanted.notify_one();
         let wait = async {
             loop {
                 let state = states.borrow_and_update().clone();
                 match self.verify(token, state.keys.as_deref(), clock) {
-                    Err(TokenError::UnknownKey) if state.refreshes_ended <= begun_before => {}
+                    Err(TokenError::UnknownKey) if state.refreshes_finished <= started_before => {}
                     Err(TokenError::UnknownKey) if state.has_refresh_failed => return None,
-                    decided => return Some(decided),
+                    outcome => return Some(outcome),
                 }
                 states.changed().await.ok()?;
             }
         };
-        let decided = tokio::time::timeout(WAIT_MAX, wait).await.ok().flatten();
-        decided.ok_or_else(|| BrokerError::NotReady {
+        let outcome = tokio::time::timeout(WAIT_MAX, wait).await.ok().flatten();
+        outcome.ok_or_else(|| BrokerError::NotReady {
             why: format!(
                 "the token's signing key is not known yet, and the keys of {} cannot be loaded; \
                  see the broker's log",
@@ -165,12 +165,12 @@ impl Provider {
 
     /// Loads the keys, and wakes the logins that wait for them. A failure keeps the old keys.
     async fn refresh(&self) -> Result<(), String> {
-        self.refreshes_begun.fetch_add(1, Ordering::SeqCst);
+        self.refreshes_started.fetch_add(1, Ordering::SeqCst);
         let loaded = self.load().await;
         let mut outcome = Ok(());
         self.state.send_modify(|state| {
             outcome = loaded.map(|keys| state.set_keys(keys));
-            state.refreshes_ended += 1;
+            state.refreshes_finished += 1;
             state.has_refresh_failed = outcome.is_err();
         });
         outcome
@@ -198,7 +198,7 @@ impl Provider {
             return Err(format!("{url}: names the issuer '{found}', not auth.oidc.issuer"));
         }
         let document = fetcher.get(&discovery.jwks_uri, authorization.as_ref()).await?;
-        KeySet::read(&document).map_err(|why| format!("{} {why}", discovery.jwks_uri))
+        KeySet::parse(&document).map_err(|why| format!("{} {why}", discovery.jwks_uri))
     }
 
     /// Completes when the next refresh is due.
@@ -210,7 +210,7 @@ impl Provider {
         let _ = tokio::time::timeout(interval - INTERVAL_MIN, self.refresh_wanted.notified()).await;
     }
 
-    async fn keep_refreshing(&self) {
+    async fn refresh_forever(&self) {
         let mut last = Ok(());
         loop {
             let outcome = self.refresh().await;
@@ -244,7 +244,7 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
 }
 
 fn read_keys(path: &Path) -> Result<KeySet, String> {
-    KeySet::read(&read_file(path)?).map_err(|why| format!("{} {why}", path.display()))
+    KeySet::parse(&read_file(path)?).map_err(|why| format!("{} {why}", path.display()))
 }
 
 /// The `Authorization` header for the bearer token in a file.
@@ -264,8 +264,8 @@ impl Service {
     pub(crate) async fn run_key_refresher(self: Arc<Self>, mut closing: watch::Receiver<bool>) {
         let Some(provider) = &self.provider else { return };
         tokio::select! {
-            () = provider.keep_refreshing() => {}
-            () = turned_on(&mut closing) => {}
+            () = provider.refresh_forever() => {}
+            () = wait_until_set(&mut closing) => {}
         }
     }
 }

@@ -29,7 +29,7 @@ impl Service {
         let user = change.user.clone();
         node.edit_access(Edit::AlterQuota(change)).await?;
         let quota = self.access().own_quota(&user).cloned().unwrap_or_default();
-        self.audit_change(principal, qualified(&user), super::quota_in_words(&quota));
+        self.audit_change(principal, qualified(&user), super::format_quota(&quota));
         Ok(())
     }
 

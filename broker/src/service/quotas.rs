@@ -8,7 +8,7 @@ use crate::error::BrokerError;
 use crate::net::ConnectionSlot;
 
 /// Formats a quota in the syntax of `broker-cli quota set`.
-pub(crate) fn in_words(quota: &v1::Quota) -> String {
+pub(crate) fn format_quota(quota: &v1::Quota) -> String {
     let limits = [
         ("publish_bytes_per_s", quota.publish_bytes_per_s),
         ("consume_bytes_per_s", quota.consume_bytes_per_s),
@@ -16,8 +16,12 @@ pub(crate) fn in_words(quota: &v1::Quota) -> String {
         ("connections", quota.connections),
     ];
     let limits = limits.into_iter().filter(|(_, limit)| *limit > 0);
-    let words: Vec<String> = limits.map(|(name, limit)| format!("{name}={limit}")).collect();
-    if words.is_empty() { "no quota".to_owned() } else { format!("quota {}", words.join(" ")) }
+    let settings: Vec<String> = limits.map(|(name, limit)| format!("{name}={limit}")).collect();
+    if settings.is_empty() {
+        "no quota".to_owned()
+    } else {
+        format!("quota {}", settings.join(" "))
+    }
 }
 
 impl Service {
@@ -26,19 +30,19 @@ impl Service {
     pub(crate) fn take_connection_slot(
         &self,
         caller: &Principal,
-        seat: &ConnectionSlot,
+        slot: &ConnectionSlot,
     ) -> Result<(), BrokerError> {
         let view = self.node.shared_view();
         let limit = view.access.quota_of(caller.name()).map_or(0, |quota| quota.connections);
         if limit == 0 || *caller.auth_method() == AuthMethod::AdminSocket {
             return Ok(());
         }
-        let by = if *caller.auth_method() == AuthMethod::Anonymous {
+        let key = if *caller.auth_method() == AuthMethod::Anonymous {
             caller.host()
         } else {
             caller.name()
         };
-        match seat.take(by, &self.connection_counts, limit) {
+        match slot.take(key, &self.connection_counts, limit) {
             true => Ok(()),
             false => Err(BrokerError::Overloaded {
                 what: "the number of this user's connections to a node (broker-cli quota)",

@@ -9,22 +9,22 @@ use crate::error::BrokerError;
 use crate::net::ByteBudget;
 
 /// Maximum number of pending requests.
-const ASKERS_MAX: usize = 10_000;
+const PENDING_MAX: usize = 10_000;
 /// Maximum total size of their payloads.
-const ASKED_BYTES_MAX: u64 = 64 << 20;
+const PENDING_BYTES_MAX: u64 = 64 << 20;
 
 /// The limits on pending requests.
 #[derive(Debug)]
 pub(super) struct RequestLimits {
-    places: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
     bytes: ByteBudget,
 }
 
 impl Default for RequestLimits {
     fn default() -> Self {
         Self {
-            places: Arc::new(Semaphore::new(ASKERS_MAX)),
-            bytes: ByteBudget::new(ASKED_BYTES_MAX),
+            slots: Arc::new(Semaphore::new(PENDING_MAX)),
+            bytes: ByteBudget::new(PENDING_BYTES_MAX),
         }
     }
 }
@@ -32,22 +32,22 @@ impl Default for RequestLimits {
 impl RequestLimits {
     /// Takes a slot for a request, or fails with `BUSY`.
     pub(super) fn try_take_slot(&self, service: &str) -> Result<OwnedSemaphorePermit, BrokerError> {
-        let place = Arc::clone(&self.places).try_acquire_owned();
-        place.map_err(|_| BrokerError::Busy { service: service.to_owned() })
+        let slot = Arc::clone(&self.slots).try_acquire_owned();
+        slot.map_err(|_| BrokerError::Busy { service: service.to_owned() })
     }
 
     /// Takes a slot, then waits until the payload fits into the byte limit.
     pub(super) async fn take(
         &self,
-        question: &v1::AskRequest,
+        request: &v1::AskRequest,
     ) -> Result<RequestPermit, BrokerError> {
-        let place = self.try_take_slot(&question.service)?;
-        Ok(RequestPermit { _place: place, _bytes: self.bytes.acquire(question.value.len()).await })
+        let slot = self.try_take_slot(&request.service)?;
+        Ok(RequestPermit { _slot: slot, _bytes: self.bytes.acquire(request.value.len()).await })
     }
 }
 
 /// Counts a request as pending until it is dropped.
 pub(super) struct RequestPermit {
-    _place: OwnedSemaphorePermit,
+    _slot: OwnedSemaphorePermit,
     _bytes: Option<OwnedSemaphorePermit>,
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use highwater_proto::batch::{self, BatchError, BatchHeader, BatchLimits};
 use highwater_proto::v1;
 
-use super::append::ADOPTED_RECORD_BYTES_MAX;
+use super::append::KAFKA_RECORD_BYTES_MAX;
 use super::error::{CallError, from_leader};
 use super::{Service, reject_internal_topic};
 use crate::access::Principal;
@@ -15,7 +15,7 @@ use crate::net::InFlight;
 use crate::replica::{AppendTicket, PartitionHandle};
 
 /// A restore of one partition in progress.
-struct Restoring<'a> {
+struct PartitionRestore<'a> {
     handle: &'a PartitionHandle,
     /// The log end offset once all pending appends are written.
     end: u64,
@@ -61,18 +61,21 @@ impl Service {
         let end = offset("from", request.from)?;
         let to = offset("to", request.to)?;
         let batches = request.batches.clone();
-        let check = move || checked(batches, end);
-        let (batches, ends) =
+        let check = move || validate_batches(batches, end);
+        let (batches, batches_end) =
             handle.decompressor().check_restored(&self.tasks, &request.name, check).await?;
-        if to < ends {
-            return Err(invalid("to", format!("the batches end at offset {ends}, after {to}")));
+        if to < batches_end {
+            return Err(invalid(
+                "to",
+                format!("the batches end at offset {batches_end}, after {to}"),
+            ));
         }
         let bytes = batches.iter().map(|(batch, _)| batch.len()).sum();
         let _permit = in_flight.acquire(bytes).await;
-        let mut restoring = Restoring { handle: &handle, end, pending: Vec::new() };
-        let appended = restoring.append(batches, to);
-        let has_begun = !restoring.pending.is_empty();
-        restoring.written().await?;
+        let mut restore = PartitionRestore { handle: &handle, end, pending: Vec::new() };
+        let appended = restore.append(batches, to);
+        let has_begun = !restore.pending.is_empty();
+        restore.wait_for_appends().await?;
         match appended {
             Err(_) if has_begun => Err(partially_restored()),
             appended => appended.map(|()| v1::TopicServiceRestoreResponse {}),
@@ -80,8 +83,8 @@ impl Service {
     }
 }
 
-impl Restoring<'_> {
-    fn append(&mut self, batches: Checked, to: u64) -> Result<(), BrokerError> {
+impl PartitionRestore<'_> {
+    fn append(&mut self, batches: ValidatedBatches, to: u64) -> Result<(), BrokerError> {
         for (batch, header) in batches {
             self.skip_to(header.base_offset.max(0).cast_unsigned())?;
             self.push(batch, &header)?;
@@ -107,7 +110,7 @@ impl Restoring<'_> {
     }
 
     /// Waits for all pending appends. A partial success is reported as an unknown outcome.
-    async fn written(self) -> Result<(), BrokerError> {
+    async fn wait_for_appends(self) -> Result<(), BrokerError> {
         for (number, ticket) in self.pending.into_iter().enumerate() {
             match ticket.await {
                 Ok(_) => {}
@@ -119,15 +122,17 @@ impl Restoring<'_> {
     }
 }
 
-type Checked = Vec<(Bytes, BatchHeader)>;
+type ValidatedBatches = Vec<(Bytes, BatchHeader)>;
 
 /// Validates the batches, and returns them with the offset after the last one.
-fn checked(batches: Vec<Bytes>, mut end: u64) -> Result<(Checked, u64), BrokerError> {
-    let limits =
-        BatchLimits { record_bytes_max: ADOPTED_RECORD_BYTES_MAX, ..BatchLimits::default() };
-    let mut checked = Vec::with_capacity(batches.len());
+fn validate_batches(
+    batches: Vec<Bytes>,
+    mut end: u64,
+) -> Result<(ValidatedBatches, u64), BrokerError> {
+    let limits = BatchLimits { record_bytes_max: KAFKA_RECORD_BYTES_MAX, ..BatchLimits::default() };
+    let mut validated = Vec::with_capacity(batches.len());
     for batch in batches {
-        let (batch, header) = batch::take_back(batch, &limits)?;
+        let (batch, header) = batch::prepare_restore(batch, &limits)?;
         let begin = u64::try_from(header.base_offset).ok().filter(|begin| *begin >= end);
         let batch_end = begin.and_then(|begin| begin.checked_add(u64::from(header.offset_span())));
         end = batch_end.filter(|end| i64::try_from(*end).is_ok()).ok_or(
@@ -137,9 +142,9 @@ fn checked(batches: Vec<Bytes>, mut end: u64) -> Result<(Checked, u64), BrokerEr
                 problem: "it overlaps the preceding records or is out of range",
             },
         )?;
-        checked.push((batch, header));
+        validated.push((batch, header));
     }
-    Ok((checked, end))
+    Ok((validated, end))
 }
 
 fn partially_restored() -> BrokerError {

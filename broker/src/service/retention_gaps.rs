@@ -19,7 +19,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 impl Service {
     /// Raises each committed offset in an assignment that is below its log start offset. Returns
     /// the affected partitions with their new offsets.
-    pub(super) async fn pass_retention(
+    pub(super) async fn skip_deleted_offsets(
         &self,
         assigned: &mut [AssignedPartition],
     ) -> Vec<(OwnedPartition, i64)> {
@@ -28,18 +28,19 @@ impl Service {
             let topic = view.topics.get(&it.owned.topic).filter(|topic| topic.id == it.topic_id)?;
             Some(topic.partitions.get(it.owned.partition as usize)?.group)
         };
-        let begun = assigned.iter_mut().filter(|it| it.committed.is_some() && !it.is_wanted_back);
-        let begun: Vec<(GroupId, &mut AssignedPartition)> =
-            begun.filter_map(|it| Some((group_of(it)?, it))).collect();
-        let starts = self.log_starts(begun.iter().map(|(group, _)| *group)).await;
-        let mut moved = Vec::new();
-        for (group, it) in begun {
+        let with_offsets =
+            assigned.iter_mut().filter(|it| it.committed.is_some() && !it.is_revoking);
+        let with_offsets: Vec<(GroupId, &mut AssignedPartition)> =
+            with_offsets.filter_map(|it| Some((group_of(it)?, it))).collect();
+        let starts = self.log_starts(with_offsets.iter().map(|(group, _)| *group)).await;
+        let mut advanced = Vec::new();
+        for (group, it) in with_offsets {
             if let Some(start) = starts.get(&group).filter(|start| it.committed < Some(**start)) {
                 it.committed = Some(*start);
-                moved.push((it.owned.clone(), *start));
+                advanced.push((it.owned.clone(), *start));
             }
         }
-        moved
+        advanced
     }
 
     /// Returns the log start offsets of these Raft groups, from a local replica or else from the

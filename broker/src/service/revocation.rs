@@ -16,7 +16,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 impl Service {
     /// Fails with a retriable error while this node's copy of users and permissions may be stale.
     /// The admin socket is exempt, because it does not depend on them.
-    pub(crate) fn check_confirmed(&self, principal: &Principal) -> Result<(), BrokerError> {
+    pub(crate) fn check_access_is_current(&self, principal: &Principal) -> Result<(), BrokerError> {
         match principal.auth_method() {
             AuthMethod::AdminSocket => Ok(()),
             _ => self.node.check_confirmed(),
@@ -46,8 +46,8 @@ impl Service {
         }
     }
 
-    /// Whether a call that was authorized under `began` may continue.
-    fn may_continue(&self, principal: &Principal, began: &Arc<Access>) -> bool {
+    /// Whether a call that was authorized under `initial` may continue.
+    fn may_continue(&self, principal: &Principal, initial: &Arc<Access>) -> bool {
         if self.node.check_confirmed().is_err() {
             return false;
         }
@@ -57,10 +57,10 @@ impl Service {
         }
         // A call from before `auth on` was never checked.
         let needs_new_check = || {
-            began.state() != AuthState::On
-                || access.rights.has_restricted(principal.qualified_name(), &began.rights)
+            initial.state() != AuthState::On
+                || access.acls.has_restricted(principal.qualified_name(), &initial.acls)
         };
-        (Arc::ptr_eq(&access, began) || !needs_new_check())
+        (Arc::ptr_eq(&access, initial) || !needs_new_check())
             && self.is_credential_valid(&access, principal)
     }
 
@@ -77,7 +77,7 @@ impl Service {
         loop {
             let checked_under = self.access();
             let check = self
-                .check_confirmed(principal)
+                .check_access_is_current(principal)
                 .and_then(|()| self.check_credential(principal))
                 .and_then(|()| self.authorize(principal, Right::Consume, Resource::Topic(topic)));
             if let Err(error) = check {

@@ -12,15 +12,15 @@ use highwater_proto::v1;
 use prost::Message;
 
 use super::Service;
-use super::accounts::Limit;
-use super::cursor::{Cursor, LogPosition, PIECE_BYTES_MAX, Piece};
+use super::cursor::{Cursor, LogPosition, PartitionSlice, SLICE_BYTES_MAX};
 use super::decode::memory_bytes;
 use super::error::CallError;
+use super::quota_buckets::Limit;
 use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
 
 /// Partitions that are read concurrently.
-const READS_AT_ONCE: usize = 8;
+const READ_CONCURRENCY: usize = 8;
 /// Maximum memory of the records on one page, unless a single record is larger.
 const PAGE_BYTES_MAX: usize = 4 << 20;
 /// Maximum memory per partition while a page is assembled.
@@ -45,7 +45,7 @@ pub(crate) struct PageBounds {
     /// Records to read per step in each partition.
     pub(crate) step: u32,
     /// The page ends after this many records were scanned, even if none matched.
-    pub(crate) looked_at_max: u64,
+    pub(crate) scanned_max: u64,
     pub(crate) time_max: Duration,
 }
 
@@ -56,11 +56,11 @@ pub(crate) struct Page {
     pub(crate) records: Vec<(u32, v1::FetchedRecord)>,
     /// The start of the next page.
     pub(crate) cursor: Cursor,
-    pub(crate) looked_at: u64,
+    pub(crate) scanned: u64,
     /// Gaps left by retention or a recovery: the partition, the cursor's offset, the new offset.
     pub(crate) lost: Vec<(u32, i64, i64)>,
     /// Whether the scan has reached the current end in its direction.
-    pub(crate) is_over: bool,
+    pub(crate) is_exhausted: bool,
     /// The memory reservation for `records`. Hold it until they are sent.
     pub(crate) memory: Reservation,
 }
@@ -73,9 +73,9 @@ type Filter<'a> = &'a (dyn Fn(&v1::FetchedRecord) -> bool + Sync);
 struct Lane {
     partition: u32,
     next: LogPosition,
-    found: VecDeque<v1::FetchedRecord>,
-    found_bytes: usize,
-    is_over: bool,
+    matched: VecDeque<v1::FetchedRecord>,
+    matched_bytes: usize,
+    is_exhausted: bool,
     /// The partition's remaining records are left for the next page.
     is_closed: bool,
 }
@@ -83,11 +83,11 @@ struct Lane {
 /// The result of one step in a lane.
 struct Step {
     /// The records that match, in the order of the page.
-    found: VecDeque<v1::FetchedRecord>,
-    looked_at: u64,
+    matched: VecDeque<v1::FetchedRecord>,
+    scanned: u64,
     next: LogPosition,
     lost: Option<(i64, i64)>,
-    is_over: bool,
+    is_exhausted: bool,
 }
 
 /// Counts the bytes that a page reads, for a user with a quota.
@@ -120,7 +120,7 @@ impl Meter {
     }
 }
 
-enum Assembled {
+enum AssemblyOutcome {
     Page(Page),
     /// The page's first record needs a reservation of this many bytes.
     NeedsMemory(usize),
@@ -139,13 +139,13 @@ impl Service {
     ) -> Result<Page, CallError> {
         let topic = Resource::Topic(&cursor.topic);
         self.authorize(principal, Right::Consume, topic)?;
-        let Some(rate) = self.rate(principal, Limit::ConsumeBytes) else {
+        let Some(rate) = self.quota_rate(principal, Limit::ConsumeBytes) else {
             return self.read_page(cursor, direction, bounds, matches, None).await;
         };
         // Under a large quota a search may read more than a page holds.
-        let credit = self.read_credit(principal, (rate / 4).max(PAGE_BYTES_MAX as u64)).await?;
+        let prepaid = self.prepay_read(principal, (rate / 4).max(PAGE_BYTES_MAX as u64)).await?;
         self.reauthorize(principal, Right::Consume, topic)?;
-        let meter = Meter::new(credit.cap(u64::MAX));
+        let meter = Meter::new(prepaid.cap(u64::MAX));
         let counted = |record: &v1::FetchedRecord| {
             let is_match = matches(record);
             meter.count(record, is_match);
@@ -153,7 +153,7 @@ impl Service {
         };
         let page = self.read_page(cursor, direction, bounds, &counted, Some(&meter)).await?;
         let returned: u64 = page.records.iter().map(|(_, it)| it.encoded_len() as u64).sum();
-        self.settle(credit, || returned + meter.rejected_bytes.into_inner());
+        self.reconcile_quota(prepaid, || returned + meter.rejected_bytes.into_inner());
         Ok(page)
     }
 
@@ -174,13 +174,13 @@ impl Service {
             }
             // A step back collects the records of several reads before they reach a lane.
             ScanDirection::Backward => {
-                budget.reserve(&cursor.topic, READS_AT_ONCE * LANE_BYTES_MAX).await?
+                budget.reserve(&cursor.topic, READ_CONCURRENCY * LANE_BYTES_MAX).await?
             }
         };
         loop {
             match self.assemble(&cursor, direction, bounds, matches, meter, memory).await? {
-                Assembled::Page(page) => return Ok(page),
-                Assembled::NeedsMemory(bytes) => {
+                AssemblyOutcome::Page(page) => return Ok(page),
+                AssemblyOutcome::NeedsMemory(bytes) => {
                     memory = budget.reserve(&cursor.topic, bytes).await?
                 }
             }
@@ -195,12 +195,12 @@ impl Service {
         matches: Filter<'_>,
         meter: Option<&Meter>,
         mut memory: Reservation,
-    ) -> Result<Assembled, CallError> {
+    ) -> Result<AssemblyOutcome, CallError> {
         let give_up_at = self.clock.monotonic() + bounds.time_max;
         let lane =
             |&partition| Lane { partition, next: cursor.position(partition), ..Lane::default() };
         let mut lanes: Vec<Lane> = cursor.next.keys().map(lane).collect();
-        let (mut looked_at, mut lost) = (0, Vec::new());
+        let (mut scanned, mut lost) = (0, Vec::new());
         let mut step = meter.map_or(u32::MAX, |meter| meter.first_step(lanes.len()));
         loop {
             let bounds = PageBounds { step: step.min(bounds.step), ..bounds };
@@ -224,18 +224,18 @@ impl Service {
                     };
                     (index, step)
                 })
-                .buffer_unordered(READS_AT_ONCE)
+                .buffer_unordered(READ_CONCURRENCY)
                 .boxed();
             while let Some((index, step)) = steps.next().await {
                 let (lane, step) = (&mut lanes[index], step?);
-                looked_at += step.looked_at;
-                lost.extend(lane.take(step));
+                scanned += step.scanned;
+                lost.extend(lane.add_step(step));
                 let bytes = self.fit(&cursor.topic, &mut lanes, direction, bounds, &mut memory);
                 if bytes > memory.bytes_max() {
-                    return Ok(Assembled::NeedsMemory(bytes));
+                    return Ok(AssemblyOutcome::NeedsMemory(bytes));
                 }
             }
-            if looked_at >= bounds.looked_at_max
+            if scanned >= bounds.scanned_max
                 || meter.is_some_and(Meter::is_used_up)
                 || self.clock.monotonic() >= give_up_at
             {
@@ -245,15 +245,15 @@ impl Service {
         let quota = meter.and_then(|meter| usize::try_from(meter.bytes_max).ok());
         let bytes_max = quota.unwrap_or(usize::MAX).min(PAGE_BYTES_MAX);
         let records = merge(&mut lanes, direction, bounds.records_max, bytes_max);
-        let is_over = lanes.iter().all(|lane| lane.is_over && lane.found.is_empty());
+        let is_exhausted = lanes.iter().all(|lane| lane.is_exhausted && lane.matched.is_empty());
         let mut cursor = cursor.clone();
         for lane in &lanes {
             cursor.set(
                 lane.partition,
-                LogPosition { offset: lane.resumes_at(direction), ..lane.next },
+                LogPosition { offset: lane.resume_offset(direction), ..lane.next },
             );
         }
-        Ok(Assembled::Page(Page { records, cursor, looked_at, lost, is_over, memory }))
+        Ok(AssemblyOutcome::Page(Page { records, cursor, scanned, lost, is_exhausted, memory }))
     }
 
     /// Trims the lanes to fit into `memory`, and returns their size. The size exceeds `memory` only
@@ -266,10 +266,10 @@ impl Service {
         bounds: PageBounds,
         memory: &mut Reservation,
     ) -> usize {
-        let bytes = |lanes: &[Lane]| lanes.iter().map(|lane| lane.found_bytes).sum::<usize>();
+        let bytes = |lanes: &[Lane]| lanes.iter().map(|lane| lane.matched_bytes).sum::<usize>();
         if bytes(lanes) > memory.bytes_max() {
             trim(lanes, direction, bounds.records_max, PAGE_BYTES_MAX);
-            if !self.read_limits.pages.try_cover(topic, memory, bytes(lanes)) {
+            if !self.read_limits.pages.try_grow(topic, memory, bytes(lanes)) {
                 trim(lanes, direction, bounds.records_max, memory.bytes_max());
             }
         }
@@ -284,18 +284,18 @@ impl Service {
         bounds: PageBounds,
         matches: Filter<'_>,
     ) -> Result<Step, CallError> {
-        let Piece { records, next, is_lost, .. } = self
+        let PartitionSlice { records, next, is_gap, .. } = self
             .retry_until_leader(|| {
-                self.piece(cursor, partition, from, bounds.step, PIECE_BYTES_MAX)
+                self.read_slice(cursor, partition, from, bounds.step, SLICE_BYTES_MAX)
             })
             .await?;
         Ok(Step {
-            looked_at: records.len() as u64,
+            scanned: records.len() as u64,
             // A gap in the offsets may follow the last record, and skipping it takes another step.
-            is_over: records.is_empty() && !is_lost && next.offset == from.offset,
-            found: records.into_iter().filter(|record| matches(record)).collect(),
+            is_exhausted: records.is_empty() && !is_gap && next.offset == from.offset,
+            matched: records.into_iter().filter(|record| matches(record)).collect(),
             next,
-            lost: is_lost.then_some((from.offset, next.offset)),
+            lost: is_gap.then_some((from.offset, next.offset)),
         })
     }
 
@@ -311,63 +311,63 @@ impl Service {
     ) -> Result<Step, CallError> {
         let mut start = (end - i64::from(bounds.step)).max(0);
         let (mut at, mut log_start) = (start, 0);
-        let (mut found, mut found_bytes, mut looked_at) = (VecDeque::new(), 0, 0);
+        let (mut matched, mut matched_bytes, mut scanned) = (VecDeque::new(), 0, 0);
         while at < end {
             let from = LogPosition { offset: at, epoch: None };
-            let piece = self
+            let slice = self
                 .retry_until_leader(|| {
-                    self.piece(cursor, partition, from, bounds.step, PIECE_BYTES_MAX)
+                    self.read_slice(cursor, partition, from, bounds.step, SLICE_BYTES_MAX)
                 })
                 .await?;
-            if piece.is_lost {
-                log_start = piece.next.offset;
-            } else if piece.next.offset <= at {
+            if slice.is_gap {
+                log_start = slice.next.offset;
+            } else if slice.next.offset <= at {
                 break;
             }
-            at = piece.next.offset;
-            for record in piece.records.into_iter().filter(|record| record.offset < end) {
-                looked_at += 1;
+            at = slice.next.offset;
+            for record in slice.records.into_iter().filter(|record| record.offset < end) {
+                scanned += 1;
                 if matches(&record) {
-                    found_bytes += memory_bytes(&record);
-                    found.push_front(record);
+                    matched_bytes += memory_bytes(&record);
+                    matched.push_front(record);
                 }
             }
             // The oldest records are left for a later step.
-            while found_bytes > LANE_BYTES_MAX
-                && found.len() > 1
-                && let Some(oldest) = found.pop_back()
+            while matched_bytes > LANE_BYTES_MAX
+                && matched.len() > 1
+                && let Some(oldest) = matched.pop_back()
             {
-                found_bytes -= memory_bytes(&oldest);
+                matched_bytes -= memory_bytes(&oldest);
                 start = oldest.offset + 1;
             }
         }
         let next = LogPosition { offset: start, epoch: None };
-        Ok(Step { found, looked_at, next, lost: None, is_over: start <= log_start })
+        Ok(Step { matched, scanned, next, lost: None, is_exhausted: start <= log_start })
     }
 }
 
 impl Lane {
     fn wants_more(&self, records_max: usize) -> bool {
-        let is_full = self.found.len() >= records_max || self.found_bytes >= LANE_BYTES_MAX;
-        !self.is_over && !self.is_closed && !is_full
+        let is_full = self.matched.len() >= records_max || self.matched_bytes >= LANE_BYTES_MAX;
+        !self.is_exhausted && !self.is_closed && !is_full
     }
 
     /// Adds a step, and returns the gap that the page has to report, if any.
-    fn take(&mut self, step: Step) -> Option<(u32, i64, i64)> {
+    fn add_step(&mut self, step: Step) -> Option<(u32, i64, i64)> {
         // A page reports a gap only before a partition's records, so that their order is clear.
-        self.is_closed |= step.lost.is_some() && !self.found.is_empty();
+        self.is_closed |= step.lost.is_some() && !self.matched.is_empty();
         if self.is_closed {
             return None;
         }
-        self.found_bytes += step.found.iter().map(memory_bytes).sum::<usize>();
-        self.found.extend(step.found);
-        (self.next, self.is_over) = (step.next, step.is_over);
+        self.matched_bytes += step.matched.iter().map(memory_bytes).sum::<usize>();
+        self.matched.extend(step.matched);
+        (self.next, self.is_exhausted) = (step.next, step.is_exhausted);
         step.lost.map(|(from, to)| (self.partition, from, to))
     }
 
     /// Returns the offset at which the next page begins: the first record that is not on this page.
-    fn resumes_at(&self, direction: ScanDirection) -> i64 {
-        match (self.found.front(), direction) {
+    fn resume_offset(&self, direction: ScanDirection) -> i64 {
+        match (self.matched.front(), direction) {
             (Some(left), ScanDirection::Forward) => left.offset,
             (Some(left), ScanDirection::Backward) => left.offset + 1,
             (None, _) => self.next.offset,
@@ -378,16 +378,16 @@ impl Lane {
 /// Drops the records that would not be on a page of this size, and closes their lanes. `lanes` is
 /// ordered by partition.
 fn trim(lanes: &mut [Lane], direction: ScanDirection, records_max: usize, bytes_max: usize) {
-    let kept = merge(lanes, direction, records_max, bytes_max);
-    for lane in lanes.iter_mut().filter(|lane| !lane.found.is_empty()) {
-        lane.next.offset = lane.resumes_at(direction);
-        (lane.found, lane.found_bytes) = (VecDeque::new(), 0);
-        (lane.is_over, lane.is_closed) = (false, true);
+    let retained = merge(lanes, direction, records_max, bytes_max);
+    for lane in lanes.iter_mut().filter(|lane| !lane.matched.is_empty()) {
+        lane.next.offset = lane.resume_offset(direction);
+        (lane.matched, lane.matched_bytes) = (VecDeque::new(), 0);
+        (lane.is_exhausted, lane.is_closed) = (false, true);
     }
-    for (partition, record) in kept {
+    for (partition, record) in retained {
         let lane = &mut lanes[lanes.partition_point(|lane| lane.partition < partition)];
-        lane.found_bytes += memory_bytes(&record);
-        lane.found.push_back(record);
+        lane.matched_bytes += memory_bytes(&record);
+        lane.matched.push_back(record);
     }
 }
 
@@ -401,20 +401,20 @@ fn merge(
 ) -> Vec<(u32, v1::FetchedRecord)> {
     let (mut merged, mut bytes) = (Vec::new(), 0);
     while merged.len() < records_max {
-        let time = |lane: &&mut Lane| lane.found.front().map_or(0, |record| record.timestamp_ms);
-        let waiting = lanes.iter_mut().filter(|lane| !lane.found.is_empty());
+        let time = |lane: &&mut Lane| lane.matched.front().map_or(0, |record| record.timestamp_ms);
+        let waiting = lanes.iter_mut().filter(|lane| !lane.matched.is_empty());
         let first = match direction {
             ScanDirection::Forward => waiting.min_by_key(time),
             ScanDirection::Backward => waiting.max_by_key(time),
         };
         let Some(lane) = first else { break };
-        let record_bytes = lane.found.front().map_or(0, memory_bytes);
+        let record_bytes = lane.matched.front().map_or(0, memory_bytes);
         bytes += record_bytes;
         if bytes > bytes_max && !merged.is_empty() {
             break;
         }
-        lane.found_bytes -= record_bytes;
-        merged.extend(lane.found.pop_front().map(|record| (lane.partition, record)));
+        lane.matched_bytes -= record_bytes;
+        merged.extend(lane.matched.pop_front().map(|record| (lane.partition, record)));
     }
     merged
 }
@@ -430,13 +430,13 @@ mod tests {
             ..Default::default()
         };
         let mut lane = Lane { partition, ..Lane::default() };
-        let (found, next) =
+        let (matched, next) =
             (records.iter().map(record).collect(), LogPosition { offset: 9, epoch: None });
-        lane.take(Step { found, looked_at: 0, next, lost: None, is_over: true });
+        lane.add_step(Step { matched, scanned: 0, next, lost: None, is_exhausted: true });
         lane
     }
 
-    fn places(merged: &[(u32, v1::FetchedRecord)]) -> Vec<(u32, i64)> {
+    fn positions(merged: &[(u32, v1::FetchedRecord)]) -> Vec<(u32, i64)> {
         merged.iter().map(|(partition, record)| (*partition, record.offset)).collect()
     }
 
@@ -445,28 +445,32 @@ mod tests {
         // In partition 0 a publisher's clock was wrong.
         let mut lanes = [lane(0, &[(4, 50), (5, 10), (6, 60)]), lane(1, &[(0, 20), (1, 55)])];
         let merged = merge(&mut lanes, ScanDirection::Forward, 4, PAGE_BYTES_MAX);
-        assert_eq!(places(&merged), [(1, 0), (0, 4), (0, 5), (1, 1)]);
-        assert_eq!(lanes.each_ref().map(|lane| lane.resumes_at(ScanDirection::Forward)), [6, 9]);
+        assert_eq!(positions(&merged), [(1, 0), (0, 4), (0, 5), (1, 1)]);
+        assert_eq!(lanes.each_ref().map(|lane| lane.resume_offset(ScanDirection::Forward)), [6, 9]);
     }
 
     #[test]
     fn backward_scan_resumes_before_the_last_returned_record() {
         let mut lanes = [lane(0, &[(6, 60), (5, 10)]), lane(1, &[(1, 55), (0, 20)])];
         let merged = merge(&mut lanes, ScanDirection::Backward, 2, PAGE_BYTES_MAX);
-        assert_eq!(places(&merged), [(0, 6), (1, 1)]);
-        assert_eq!(lanes.each_ref().map(|lane| lane.resumes_at(ScanDirection::Backward)), [6, 1]);
+        assert_eq!(positions(&merged), [(0, 6), (1, 1)]);
+        assert_eq!(
+            lanes.each_ref().map(|lane| lane.resume_offset(ScanDirection::Backward)),
+            [6, 1]
+        );
     }
 
     #[test]
     fn a_trimmed_lane_resumes_at_its_first_dropped_record_and_takes_no_more() {
         let mut lanes = [lane(0, &[(4, 10), (5, 60)]), lane(1, &[(0, 20)])];
         trim(&mut lanes, ScanDirection::Forward, 9, 2 * size_of::<v1::FetchedRecord>());
-        let Lane { found, next, .. } = lane(0, &[(6, 70)]);
-        lanes[0].take(Step { found, looked_at: 1, next, lost: None, is_over: true });
+        let Lane { matched, next, .. } = lane(0, &[(6, 70)]);
+        lanes[0].add_step(Step { matched, scanned: 1, next, lost: None, is_exhausted: true });
         let merged = merge(&mut lanes, ScanDirection::Forward, 9, PAGE_BYTES_MAX);
-        assert_eq!(places(&merged), [(0, 4), (1, 0)]);
-        let ends =
-            lanes.each_ref().map(|lane| (lane.resumes_at(ScanDirection::Forward), lane.is_over));
+        assert_eq!(positions(&merged), [(0, 4), (1, 0)]);
+        let ends = lanes
+            .each_ref()
+            .map(|lane| (lane.resume_offset(ScanDirection::Forward), lane.is_exhausted));
         assert_eq!(ends, [(5, false), (9, true)]);
     }
 }

@@ -19,12 +19,12 @@ use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::accounts::Limit;
-use super::credit::Credits;
-use super::decode::{Acquired, Attempt};
+use super::credit::CreditBalance;
+use super::decode::{AcquiredResources, Attempt};
 use super::fetch::{self, Chunk, Read, ReadBounds};
 use super::nearest::{IN_SYNC_FAILURES_MAX, REPLICA_CHECK_INTERVAL};
-use super::throttle::Credit;
+use super::quota_buckets::Limit;
+use super::throttle::PrepaidQuota;
 use super::{FaultPoint, Service, wire_offset};
 use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
@@ -44,7 +44,7 @@ const HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// After this many consecutive reads that did not reach the end, a cursor may be reading from disk
 /// rather than from the page cache.
-const READS_BEHIND: u32 = 4;
+const COLD_READS_MIN: u32 = 4;
 
 /// Identifies a cursor within its stream. Every seek assigns a new ID.
 type CursorId = u64;
@@ -63,12 +63,12 @@ pub(crate) enum Event {
     Ended {
         topic: String,
         partition: u32,
-        why: End,
+        why: EndReason,
     },
 }
 
 /// Why a stream stopped reading a partition.
-pub(crate) enum End {
+pub(crate) enum EndReason {
     /// The client should continue at the leader, which is given if known.
     ToLeader(Option<NodeId>),
     /// A replica in the client's rack is in sync.
@@ -78,7 +78,7 @@ pub(crate) enum End {
     Failed(BrokerError),
 }
 
-impl From<BrokerError> for End {
+impl From<BrokerError> for EndReason {
     fn from(error: BrokerError) -> Self {
         match error {
             BrokerError::NotLeader { leader } => Self::ToLeader(leader),
@@ -88,13 +88,13 @@ impl From<BrokerError> for End {
 }
 
 /// A partition whose position has been looked up, for [`Subscription::begin`].
-pub(crate) struct Opened {
+pub(crate) struct ResolvedPartition {
     wanted: v1::SubscribePartition,
     cursor: Result<Cursor, BrokerError>,
 }
 
 /// The next piece of work, for [`Subscription::advance`].
-pub(crate) enum Due {
+pub(crate) enum DueWork {
     /// A partition has something to read, and there is credit for it.
     Read,
     /// Only queued events, if any, need to be sent.
@@ -110,7 +110,7 @@ struct Cursor {
     /// The client's rack, or empty.
     rack: String,
     /// Consecutive checks in which this replica was not in sync.
-    misses: u32,
+    sync_check_failures: u32,
     next_offset: u64,
     /// Consecutive reads that did not reach the high watermark.
     reads_behind: u32,
@@ -127,7 +127,7 @@ impl Drop for Cursor {
 }
 
 /// A finished wait: the cursor, and whether it has data to read.
-type Waited = (CursorId, Result<Result<(), BrokerError>, Aborted>);
+type WaitOutcome = (CursorId, Result<Result<(), BrokerError>, Aborted>);
 
 /// A read that runs as a task, and the cursor that it is for.
 type PendingRead = (CursorId, AbortOnDropHandle<Result<Chunk, BrokerError>>);
@@ -145,24 +145,24 @@ pub(crate) struct Subscription {
     heartbeats: Interval,
     replica_checks: Interval,
     format: v1::FetchFormat,
-    credits: Credits,
+    credits: CreditBalance,
     cursors: HashMap<CursorId, Cursor>,
     cursor_ids: HashMap<(String, u32), CursorId>,
     next_cursor_id: CursorId,
     ready: VecDeque<CursorId>,
-    waiting: FuturesUnordered<BoxFuture<'static, Waited>>,
+    waiting: FuturesUnordered<BoxFuture<'static, WaitOutcome>>,
     /// A read of structured records that may wait for decompression or memory. It runs as a task,
     /// so it delays no heartbeat and holds no decompression slot while the client is not reading.
     reading: Option<PendingRead>,
     /// Whether a cursor was given a rack, so that there may be a better replica to read from.
-    may_move: bool,
+    may_redirect: bool,
     /// The pending check of whether the local follower replicas are in sync.
     sync_check: Option<BoxFuture<'static, SyncCheck>>,
     has_sent: bool,
     /// The wait for the caller's quota. Heartbeats continue meanwhile.
-    awaiting_quota: Option<BoxFuture<'static, Option<Credit>>>,
+    awaiting_quota: Option<BoxFuture<'static, Option<PrepaidQuota>>>,
     /// The part of the quota that the next read, or the one in `reading`, may use.
-    quota: Option<Credit>,
+    quota: Option<PrepaidQuota>,
 }
 
 /// The Raft groups that were checked, and those whose local replica is in sync.
@@ -195,7 +195,7 @@ impl Subscription {
                 why: format!("a stream accepts 1 to {partitions_max} partitions, not {count}"),
             });
         }
-        let mut credits = Credits::default();
+        let mut credits = CreditBalance::default();
         credits.add(&init.credit.unwrap_or_default());
         Ok(Self {
             views: service.node.watch_shared_view(),
@@ -203,8 +203,8 @@ impl Subscription {
             caller,
             can_reach,
             events: VecDeque::new(),
-            heartbeats: every(HEARTBEAT),
-            replica_checks: every(REPLICA_CHECK_INTERVAL),
+            heartbeats: delayed_interval(HEARTBEAT),
+            replica_checks: delayed_interval(REPLICA_CHECK_INTERVAL),
             format: fetch::format(init.format)?,
             credits,
             cursors: HashMap::new(),
@@ -213,7 +213,7 @@ impl Subscription {
             ready: VecDeque::new(),
             waiting: FuturesUnordered::new(),
             reading: None,
-            may_move: false,
+            may_redirect: false,
             sync_check: None,
             has_sent: true,
             awaiting_quota: None,
@@ -226,18 +226,21 @@ impl Subscription {
     pub(crate) fn open(
         &self,
         partitions: Vec<v1::SubscribePartition>,
-    ) -> BoxStream<'static, Opened> {
+    ) -> BoxStream<'static, ResolvedPartition> {
         let (service, caller) = (Arc::clone(&self.service), self.caller.clone());
         let open_one = move |wanted| {
             let (service, caller) = (Arc::clone(&service), caller.clone());
-            async move { Opened { cursor: open(&service, &caller, &wanted).await, wanted } }
+            async move {
+                let cursor = open(&service, &caller, &wanted).await;
+                ResolvedPartition { wanted, cursor }
+            }
         };
         futures::stream::iter(partitions).map(open_one).buffered(OPEN_CONCURRENCY).boxed()
     }
 
     /// Starts reading a partition, or seeks in it. An error in one partition does not end the
     /// stream.
-    pub(crate) fn begin(&mut self, Opened { wanted, cursor }: Opened) {
+    pub(crate) fn begin(&mut self, ResolvedPartition { wanted, cursor }: ResolvedPartition) {
         self.stop(wanted.topic.clone(), wanted.partition);
         let cursor = match cursor {
             Ok(cursor) => cursor,
@@ -259,7 +262,7 @@ impl Subscription {
         let cursor_id = self.next_cursor_id;
         self.next_cursor_id += 1;
         self.cursor_ids.insert((wanted.topic, wanted.partition), cursor_id);
-        self.may_move |= cursor.source == Source::Replica || !cursor.rack.is_empty();
+        self.may_redirect |= cursor.source == Source::Replica || !cursor.rack.is_empty();
         self.cursors.insert(cursor_id, cursor);
         if self.redirect_to_nearest(cursor_id) {
             return;
@@ -269,7 +272,10 @@ impl Subscription {
     }
 
     /// Fails if adding this partition would exceed the stream's limit.
-    pub(crate) fn check_room(&self, wanted: &v1::SubscribePartition) -> Result<(), BrokerError> {
+    pub(crate) fn check_partition_limit(
+        &self,
+        wanted: &v1::SubscribePartition,
+    ) -> Result<(), BrokerError> {
         let is_new = !self.cursor_ids.contains_key(&(wanted.topic.clone(), wanted.partition));
         let partitions_max = self.service.config.limits.subscribe_partitions as usize;
         if is_new && self.cursor_ids.len() >= partitions_max {
@@ -292,17 +298,17 @@ impl Subscription {
 
     /// Ends every partition at the client's request.
     pub(crate) fn drain(&mut self) {
-        self.end_all(|| End::Drained);
+        self.end_all(|| EndReason::Drained);
     }
 
     /// Ends every partition because the node is shutting down. Clients find the new leaders by
     /// refreshing their metadata.
     pub(crate) fn end_for_shutdown(&mut self) {
-        self.end_all(|| End::ToLeader(None));
+        self.end_all(|| EndReason::ToLeader(None));
     }
 
     /// Waits until there is work to do. Cancel safe.
-    pub(crate) async fn due(&mut self) -> Due {
+    pub(crate) async fn due(&mut self) -> DueWork {
         let may_send = self.credits.allows()
             && !self.ready.is_empty()
             && self.awaiting_quota.is_none()
@@ -312,34 +318,34 @@ impl Subscription {
         }
         tokio::select! {
             biased;
-            _ = self.heartbeats.tick() => self.beat(),
-            _ = self.replica_checks.tick(), if self.may_move => self.check_replicas(),
+            _ = self.heartbeats.tick() => self.send_heartbeat_if_idle(),
+            _ = self.replica_checks.tick(), if self.may_redirect => self.check_replicas(),
             check = wait_if_some(&mut self.sync_check) => self.finish_sync_check(check),
             Ok(()) = self.views.changed() => {
                 let view = self.views.borrow_and_update().clone();
                 self.drop_deleted(&view);
             }
             Some((cursor_id, outcome)) = self.waiting.next(), if !self.waiting.is_empty() => {
-                self.waited(cursor_id, outcome);
+                self.on_wait_finished(cursor_id, outcome);
             }
-            (cursor_id, outcome) = finished(&mut self.reading) => {
+            (cursor_id, outcome) = wait_for_read(&mut self.reading) => {
                 self.reading = None;
                 self.read_done(cursor_id, outcome);
             }
             quota = wait_if_some(&mut self.awaiting_quota) => {
                 (self.awaiting_quota, self.quota) = (None, quota);
             }
-            () = std::future::ready(()), if may_send => return Due::Read,
+            () = std::future::ready(()), if may_send => return DueWork::Read,
         }
-        Due::Events
+        DueWork::Events
     }
 
     /// Performs the due work, which may wait for the disk. Not cancel safe: the partition would
     /// never be read again.
-    pub(crate) async fn advance(&mut self, due: Due) {
+    pub(crate) async fn advance(&mut self, due: DueWork) {
         match due {
-            Due::Read => self.push_next().await,
-            Due::Events => {}
+            DueWork::Read => self.push_next().await,
+            DueWork::Events => {}
         }
     }
 
@@ -353,7 +359,7 @@ impl Subscription {
         self.events.push_back(event);
     }
 
-    fn beat(&mut self) {
+    fn send_heartbeat_if_idle(&mut self) {
         if !self.has_sent {
             self.send(Event::Heartbeat);
         }
@@ -372,7 +378,11 @@ impl Subscription {
         self.waiting.push(wait.boxed());
     }
 
-    fn waited(&mut self, cursor_id: CursorId, outcome: Result<Result<(), BrokerError>, Aborted>) {
+    fn on_wait_finished(
+        &mut self,
+        cursor_id: CursorId,
+        outcome: Result<Result<(), BrokerError>, Aborted>,
+    ) {
         match outcome {
             Ok(Ok(())) if self.cursors.contains_key(&cursor_id) => self.ready.push_back(cursor_id),
             Ok(Err(error)) => self.end(cursor_id, error.into()),
@@ -383,11 +393,13 @@ impl Subscription {
     /// Sends one message for the first ready cursor, which then moves to the back of the queue.
     async fn push_next(&mut self) {
         let bytes_max = self.credits.bytes_to_read(MESSAGE_BYTES_MAX);
-        if self.quota.is_none() && self.service.rate(&self.caller, Limit::ConsumeBytes).is_some() {
+        if self.quota.is_none()
+            && self.service.quota_rate(&self.caller, Limit::ConsumeBytes).is_some()
+        {
             let (service, caller) = (Arc::clone(&self.service), self.caller.clone());
             // It fails only after a revocation, which also ends the stream.
-            let credit = async move { service.read_credit(&caller, bytes_max).await.ok() };
-            self.awaiting_quota = Some(credit.boxed());
+            let prepaid = async move { service.prepay_read(&caller, bytes_max).await.ok() };
+            self.awaiting_quota = Some(prepaid.boxed());
             return;
         }
         let Some(cursor_id) = self.ready.pop_front() else { return };
@@ -412,8 +424,8 @@ impl Subscription {
             bounds,
         };
         // Recent data is in memory, so it is read on this thread.
-        if cursor.reads_behind < READS_BEHIND {
-            match read.attempt(Acquired::default()) {
+        if cursor.reads_behind < COLD_READS_MIN {
+            match read.attempt(AcquiredResources::default()) {
                 Ok(Attempt::Done(chunk)) => return self.read_done(cursor_id, Ok(chunk)),
                 Err(error) => return self.read_done(cursor_id, Err(error)),
                 Ok(Attempt::NeedsParts(..) | Attempt::NeedsMemory(_)) => {}
@@ -442,9 +454,9 @@ impl Subscription {
             if let Some(bytes_max) = quota.amount() {
                 chunk.cut_to(cursor.next_offset, bytes_max);
             }
-            let throttle = self.service.settle(quota, || chunk.bytes);
-            if !throttle.hold_time().is_zero() && chunk.memory.is_empty() {
-                let task = self.service.tasks.spawn(throttle.hold().map(|_| Ok(chunk)));
+            let throttle = self.service.reconcile_quota(quota, || chunk.bytes);
+            if !throttle.debt_delay().is_zero() && chunk.memory.is_empty() {
+                let task = self.service.tasks.spawn(throttle.delay_for_debt().map(|_| Ok(chunk)));
                 self.reading = Some((cursor_id, AbortOnDropHandle::new(task)));
                 return;
             }
@@ -491,7 +503,7 @@ impl Subscription {
         let Some(cursor) = self.cursors.get(&cursor_id) else { return false };
         let nearest = self.service.nearest_node(&cursor.handle, cursor.partition, &cursor.rack);
         let Some(node) = nearest.filter(|node| (self.can_reach)(*node)) else { return false };
-        self.end(cursor_id, End::ToReplica(node));
+        self.end(cursor_id, EndReason::ToReplica(node));
         true
     }
 
@@ -533,13 +545,14 @@ impl Subscription {
             if cursor.source != Source::Replica || !check.groups.contains(&group) {
                 continue;
             }
-            cursor.misses = if check.in_sync.contains(&group) { 0 } else { cursor.misses + 1 };
-            if cursor.misses >= IN_SYNC_FAILURES_MAX {
+            cursor.sync_check_failures =
+                if check.in_sync.contains(&group) { 0 } else { cursor.sync_check_failures + 1 };
+            if cursor.sync_check_failures >= IN_SYNC_FAILURES_MAX {
                 behind.push((*cursor_id, self.service.node.leader_of(group)));
             }
         }
         for (cursor_id, leader) in behind {
-            self.end(cursor_id, End::ToLeader(leader));
+            self.end(cursor_id, EndReason::ToLeader(leader));
         }
     }
 
@@ -559,19 +572,19 @@ impl Subscription {
             .map(|(cursor_id, cursor)| (*cursor_id, cursor.topic.name.clone()))
             .collect();
         for (cursor_id, topic) in gone {
-            self.end(cursor_id, End::Failed(BrokerError::UnknownTopic { topic }));
+            self.end(cursor_id, EndReason::Failed(BrokerError::UnknownTopic { topic }));
         }
     }
 
     /// Removes a cursor and notifies the client.
-    fn end(&mut self, cursor_id: CursorId, why: End) {
+    fn end(&mut self, cursor_id: CursorId, why: EndReason) {
         let Some(cursor) = self.cursors.remove(&cursor_id) else { return };
-        let place = (cursor.topic.name.clone(), cursor.partition);
-        self.cursor_ids.remove(&place);
-        self.send(Event::Ended { topic: place.0, partition: place.1, why });
+        let key = (cursor.topic.name.clone(), cursor.partition);
+        self.cursor_ids.remove(&key);
+        self.send(Event::Ended { topic: key.0, partition: key.1, why });
     }
 
-    fn end_all(&mut self, why: fn() -> End) {
+    fn end_all(&mut self, why: fn() -> EndReason) {
         for cursor_id in std::mem::take(&mut self.cursor_ids).into_values() {
             self.end(cursor_id, why());
         }
@@ -579,7 +592,7 @@ impl Subscription {
 }
 
 /// Returns an interval that does not make up for missed ticks.
-fn every(period: Duration) -> Interval {
+fn delayed_interval(period: Duration) -> Interval {
     let mut interval = tokio::time::interval(period);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     interval
@@ -612,7 +625,7 @@ async fn open(
         handle,
         source,
         rack: wanted.rack.clone(),
-        misses: 0,
+        sync_check_failures: 0,
         next_offset,
         reads_behind: 0,
         wait: None,
@@ -620,7 +633,9 @@ async fn open(
 }
 
 /// Waits for the pending read; forever if there is none.
-async fn finished(reading: &mut Option<PendingRead>) -> (CursorId, Result<Chunk, BrokerError>) {
+async fn wait_for_read(
+    reading: &mut Option<PendingRead>,
+) -> (CursorId, Result<Chunk, BrokerError>) {
     let Some((cursor_id, task)) = reading else { return std::future::pending().await };
     let failed = |error| Err(BrokerError::Internal(format!("reading a partition failed: {error}")));
     (*cursor_id, task.await.unwrap_or_else(failed))

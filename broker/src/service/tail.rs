@@ -16,9 +16,9 @@ use prost::Message;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::cursor::{Cursor, PIECE_BYTES_MAX, Piece};
+use super::cursor::{Cursor, PartitionSlice, SLICE_BYTES_MAX};
 use super::error::CallError;
-use super::throttle::Credit;
+use super::throttle::PrepaidQuota;
 use super::{Service, SharedView};
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
@@ -80,7 +80,7 @@ impl Service {
         let arrival = tokio::time::timeout(wait, tail.read(Purpose::Probe));
         let topic = Resource::Topic(&cursor.topic);
         match self.while_authorized(principal, Right::Consume, topic, arrival).await? {
-            Ok(piece) => piece.map(|_| true),
+            Ok(slice) => slice.map(|_| true),
             Err(_timeout) => Ok(false),
         }
     }
@@ -95,11 +95,11 @@ impl Tail {
     /// Returns the next records or gap of any partition. Fails only if a retry would not help.
     ///
     /// Poll the future to completion or drop it: it may queue for node-wide limits.
-    pub(crate) async fn next(&mut self) -> Result<Piece, CallError> {
+    pub(crate) async fn next(&mut self) -> Result<PartitionSlice, CallError> {
         self.read(Purpose::Deliver).await
     }
 
-    async fn read(&mut self, purpose: Purpose) -> Result<Piece, CallError> {
+    async fn read(&mut self, purpose: Purpose) -> Result<PartitionSlice, CallError> {
         loop {
             self.ready.extend(self.service.add_new_partitions(&mut self.cursor)?);
             while let Some(Some(partition)) = self.waiting.next().now_or_never() {
@@ -113,41 +113,43 @@ impl Tail {
                 }
                 continue;
             };
-            let (credit, records_max) = match purpose {
+            let (prepaid, records_max) = match purpose {
                 Purpose::Deliver => {
-                    (self.service.read_credit(&self.principal, PIECE_BYTES_MAX).await?, u32::MAX)
+                    (self.service.prepay_read(&self.principal, SLICE_BYTES_MAX).await?, u32::MAX)
                 }
-                Purpose::Probe => (Credit::default(), 1),
+                Purpose::Probe => (PrepaidQuota::default(), 1),
             };
             let topic = Resource::Topic(&self.cursor.topic);
             self.service.reauthorize(&self.principal, Right::Consume, topic)?;
             let position = self.cursor.position(partition);
-            let bytes_max = credit.cap(PIECE_BYTES_MAX);
-            let outcome =
-                self.service.piece(&self.cursor, partition, position, records_max, bytes_max).await;
+            let bytes_max = prepaid.cap(SLICE_BYTES_MAX);
+            let outcome = self
+                .service
+                .read_slice(&self.cursor, partition, position, records_max, bytes_max)
+                .await;
             self.ready.pop_front();
-            let piece = match outcome {
-                Ok(piece) => piece,
+            let slice = match outcome {
+                Ok(slice) => slice,
                 Err(error) if is_transient(&error) => {
-                    self.wait_in(partition, BACKOFF);
+                    self.wait_for_partition(partition, BACKOFF);
                     continue;
                 }
                 Err(error) => return Err(error),
             };
-            let bytes = || piece.records.iter().map(|it| it.encoded_len() as u64).sum();
-            self.service.settle(credit, bytes);
-            self.cursor.set(partition, piece.next);
-            match piece.has_more {
+            let bytes = || slice.records.iter().map(|it| it.encoded_len() as u64).sum();
+            self.service.reconcile_quota(prepaid, bytes);
+            self.cursor.set(partition, slice.next);
+            match slice.has_more {
                 true => self.ready.push_back(partition),
-                false => self.wait_in(partition, Duration::ZERO),
+                false => self.wait_for_partition(partition, Duration::ZERO),
             }
-            if piece.is_lost || !piece.records.is_empty() {
-                return Ok(piece);
+            if slice.is_gap || !slice.records.is_empty() {
+                return Ok(slice);
             }
         }
     }
 
-    fn wait_in(&mut self, partition: u32, backoff: Duration) {
+    fn wait_for_partition(&mut self, partition: u32, backoff: Duration) {
         let service = Arc::clone(&self.service);
         let (topic, topic_id) = (self.cursor.topic.clone(), self.cursor.topic_id.clone());
         let offset = self.cursor.position(partition).offset;

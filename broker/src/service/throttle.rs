@@ -1,8 +1,8 @@
 //! Delays requests to keep each user within its rate limits on this node.
 //!
 //! A request waits before it takes any memory or permit that users share, and before it has any
-//! effect. A write is charged its size. A read gets a [`Credit`], is cut to that size, and is then
-//! charged for the bytes that it actually used.
+//! effect. A write is charged its size. A read gets a [`PrepaidQuota`], is cut to that size, and is
+//! then charged for the bytes that it actually used.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -14,16 +14,16 @@ use parking_lot::Mutex;
 use tokio::time::Sleep;
 
 use super::Service;
-use super::accounts::{Limit, SharedBucket};
+use super::quota_buckets::{Limit, SharedBucket};
 use super::reauthorize::access_changed;
 use super::token_bucket::{Demand, Grant, Ticket};
 use crate::access::{AuthMethod, Principal};
 use crate::error::BrokerError;
 
 /// A batch cannot be divided, so a large one puts its user in debt. If repaying the debt takes
-/// longer than `LEAD_MAX`, the batch is delayed by the excess, up to `HOLD_MAX`.
-const LEAD_MAX: Duration = Duration::from_secs(2);
-const HOLD_MAX: Duration = Duration::from_secs(3);
+/// longer than `TOLERATED_DEBT`, the batch is delayed by the excess, up to `DEBT_DELAY_MAX`.
+const TOLERATED_DEBT: Duration = Duration::from_secs(2);
+const DEBT_DELAY_MAX: Duration = Duration::from_secs(3);
 /// The maximum amount that is charged in advance for a request body of unknown length.
 const DEPOSIT_BYTES_MAX: u64 = 1 << 20;
 
@@ -42,13 +42,13 @@ impl Throttle {
     }
 
     /// Returns the additional delay for a large batch.
-    pub(super) fn hold_time(self) -> Duration {
-        self.remaining.saturating_sub(LEAD_MAX).min(HOLD_MAX)
+    pub(super) fn debt_delay(self) -> Duration {
+        self.remaining.saturating_sub(TOLERATED_DEBT).min(DEBT_DELAY_MAX)
     }
 
-    /// Waits for [`Self::hold_time`]. The caller must not hold memory that users share.
-    pub(super) async fn hold(self) -> Self {
-        let time = self.hold_time();
+    /// Waits for [`Self::debt_delay`]. The caller must not hold memory that users share.
+    pub(super) async fn delay_for_debt(self) -> Self {
+        let time = self.debt_delay();
         if !time.is_zero() {
             tokio::time::sleep(time).await;
         }
@@ -56,15 +56,15 @@ impl Throttle {
     }
 }
 
-/// An amount that has been charged in advance. Dropping it without [`Service::settle`] refunds it.
-/// The default is unlimited.
+/// An amount that has been charged in advance. Dropping it without [`Service::reconcile_quota`]
+/// refunds it. The default is unlimited.
 #[derive(Debug, Default)]
-pub(super) struct Credit {
+pub(super) struct PrepaidQuota {
     grant: Option<(SharedBucket, Grant)>,
     waited: Duration,
 }
 
-impl Credit {
+impl PrepaidQuota {
     /// Returns the granted amount, or `None` if the user has no limit.
     pub(super) fn amount(&self) -> Option<u64> {
         self.grant.as_ref().map(|(_, grant)| grant.amount)
@@ -76,7 +76,7 @@ impl Credit {
     }
 }
 
-impl Drop for Credit {
+impl Drop for PrepaidQuota {
     fn drop(&mut self) {
         if let Some((bucket, grant)) = self.grant.take() {
             bucket.lock().refund(grant);
@@ -90,14 +90,14 @@ impl Drop for Credit {
 pub(crate) struct QueuePosition(Mutex<Option<Ticket>>);
 
 /// A request in a bucket's queue; dropping it leaves the queue.
-struct Queued<'a> {
+struct QueueEntry<'a> {
     bucket: &'a SharedBucket,
     ticket: Ticket,
     /// Set once the request has had to wait.
     timer: Option<Pin<Box<Sleep>>>,
 }
 
-impl Drop for Queued<'_> {
+impl Drop for QueueEntry<'_> {
     fn drop(&mut self) {
         if self.timer.is_some() {
             self.bucket.lock().cancel(self.ticket);
@@ -113,13 +113,13 @@ impl Service {
         principal: &Principal,
         wait_max: Option<Duration>,
     ) -> Result<Throttle, BrokerError> {
-        if self.rate(principal, Limit::Requests).is_none() {
+        if self.quota_rate(principal, Limit::Requests).is_none() {
             return Ok(Throttle::default());
         }
-        let paying = self.pay(principal, Limit::Requests, 1);
-        let Some(wait_max) = wait_max else { return paying.await };
+        let charging = self.charge_quota(principal, Limit::Requests, 1);
+        let Some(wait_max) = wait_max else { return charging.await };
         let free = Throttle { waited: wait_max, remaining: Duration::ZERO };
-        tokio::time::timeout(wait_max, paying).await.unwrap_or(Ok(free))
+        tokio::time::timeout(wait_max, charging).await.unwrap_or(Ok(free))
     }
 
     /// Waits until `principal` may publish `bytes`. Call it before [`Self::append`]. The calling
@@ -130,10 +130,10 @@ impl Service {
         principal: &Principal,
         bytes: u64,
     ) -> Result<Throttle, BrokerError> {
-        match self.rate(principal, Limit::PublishBytes) {
+        match self.quota_rate(principal, Limit::PublishBytes) {
             None => Ok(Throttle::default()),
             // Boxed, so that publishers without a quota do not move the large future around.
-            Some(_) => Box::pin(self.pay(principal, Limit::PublishBytes, bytes)).await,
+            Some(_) => Box::pin(self.charge_quota(principal, Limit::PublishBytes, bytes)).await,
         }
     }
 
@@ -143,9 +143,11 @@ impl Service {
         &self,
         principal: &Principal,
         bytes: Option<u64>,
-    ) -> Result<Credit, BrokerError> {
+    ) -> Result<PrepaidQuota, BrokerError> {
         match bytes {
-            Some(bytes) => self.throttle_publish(principal, bytes).await.map(|_| Credit::default()),
+            Some(bytes) => {
+                self.throttle_publish(principal, bytes).await.map(|_| PrepaidQuota::default())
+            }
             None => {
                 let deposit = Demand::UpTo(DEPOSIT_BYTES_MAX);
                 self.acquire(principal, Limit::PublishBytes, deposit, None).await
@@ -155,59 +157,63 @@ impl Service {
 
     /// Waits until `principal` may read. Do not wait for new records while holding the result,
     /// because that could starve the user's other readers.
-    pub(super) async fn read_credit(
+    pub(super) async fn prepay_read(
         &self,
         principal: &Principal,
         bytes_max: u64,
-    ) -> Result<Credit, BrokerError> {
+    ) -> Result<PrepaidQuota, BrokerError> {
         self.acquire(principal, Limit::ConsumeBytes, Demand::UpTo(bytes_max), None).await
     }
 
-    /// Like [`Self::read_credit`], but returns `None` after `wait_max`.
-    pub(super) async fn read_credit_within(
+    /// Like [`Self::prepay_read`], but returns `None` after `wait_max`.
+    pub(super) async fn prepay_read_within(
         &self,
         principal: &Principal,
         bytes_max: u64,
         wait_max: Duration,
         position: &QueuePosition,
-    ) -> Option<Credit> {
-        let ticket = *position.0.lock().get_or_insert_with(|| self.accounts.next_ticket());
+    ) -> Option<PrepaidQuota> {
+        let ticket = *position.0.lock().get_or_insert_with(|| self.quota_buckets.next_ticket());
         let demand = Demand::UpTo(bytes_max);
-        let credit = self.acquire(principal, Limit::ConsumeBytes, demand, Some(ticket));
-        let credit = tokio::time::timeout(wait_max, credit).await.ok()?.ok()?;
+        let prepaid = self.acquire(principal, Limit::ConsumeBytes, demand, Some(ticket));
+        let prepaid = tokio::time::timeout(wait_max, prepaid).await.ok()?.ok()?;
         *position.0.lock() = None;
-        Some(credit)
+        Some(prepaid)
     }
 
     /// Waits in the quota's queue, then charges exactly `amount`.
-    pub(super) async fn pay(
+    pub(super) async fn charge_quota(
         &self,
         principal: &Principal,
         limit: Limit,
         amount: u64,
     ) -> Result<Throttle, BrokerError> {
-        let credit = self.acquire(principal, limit, Demand::Exactly(amount), None).await?;
-        Ok(self.settle(credit, || amount).hold().await)
+        let prepaid = self.acquire(principal, limit, Demand::Exactly(amount), None).await?;
+        Ok(self.reconcile_quota(prepaid, || amount).delay_for_debt().await)
     }
 
     /// Adjusts a prepaid charge to the amount that was used.
-    pub(super) fn settle(&self, mut credit: Credit, used: impl FnOnce() -> u64) -> Throttle {
-        let waited = credit.waited;
-        let Some((bucket, grant)) = credit.grant.take() else {
+    pub(super) fn reconcile_quota(
+        &self,
+        mut prepaid: PrepaidQuota,
+        used: impl FnOnce() -> u64,
+    ) -> Throttle {
+        let waited = prepaid.waited;
+        let Some((bucket, grant)) = prepaid.grant.take() else {
             return Throttle { waited, remaining: Duration::ZERO };
         };
         let (used, now) = (used(), self.clock.monotonic());
         let mut bucket = bucket.lock();
-        let remaining = bucket.settle(now, grant, used);
+        let remaining = bucket.reconcile(now, grant, used);
         self.metrics.throttled(remaining.min(bucket.cost(used)));
         Throttle { waited, remaining }
     }
 
     /// Charges an amount without waiting. Returns how long the user's next request must wait.
     pub(super) fn overdraw(&self, principal: &Principal, limit: Limit, used: u64) -> Duration {
-        let Some(rate) = self.rate(principal, limit) else { return Duration::ZERO };
+        let Some(rate) = self.quota_rate(principal, limit) else { return Duration::ZERO };
         let now = self.clock.monotonic();
-        let bucket = self.accounts.bucket(now, principal.name(), limit);
+        let bucket = self.quota_buckets.bucket(now, principal.name(), limit);
         let mut bucket = bucket.lock();
         bucket.set_rate(now, rate);
         let remaining = bucket.overdraw(now, used);
@@ -216,7 +222,7 @@ impl Service {
     }
 
     /// The principal's limit per second, if it has one.
-    pub(super) fn rate(&self, principal: &Principal, limit: Limit) -> Option<u64> {
+    pub(super) fn quota_rate(&self, principal: &Principal, limit: Limit) -> Option<u64> {
         let access = &self.node.shared_view().access;
         let quota = access.quota_of(principal.name())?;
         let is_exempt = match principal.auth_method() {
@@ -240,16 +246,16 @@ impl Service {
         limit: Limit,
         demand: Demand,
         ticket: Option<Ticket>,
-    ) -> Result<Credit, BrokerError> {
-        if self.rate(principal, limit).is_none() {
-            return Ok(Credit::default());
+    ) -> Result<PrepaidQuota, BrokerError> {
+        if self.quota_rate(principal, limit).is_none() {
+            return Ok(PrepaidQuota::default());
         }
         let began = self.clock.monotonic();
-        let bucket = self.accounts.bucket(began, principal.name(), limit);
-        let ticket = ticket.unwrap_or_else(|| self.accounts.next_ticket());
-        let mut queued = Queued { bucket: &bucket, ticket, timer: None };
+        let bucket = self.quota_buckets.bucket(began, principal.name(), limit);
+        let ticket = ticket.unwrap_or_else(|| self.quota_buckets.next_ticket());
+        let mut queued = QueueEntry { bucket: &bucket, ticket, timer: None };
         let granted = poll_fn(|context| {
-            let Some(rate) = self.rate(principal, limit) else { return Poll::Ready(None) };
+            let Some(rate) = self.quota_rate(principal, limit) else { return Poll::Ready(None) };
             let now = self.clock.monotonic();
             let mut locked = bucket.lock();
             locked.set_rate(now, rate);
@@ -274,10 +280,10 @@ impl Service {
             None => Duration::ZERO,
         };
         drop(queued);
-        let credit = Credit { grant: grant.map(|grant| (bucket, grant)), waited };
+        let prepaid = PrepaidQuota { grant: grant.map(|grant| (bucket, grant)), waited };
         if !waited.is_zero() {
             self.check_credential(principal)?;
         }
-        Ok(credit)
+        Ok(prepaid)
     }
 }

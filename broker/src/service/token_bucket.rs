@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Unused rate accumulates for this long.
 pub(super) const BURST: Duration = Duration::from_secs(1);
 /// How often a waiting request checks for a new rate, and for a stalled request ahead of it.
-pub(super) const RECHECK: Duration = Duration::from_millis(500);
+pub(super) const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// [`Demand::UpTo`] requests that wait together share a debt of `ROUND` times the rate. Each gets
 /// at least `SHARE_MIN` times the rate.
 const ROUND: Duration = Duration::from_millis(250);
@@ -91,8 +91,8 @@ impl TokenBucket {
         self.waiting.insert(ticket, (demand, waker.clone()));
         self.grant_waiting(ticket);
         self.granted.remove(&ticket).ok_or_else(|| match self.waiting.first_key_value() {
-            Some((first, _)) if *first == ticket => self.debt().min(RECHECK),
-            _ => RECHECK,
+            Some((first, _)) if *first == ticket => self.debt().min(RECHECK_INTERVAL),
+            _ => RECHECK_INTERVAL,
         })
     }
 
@@ -100,26 +100,26 @@ impl TokenBucket {
     pub(super) fn cancel(&mut self, ticket: Ticket) {
         self.waiting.remove(&ticket);
         match self.granted.remove(&ticket) {
-            Some(grant) => self.correct(grant, 0),
+            Some(grant) => self.adjust(grant, 0),
             None => self.wake_first(),
         }
     }
 
     /// Adjusts a grant to the amount used, and returns how long the debt takes to repay.
-    pub(super) fn settle(&mut self, now: Duration, grant: Grant, used: u64) -> Duration {
+    pub(super) fn reconcile(&mut self, now: Duration, grant: Grant, used: u64) -> Duration {
         self.refill(now);
-        self.correct(grant, used);
+        self.adjust(grant, used);
         self.debt()
     }
 
     /// Refunds an unused grant.
     pub(super) fn refund(&mut self, grant: Grant) {
-        self.correct(grant, 0);
+        self.adjust(grant, 0);
     }
 
     /// Charges an amount that was used without a grant. Returns how long the debt takes to repay.
     pub(super) fn overdraw(&mut self, now: Duration, used: u64) -> Duration {
-        self.settle(now, Grant { amount: 0, generation: self.generation }, used)
+        self.reconcile(now, Grant { amount: 0, generation: self.generation }, used)
     }
 
     /// Whether the bucket is the same as a new one.
@@ -144,7 +144,7 @@ impl TokenBucket {
     }
 
     fn grant_waiting(&mut self, polling: Ticket) {
-        let mut has_moved = false;
+        let mut has_granted = false;
         while self.balance >= 0
             && let Some((ticket, (demand, waker))) = self.waiting.pop_first()
         {
@@ -153,9 +153,9 @@ impl TokenBucket {
             if ticket != polling {
                 waker.wake();
             }
-            has_moved = true;
+            has_granted = true;
         }
-        if has_moved {
+        if has_granted {
             self.wake_first();
         }
     }
@@ -174,7 +174,7 @@ impl TokenBucket {
         Grant { amount, generation: self.generation }
     }
 
-    fn correct(&mut self, grant: Grant, used: u64) {
+    fn adjust(&mut self, grant: Grant, used: u64) {
         if grant.generation == self.generation && grant.amount != used {
             self.add((i128::from(grant.amount) - i128::from(used)) * SCALE);
             self.wake_first();

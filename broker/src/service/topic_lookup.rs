@@ -25,8 +25,8 @@ pub(super) struct TopicNames(RwLock<HashMap<Uuid, String>>);
 impl TopicNames {
     pub(super) fn find(&self, view: &SharedView, id: Uuid) -> Option<String> {
         let text = id.to_string();
-        let has_it = |name: &String| view.topics.get(name).is_some_and(|topic| topic.id == text);
-        if let Some(name) = self.0.read().get(&id).filter(|name| has_it(name)) {
+        let has_id = |name: &String| view.topics.get(name).is_some_and(|topic| topic.id == text);
+        if let Some(name) = self.0.read().get(&id).filter(|name| has_id(name)) {
             return Some(name.clone());
         }
         let found = view.topics.values().find(|topic| topic.id == text)?.name.clone();

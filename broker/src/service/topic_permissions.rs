@@ -115,8 +115,8 @@ impl Service {
     /// A topic's name for a report on the whole cluster, or a placeholder if `principal` may not
     /// see the topic. The names of internal topics are not secret.
     pub(super) fn reported_name(&self, principal: &Principal, name: &str) -> String {
-        let is_shown = super::is_internal(name) || self.may_see(principal, Resource::Topic(name));
-        if is_shown { name } else { HIDDEN_TOPIC }.to_owned()
+        let is_visible = super::is_internal(name) || self.may_see(principal, Resource::Topic(name));
+        if is_visible { name } else { HIDDEN_TOPIC }.to_owned()
     }
 }
 

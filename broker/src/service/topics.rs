@@ -194,7 +194,7 @@ fn describe_change(before: &TopicView, request: &v1::TopicServiceUpdateRequest) 
     let set = request.set.iter().map(|(key, value)| format!("{key} {} -> {value}", was(key)));
     let unset = request.unset.iter().filter(|key| before.config.contains_key(*key));
     let unset = unset.map(|key| format!("{key} {} -> default", was(key)));
-    let (count, asked) = (before.partitions.len(), request.partitions);
-    let grown = (asked > 0).then(|| format!("partitions {count} -> {asked}"));
+    let (count, requested) = (before.partitions.len(), request.partitions);
+    let grown = (requested > 0).then(|| format!("partitions {count} -> {requested}"));
     set.chain(unset).chain(grown).collect::<Vec<_>>().join(", ")
 }

@@ -10,7 +10,7 @@ use highwater_proto::internal::{AddKey, AlterScram, KeyImage, PutUser, RevokeKey
 use highwater_proto::v1::{self, AuthState};
 
 use super::Service;
-use super::permissions::rules_of;
+use super::permissions::validated_rules;
 use crate::access::rights::{self, Operation};
 use crate::access::{
     Access, Principal, Resource, Right, check_password_user_name, check_user_name, secrets,
@@ -61,7 +61,7 @@ impl Service {
         state: AuthState,
     ) -> Result<(), BrokerError> {
         let node = self.authorize_access_change(principal).await?;
-        let word = match state {
+        let state_name = match state {
             AuthState::Unspecified => return invalid("state", "must be open, observe or on"),
             AuthState::Open => "open",
             AuthState::Observe => "observe",
@@ -77,7 +77,7 @@ impl Service {
             );
         }
         node.edit_access(Edit::SetState(state.into())).await?;
-        self.audit_change(principal, Resource::Cluster.to_string(), format!("auth {word}"));
+        self.audit_change(principal, Resource::Cluster.to_string(), format!("auth {state_name}"));
         Ok(())
     }
 
@@ -98,7 +98,7 @@ impl Service {
         }
         let mut rules = Vec::new();
         for right in &rights {
-            rules.extend(rules_of(&name, right)?);
+            rules.extend(validated_rules(&name, right)?);
         }
         let must_exist = if is_new {
             Some(false)
@@ -191,7 +191,7 @@ impl Service {
     pub(crate) fn users(&self, principal: &Principal) -> Result<Vec<v1::User>, BrokerError> {
         self.authorize(principal, Right::Admin, Resource::Cluster)?;
         let access = &self.node.shared_member_view()?.access;
-        let with_rules = access.rights.iter().filter_map(|it| it.principal.strip_prefix("User:"));
+        let with_rules = access.acls.iter().filter_map(|it| it.principal.strip_prefix("User:"));
         let stored = access.users.values().map(|it| it.name.as_str());
         let mut names: Vec<&str> = stored.chain(with_rules).collect();
         names.sort_unstable();
@@ -235,7 +235,8 @@ impl Service {
 
 fn describe(access: &Access, name: &str) -> v1::User {
     let stored = access.users.get(name);
-    let (rights, other_rights) = rights::to_permissions(access.rights.of(&qualified(name)));
+    let (rights, other_rights) =
+        rights::to_permissions(access.acls.for_principal(&qualified(name)));
     let key = |key: &KeyImage| v1::ApiKey {
         id: key.id.clone(),
         created_at_ms: key.created_at_ms,

@@ -68,14 +68,14 @@ impl VisibleCluster<'_> {
 
     /// All nodes. Their loads cover only `topics` unless the principal may see the cluster.
     fn node_list(&self, topics: &[&Arc<TopicView>], address_of: AddressOf<'_>) -> Vec<v1::Node> {
-        let is_whole = self.service.may_see(self.principal, Resource::Cluster);
-        let partial = (!is_whole).then(|| self.loads(topics));
+        let sees_cluster = self.service.may_see(self.principal, Resource::Cluster);
+        let partial = (!sees_cluster).then(|| self.loads(topics));
         let nodes = self.nodes().map(|node| {
             let load = match &partial {
                 Some(loads) => loads.get(&node.id).copied().unwrap_or_default(),
                 None => Load {
                     leaders: self.view.led_by(node.id),
-                    replicas: self.view.topics.counts_of(node.id).replicas,
+                    replicas: self.view.topics.partition_counts(node.id).replicas,
                 },
             };
             v1::Node {
@@ -197,7 +197,7 @@ impl Service {
     ) -> Result<v1::GetMetadataResponse, BrokerError> {
         // Clients treat an outdated partition count or topic ID as fatal.
         let cluster = self.current_cluster(principal)?;
-        self.authorize_seeing(principal, topics)?;
+        self.authorize_describe(principal, topics)?;
         if let Some(missing) = topics.iter().find(|name| !cluster.view.topics.contains_key(name))
             && let error @ BrokerError::NotReady { .. } = self.node.unknown_topic(missing)
         {
@@ -218,7 +218,7 @@ impl Service {
         topics: Vec<String>,
         address_of: F,
     ) -> Result<impl Stream<Item = v1::GetMetadataResponse> + Send + use<F>, BrokerError> {
-        self.authorize_seeing(principal, &topics)?;
+        self.authorize_describe(principal, &topics)?;
         let (service, principal, node) = (Arc::clone(self), principal.clone(), self.node.clone());
         let views = WatchStream::new(self.node.watch_shared_view())
             .filter(move |_| future::ready(node.is_caught_up()));
@@ -242,7 +242,11 @@ impl Service {
         self.authorized_operations(principal, Resource::Topic(name))
     }
 
-    fn authorize_seeing(&self, principal: &Principal, names: &[String]) -> Result<(), BrokerError> {
+    fn authorize_describe(
+        &self,
+        principal: &Principal,
+        names: &[String],
+    ) -> Result<(), BrokerError> {
         names.iter().try_for_each(|it| self.authorize(principal, Right::See, Resource::Topic(it)))
     }
 }

@@ -19,8 +19,8 @@ const RETRIABLE: [u16; 4] = [429, 502, 503, 504];
 /// The collector's URL path for spans, used if the configured address has no path.
 const PATH: &str = "/v1/traces";
 /// OTLP's enum values for the server span kind and the error status.
-const SERVER: u8 = 2;
-const ERROR: u8 = 2;
+const SPAN_KIND_SERVER: u8 = 2;
+const STATUS_CODE_ERROR: u8 = 2;
 
 /// Sends spans to one collector.
 pub(super) struct Exporter {
@@ -47,29 +47,30 @@ impl Exporter {
 
     /// Sends spans, and retries while the collector is unreachable or overloaded.
     pub(super) async fn send(&self, node: u64, spans: &[Span]) -> Result<(), FetchError> {
-        let body = Bytes::from(message(node, spans).to_string());
+        let body = Bytes::from(encode_request(node, spans).to_string());
         let mut backoffs = BACKOFFS.into_iter();
         loop {
             let Err(error) = self.fetcher.post(&self.address, &self.headers, body.clone()).await
             else {
                 return Ok(());
             };
-            let is_retriable = error.status.is_none_or(|it| RETRIABLE.contains(&it.as_u16()));
+            let is_retriable =
+                error.status.is_none_or(|status| RETRIABLE.contains(&status.as_u16()));
             let Some(backoff) = backoffs.next().filter(|_| is_retriable) else { return Err(error) };
             tokio::time::sleep(error.retry_after.unwrap_or(backoff).min(RETRY_AFTER_MAX)).await;
         }
     }
 }
 
-fn message(node: u64, spans: &[Span]) -> Value {
+fn encode_request(node: u64, spans: &[Span]) -> Value {
     let text = |key: &str, value: &str| json!({"key": key, "value": {"stringValue": value}});
     let spans: Vec<Value> = spans
         .iter()
         .map(|span| {
-            let moments = span.call.moments.lock();
-            let events = moments.iter().map(
-                |moment| json!({"name": moment.name, "timeUnixNano": moment.at_ns.to_string()}),
-            );
+            let recorded = span.call.events.lock();
+            let events = recorded
+                .iter()
+                .map(|event| json!({"name": event.name, "timeUnixNano": event.at_ns.to_string()}));
             let mut attributes = vec![text("rpc.method", span.name)];
             attributes.extend(span.error.map(|code| text("error.type", code)));
             json!({
@@ -78,12 +79,12 @@ fn message(node: u64, spans: &[Span]) -> Value {
                 "spanId": format!("{:016x}", span.id),
                 "parentSpanId": span.call.trace.parent,
                 "name": span.name,
-                "kind": SERVER,
-                "startTimeUnixNano": span.call.began_ns.to_string(),
-                "endTimeUnixNano": span.ended_ns.max(span.call.began_ns).to_string(),
+                "kind": SPAN_KIND_SERVER,
+                "startTimeUnixNano": span.call.start_ns.to_string(),
+                "endTimeUnixNano": span.end_ns.max(span.call.start_ns).to_string(),
                 "attributes": attributes,
                 "events": events.collect::<Vec<_>>(),
-                "status": span.error.map_or(json!({}), |_| json!({"code": ERROR})),
+                "status": span.error.map_or(json!({}), |_| json!({"code": STATUS_CODE_ERROR})),
             })
         })
         .collect();

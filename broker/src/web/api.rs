@@ -16,7 +16,7 @@ use highwater_proto::v1;
 use serde::Deserialize;
 
 use super::Web;
-use super::ask::{ASK, ask};
+use super::ask::{ASK_PATH, ask};
 use super::body::declared_bytes;
 use super::caller::{Caller, PathParams};
 use super::cloud_events::{self, Records};
@@ -25,14 +25,14 @@ use super::json;
 use super::parameters::Parameters;
 use super::positions::{self, StartPosition};
 use super::route::{get, post};
-use super::shapes::{PageShape, PublishedShape, RecordShape, ResetShape};
+use super::views::{PageView, PublishedView, RecordView, ResetView};
 use crate::service::{Cursor, PageBounds, ScanDirection};
 
-const EVENTS: &str = "/v1/topics/{topic}/events";
+const EVENTS_PATH: &str = "/v1/topics/{topic}/events";
 /// A group's committed offsets in a topic.
-const PROGRESS: &str = "/v1/topics/{topic}/progress";
+const COMMIT_PATH: &str = "/v1/topics/{topic}/progress";
 /// The OpenAPI document.
-const DESCRIPTION: &str = "/v1/openapi.json";
+const OPENAPI_PATH: &str = "/v1/openapi.json";
 
 const PUBLISH_PARAMETERS: [&str; 2] = ["key", "partition"];
 const STREAM_PARAMETERS: [&str; 3] = ["from", "partition", "group"];
@@ -49,13 +49,13 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 
 pub(super) fn routes() -> Router<Arc<Web>> {
     Router::new()
-        .route(EVENTS, get(read).merge(post(publish)))
-        .route(PROGRESS, post(commit))
-        .route(ASK, post(ask))
-        .route(DESCRIPTION, get(describe))
+        .route(EVENTS_PATH, get(read).merge(post(publish)))
+        .route(COMMIT_PATH, post(commit))
+        .route(ASK_PATH, post(ask))
+        .route(OPENAPI_PATH, get(openapi_document))
 }
 
-async fn describe() -> Response {
+async fn openapi_document() -> Response {
     ([(header::CONTENT_TYPE, "application/json")], include_str!("openapi.json")).into_response()
 }
 
@@ -71,20 +71,20 @@ async fn publish(
     let (head, body) = request.into_parts();
     let parameters = Parameters::read(query(&head.uri), &PUBLISH_PARAMETERS)?;
     let partition = parameters.number("partition")?;
-    let body = web.read(body).await?;
+    let body = web.read_body(body).await?;
     let parsed = cloud_events::read(&head.headers, body.bytes.clone(), parameters.text("key"))?;
-    let (records, is_one) = match parsed {
+    let (records, is_single) = match parsed {
         Records::One(record) => (vec![record], true),
         Records::Several(records) => (records, false),
     };
-    let placed = permit.publish(&caller.in_flight, partition, records).await?;
-    let mut placed =
-        placed.into_iter().map(|(partition, offset)| PublishedShape { partition, offset });
-    let answer = match is_one {
-        true => axum::Json(placed.next()).into_response(),
-        false => axum::Json(placed.collect::<Vec<_>>()).into_response(),
+    let published = permit.publish(&caller.in_flight, partition, records).await?;
+    let mut published =
+        published.into_iter().map(|(partition, offset)| PublishedView { partition, offset });
+    let response = match is_single {
+        true => axum::Json(published.next()).into_response(),
+        false => axum::Json(published.collect::<Vec<_>>()).into_response(),
     };
-    Ok((StatusCode::CREATED, answer).into_response())
+    Ok((StatusCode::CREATED, response).into_response())
 }
 
 /// The body of a commit request.
@@ -105,13 +105,13 @@ async fn commit(
 ) -> Result<StatusCode, HttpError> {
     let (head, body) = request.into_parts();
     Parameters::read(query(&head.uri), &[])?;
-    let body = web.read(body).await?;
-    let done: CommitRequest = serde_json::from_slice(&body.bytes).map_err(|error| {
+    let body = web.read_body(body).await?;
+    let commit_request: CommitRequest = serde_json::from_slice(&body.bytes).map_err(|error| {
         HttpError::invalid("body", format!("expected {{\"group\": ..., \"next\": ...}}: {error}"))
     })?;
-    let cursor = positions::cursor(&topic, &done.next);
+    let cursor = positions::parse_cursor(&topic, &commit_request.next);
     let cursor = cursor.ok_or_else(|| HttpError::invalid("next", "is not a valid cursor"))?;
-    web.service.commit_cursor(&caller.principal, &done.group, &cursor).await?;
+    web.service.commit_cursor(&caller.principal, &commit_request.group, &cursor).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -136,11 +136,11 @@ async fn read(
     let cursor = match last {
         None => web.cursor(&caller, &topic, &parameters, positions::end()).await?,
         Some(last) => {
-            let cursor = last.to_str().ok().and_then(|last| positions::cursor(&topic, last));
+            let cursor = last.to_str().ok().and_then(|last| positions::parse_cursor(&topic, last));
             cursor.ok_or_else(|| HttpError::invalid(LAST_EVENT_ID, "is not a valid event id"))?
         }
     };
-    web.follow(&caller, cursor).await
+    web.stream_topic(&caller, cursor).await
 }
 
 /// Returns whether the `Accept` header selects a JSON page instead of a stream.
@@ -171,12 +171,12 @@ async fn page(
             format!("must be a number from 1 to {PAGE_EVENTS_MAX}"),
         ));
     }
-    let wait = time(parameters, "wait")?.unwrap_or_default();
+    let wait = duration_parameter(parameters, "wait")?.unwrap_or_default();
     let cursor = web.cursor(caller, topic, parameters, positions::start()).await?;
     let bounds = PageBounds {
         records_max,
         step: u32::try_from(records_max).unwrap_or(u32::MAX),
-        looked_at_max: u64::MAX,
+        scanned_max: u64::MAX,
         time_max: WAIT_MAX,
     };
     let (service, principal) = (&web.service, &caller.principal);
@@ -191,25 +191,28 @@ async fn page(
             .page(principal, &page.cursor, ScanDirection::Forward, bounds, &|_| true)
             .await?;
     }
-    let events = page.records.iter().map(|(at, record)| RecordShape::new(topic, *at, record));
-    let lost = page.lost.iter().map(|&(partition, from, to)| ResetShape { partition, from, to });
-    let shape = PageShape {
+    let events = page.records.iter().map(|(at, record)| RecordView::new(topic, *at, record));
+    let lost = page.lost.iter().map(|&(partition, from, to)| ResetView { partition, from, to });
+    let view = PageView {
         events: events.collect(),
-        next: positions::show(&page.cursor),
+        next: positions::format_cursor(&page.cursor),
         reset: lost.collect(),
     };
     // The JSON text replaces the records and is usually less than twice their size, so their
     // reservation covers it.
     let covered_bytes = 2 * page.memory.bytes_max();
     let (text, reserved) =
-        json::render(&web.service.read_limits.json, topic, &shape, covered_bytes).await?;
+        json::render(&web.service.read_limits.json, topic, &view, covered_bytes).await?;
     let memory = if reserved.is_empty() { page.memory } else { reserved };
     let body = Arc::new(memory).attach(Bytes::from(text));
     Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
 }
 
 /// Parses an optional duration parameter, which must have a unit and be at most `WAIT_MAX`.
-pub(super) fn time(parameters: &Parameters, name: &str) -> Result<Option<Duration>, HttpError> {
+pub(super) fn duration_parameter(
+    parameters: &Parameters,
+    name: &str,
+) -> Result<Option<Duration>, HttpError> {
     let Some(text) = parameters.text(name) else { return Ok(None) };
     let time = parse_duration(text);
     let time = time.filter(|time| *time <= WAIT_MAX).ok_or_else(|| {
@@ -234,13 +237,13 @@ impl Web {
         let partition = parameters.number("partition")?;
         let now_ms = self.service.clock.wall_ms();
         let group = parameters.text("group");
-        let place = match parameters.text("from") {
-            Some(from) => positions::place(topic, from, now_ms)?,
+        let start_position = match parameters.text("from") {
+            Some(from) => positions::parse_start(topic, from, now_ms)?,
             // Without committed offsets, a group starts at the beginning so that it misses nothing.
             None if group.is_some() => StartPosition::At(positions::start()),
             None => StartPosition::At(default),
         };
-        match (place, group) {
+        match (start_position, group) {
             (StartPosition::At(position), Some(group)) => Ok(self
                 .service
                 .cursor_of_group(&caller.principal, group, topic, partition, position)
@@ -270,7 +273,7 @@ mod tests {
         let document: serde_json::Value =
             serde_json::from_str(include_str!("openapi.json")).unwrap();
         let paths: Vec<&String> = document["paths"].as_object().unwrap().keys().collect();
-        assert_eq!(paths, [DESCRIPTION, ASK, EVENTS, PROGRESS]);
+        assert_eq!(paths, [OPENAPI_PATH, ASK_PATH, EVENTS_PATH, COMMIT_PATH]);
     }
 
     #[test]

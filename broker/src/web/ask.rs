@@ -13,19 +13,19 @@ use v1::answer::Outcome;
 use v1::ask_all_response::Message as AskAllMessage;
 
 use super::Web;
-use super::api::{query, time};
+use super::api::{duration_parameter, query};
 use super::body::declared_bytes;
 use super::caller::{Caller, PathParams};
 use super::http_error::HttpError;
 use super::parameters::Parameters;
-use super::shapes::{ReplyShape, SilentShape};
-use super::streams::written;
+use super::streams::with_json_data;
+use super::views::{ReplyView, UnresponsiveInstancesView};
 
-pub(super) const ASK: &str = "/v1/services/{service}/ask";
+pub(super) const ASK_PATH: &str = "/v1/services/{service}/ask";
 
 const PARAMETERS: [&str; 3] = ["timeout", "idempotent", "all"];
 /// The HTTP headers that are forwarded to the service.
-const PASSED_ON: [&str; 3] = ["content-type", "traceparent", "tracestate"];
+const FORWARDED_HEADERS: [&str; 3] = ["content-type", "traceparent", "tracestate"];
 /// The response header that identifies the instance that replied.
 const INSTANCE: HeaderName = HeaderName::from_static("highwater-instance");
 
@@ -40,29 +40,29 @@ pub(super) async fn ask(
     let permit = web.service.begin_ask(&caller.principal, &service, bytes).await?;
     let (head, body) = request.into_parts();
     let parameters = Parameters::read(query(&head.uri), &PARAMETERS)?;
-    let timeout = time(&parameters, "timeout")?;
-    let body = web.read(body).await?;
-    let question = v1::AskRequest {
+    let timeout = duration_parameter(&parameters, "timeout")?;
+    let body = web.read_body(body).await?;
+    let ask_request = v1::AskRequest {
         service,
         value: body.into_bytes(),
-        headers: passed_on(&head.headers),
+        headers: forwarded_headers(&head.headers),
         timeout_ms: timeout
             .map_or(0, |it| u32::try_from(it.as_millis()).unwrap_or(u32::MAX).max(1)),
         idempotent: parameters.boolean("idempotent")?,
     };
     if parameters.boolean("all")? {
-        let answers = permit.ask_all(question, 0).await?;
-        return web.stream(&caller, answers.map(|message| event(&message)));
+        let replies = permit.ask_all(ask_request, 0).await?;
+        return web.stream(&caller, replies.map(|message| event(&message)));
     }
-    to_response(permit.ask(question).await?)
+    to_response(permit.ask(ask_request).await?)
 }
 
-fn passed_on(headers: &HeaderMap) -> Vec<v1::Header> {
+fn forwarded_headers(headers: &HeaderMap) -> Vec<v1::Header> {
     let header = |name: &str| {
         let value = Some(headers.get(name)?.as_bytes().to_vec().into());
         Some(v1::Header { key: name.to_owned(), value })
     };
-    PASSED_ON.into_iter().filter_map(header).collect()
+    FORWARDED_HEADERS.into_iter().filter_map(header).collect()
 }
 
 fn to_response(ask_response: v1::AskResponse) -> Result<Response, HttpError> {
@@ -95,10 +95,11 @@ fn to_response(ask_response: v1::AskResponse) -> Result<Response, HttpError> {
 fn event(message: &AskAllMessage) -> Event {
     match message {
         AskAllMessage::Answer(ask_response) => {
-            written(Event::default(), &ReplyShape::new(ask_response))
+            with_json_data(Event::default(), &ReplyView::new(ask_response))
         }
-        AskAllMessage::End(v1::AskAllEnd { silent_ids }) => {
-            written(Event::default().event("end"), &SilentShape { silent: silent_ids })
-        }
+        AskAllMessage::End(v1::AskAllEnd { silent_ids }) => with_json_data(
+            Event::default().event("end"),
+            &UnresponsiveInstancesView { silent: silent_ids },
+        ),
     }
 }

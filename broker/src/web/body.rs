@@ -21,19 +21,19 @@ const SMALL_BYTES: usize = 64 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A request body, which holds its share of the memory budget until it is dropped.
-pub(super) struct Read {
+pub(super) struct BufferedBody {
     pub(super) bytes: Bytes,
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-impl Read {
+impl BufferedBody {
     /// Returns the bytes, which hold the permit until the last reference to them is dropped.
     pub(super) fn into_bytes(self) -> Bytes {
         Bytes::from_owner(self)
     }
 }
 
-impl AsRef<[u8]> for Read {
+impl AsRef<[u8]> for BufferedBody {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
@@ -47,15 +47,15 @@ pub(super) fn declared_bytes(body: &Body) -> Option<u64> {
 
 impl Web {
     /// Reads the whole body. Fails as soon as it exceeds the size limit, or on timeout.
-    pub(super) async fn read(&self, body: Body) -> Result<Read, HttpError> {
-        let late = |_| {
+    pub(super) async fn read_body(&self, body: Body) -> Result<BufferedBody, HttpError> {
+        let timed_out = |_| {
             let detail = format!("the body did not arrive within {BODY_TIMEOUT:?}");
             HttpError::new(StatusCode::REQUEST_TIMEOUT, "TIMEOUT", detail)
         };
-        tokio::time::timeout(BODY_TIMEOUT, self.read_all(body)).await.map_err(late)?
+        tokio::time::timeout(BODY_TIMEOUT, self.read_all(body)).await.map_err(timed_out)?
     }
 
-    async fn read_all(&self, body: Body) -> Result<Read, HttpError> {
+    async fn read_all(&self, body: Body) -> Result<BufferedBody, HttpError> {
         let (mut bytes, mut permit) = (BytesMut::new(), None);
         let mut parts = body.into_data_stream();
         while let Some(part) = parts.next().await {
@@ -75,6 +75,6 @@ impl Web {
             }
             bytes.extend_from_slice(&part);
         }
-        Ok(Read { bytes: bytes.freeze(), _permit: permit })
+        Ok(BufferedBody { bytes: bytes.freeze(), _permit: permit })
     }
 }

@@ -25,15 +25,16 @@ impl FromRequestParts<Arc<Web>> for Caller {
     type Rejection = HttpError;
 
     async fn from_request_parts(parts: &mut Parts, web: &Arc<Web>) -> Result<Self, HttpError> {
-        let shown = parts.headers.get(AUTHORIZATION).map(|shown| shown.to_str());
-        let shown = shown
+        let authorization =
+            parts.headers.get(AUTHORIZATION).map(|authorization| authorization.to_str());
+        let authorization = authorization
             .transpose()
             .map_err(|_| HttpError::invalid("authorization", "is not valid text"))?;
         let connection = parts.extensions.get::<Connection>();
         let missing =
             || BrokerError::Internal("the request has no connection information".to_owned());
         let connection = connection.ok_or_else(missing)?;
-        let principal = web.service.identify_on(connection, shown, "HTTP").await?;
+        let principal = web.service.authenticate_request(connection, authorization, "HTTP").await?;
         // Reject anonymous callers even where the response would be empty: browsers prompt for
         // credentials only after a 401.
         web.service.check_authenticated(&principal)?;
@@ -54,8 +55,8 @@ where
     type Rejection = HttpError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
-        let named = Path::<T>::from_request_parts(parts, state).await;
-        let Path(named) = named.map_err(|error| HttpError::invalid("path", error.body_text()))?;
-        Ok(Self(named))
+        let params = Path::<T>::from_request_parts(parts, state).await;
+        let Path(params) = params.map_err(|error| HttpError::invalid("path", error.body_text()))?;
+        Ok(Self(params))
     }
 }

@@ -17,9 +17,9 @@ use serde_json::value::RawValue;
 use super::http_error::HttpError;
 
 /// The prefix of all media types of the structured and batched modes.
-const STRUCTURED: &str = "application/cloudevents";
-const ONE: &str = "application/cloudevents+json";
-const BATCH: &str = "application/cloudevents-batch+json";
+const MEDIA_TYPE_PREFIX: &str = "application/cloudevents";
+const STRUCTURED_JSON: &str = "application/cloudevents+json";
+const BATCH_JSON: &str = "application/cloudevents-batch+json";
 
 /// Attributes that every event has.
 const REQUIRED: [&str; 4] = ["specversion", "id", "source", "type"];
@@ -49,16 +49,16 @@ pub(super) fn read(
         record
     };
     match kind.as_str() {
-        ONE => Ok(Records::One(keyed(event(&body)?))),
-        BATCH => {
+        STRUCTURED_JSON => Ok(Records::One(keyed(event(&body)?))),
+        BATCH_JSON => {
             let events: Vec<&RawValue> = serde_json::from_slice(&body).map_err(|error| {
                 HttpError::invalid("body", format!("is not a JSON array of events: {error}"))
             })?;
             let records = events.into_iter().map(|it| event(it.get().as_bytes()).map(keyed));
             Ok(Records::Several(records.collect::<Result<_, _>>()?))
         }
-        other if other.starts_with(STRUCTURED) => {
-            let detail = format!("{other} is not supported; use {ONE} or {BATCH}");
+        other if other.starts_with(MEDIA_TYPE_PREFIX) => {
+            let detail = format!("{other} is not supported; use {STRUCTURED_JSON} or {BATCH_JSON}");
             Err(HttpError::new(
                 StatusCode::UNSUPPORTED_MEDIA_TYPE,
                 "UNSUPPORTED_MEDIA_TYPE",
@@ -94,21 +94,21 @@ fn binary(headers: &HeaderMap, content_type: &str, body: Bytes) -> Result<v1::Re
 
 /// Decodes an attribute from a header value: removes quoting and percent-encoding.
 fn unescaped(name: &str, value: &str) -> Result<String, HttpError> {
-    let bare = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-    let bare = bare.map_or_else(
+    let unquoted = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+    let unquoted = unquoted.map_or_else(
         || value.to_owned(),
         |quoted| quoted.replace("\\\"", "\"").replace("\\\\", "\\"),
     );
-    let decoded = percent_decode_str(&bare).decode_utf8();
+    let decoded = percent_decode_str(&unquoted).decode_utf8();
     decoded.map(Into::into).map_err(|_| HttpError::invalid(name, "is not valid UTF-8 once decoded"))
 }
 
 /// Converts a structured-mode event, which is one JSON object.
 fn event(object: &[u8]) -> Result<v1::Record, HttpError> {
-    let wrong = |error: serde_json::Error| {
+    let invalid = |error: serde_json::Error| {
         HttpError::invalid("body", format!("is not a valid event: {error}"))
     };
-    let members: BTreeMap<String, &RawValue> = serde_json::from_slice(object).map_err(wrong)?;
+    let members: BTreeMap<String, &RawValue> = serde_json::from_slice(object).map_err(invalid)?;
     let (mut data, mut encoded, mut attributes) = (None, None, BTreeMap::new());
     for (name, value) in members.into_iter().filter(|(_, value)| value.get() != "null") {
         match name.as_str() {
@@ -154,13 +154,17 @@ fn attribute(json: &str) -> Option<String> {
     match json.as_bytes().first()? {
         b'"' => serde_json::from_str(json).ok(),
         b't' | b'f' => Some(json.to_owned()),
-        _ => json.parse::<i64>().ok().or_else(|| whole(json)).map(|number| number.to_string()),
+        _ => json
+            .parse::<i64>()
+            .ok()
+            .or_else(|| parse_integral_float(json))
+            .map(|number| number.to_string()),
     }
 }
 
 /// Parses an integer written as a float, such as `5.0`. Rejects magnitudes of 2^53 and above, which
 /// may have been rounded.
-fn whole(json: &str) -> Option<i64> {
+fn parse_integral_float(json: &str) -> Option<i64> {
     let number: f64 = json.parse().ok()?;
     let is_exact = number.fract() == 0.0 && number.abs() < (1_u64 << 53) as f64;
     is_exact.then(|| format!("{number:.0}").parse().ok()).flatten()
@@ -242,7 +246,7 @@ mod tests {
     fn structured_event_keeps_the_trace_context_of_its_request() {
         let event = r#"{"specversion":"1.0","id":"1","source":"s","type":"t"}"#;
         let Ok(Records::One(record)) =
-            parsed(&[("content-type", ONE), ("traceparent", "00-a-b-01")], event)
+            parsed(&[("content-type", STRUCTURED_JSON), ("traceparent", "00-a-b-01")], event)
         else {
             panic!("the event is valid");
         };
@@ -273,10 +277,10 @@ mod tests {
         assert_eq!(value(r#","data":"text""#).unwrap().as_deref(), Some(&br#""text""#[..]));
         assert_eq!(value(r#","data_base64":"/wA=""#).unwrap().as_deref(), Some(&[0xff, 0][..]));
         assert_eq!(value("").unwrap(), None, "a tombstone");
-        for wrong in
+        for invalid in
             [r#","data_base64":"?""#, r#","data":1,"data_base64":"""#, r#","x":{}"#, r#","X":"y""#]
         {
-            assert_eq!(value(wrong).unwrap_err().reason, "INVALID_ARGUMENT", "{wrong}");
+            assert_eq!(value(invalid).unwrap_err().reason, "INVALID_ARGUMENT", "{invalid}");
         }
     }
 
@@ -285,8 +289,8 @@ mod tests {
         let texts = ["5", "5.0", "-5e0", "true", r#""5""#].map(attribute);
         assert_eq!(texts.map(Option::unwrap), ["5", "5", "-5", "true", "5"]);
         assert_eq!(attribute("9223372036854775807").as_deref(), Some("9223372036854775807"));
-        let refused = ["5.5", "1e30", "[]", "-9223372036854775809", "9007199254740993.0"];
-        assert_eq!(refused.map(attribute), [const { None }; 5], "no value may be rounded");
+        let rejected = ["5.5", "1e30", "[]", "-9223372036854775809", "9007199254740993.0"];
+        assert_eq!(rejected.map(attribute), [const { None }; 5], "no value may be rounded");
     }
 
     #[test]
@@ -294,10 +298,10 @@ mod tests {
         let record = one(&[("content-type", "text/plain")], "hello");
         assert_eq!((record.value.as_deref(), record.headers.len()), (Some(&b"hello"[..]), 1));
         assert_eq!(one(&[], "").value.as_deref(), Some(&b""[..]));
-        let refused = parsed(&BINARY[..3], "{}").unwrap_err();
-        assert!(refused.detail.starts_with("source: is missing"), "{}", refused.detail);
+        let rejected = parsed(&BINARY[..3], "{}").unwrap_err();
+        assert!(rejected.detail.starts_with("source: is missing"), "{}", rejected.detail);
         let avro = parsed(&[("content-type", "application/cloudevents+avro")], "").unwrap_err();
         assert_eq!(avro.status(), StatusCode::UNSUPPORTED_MEDIA_TYPE);
-        assert!(parsed(&[("content-type", BATCH)], "{}").is_err());
+        assert!(parsed(&[("content-type", BATCH_JSON)], "{}").is_err());
     }
 }

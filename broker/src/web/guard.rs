@@ -44,7 +44,7 @@ impl Hosts {
         Self { names }
     }
 
-    fn admit(&self, authority: &str) -> bool {
+    fn accepts(&self, authority: &str) -> bool {
         let Ok(authority) = authority.parse::<Authority>() else { return false };
         let host = authority.host().trim_start_matches('[').trim_end_matches([']', '.']);
         let host = host.to_ascii_lowercase();
@@ -57,14 +57,14 @@ impl Hosts {
 
     /// Rejects a request for an unknown host name.
     fn check(&self, headers: &HeaderMap, uri: &Uri) -> Result<(), HttpError> {
-        let named = text(headers, &header::HOST).unwrap_or_default();
+        let host_header = text(headers, &header::HOST).unwrap_or_default();
         // The request line may contain a host too, so check both.
-        let is_ours = |name: &str| self.admit(name);
-        if is_ours(named) && uri.authority().is_none_or(|it| is_ours(it.as_str())) {
+        let is_ours = |name: &str| self.accepts(name);
+        if is_ours(host_header) && uri.authority().is_none_or(|it| is_ours(it.as_str())) {
             return Ok(());
         }
         let detail = format!(
-            "unknown host name '{named}'; to allow it, add it to web.hosts in this node's configuration"
+            "unknown host name '{host_header}'; to allow it, add it to web.hosts in this node's configuration"
         );
         Err(HttpError::new(StatusCode::MISDIRECTED_REQUEST, "UNKNOWN_HOST", detail))
     }
@@ -83,7 +83,7 @@ fn check_site(method: &Method, headers: &HeaderMap) -> Result<(), HttpError> {
     }
     let host = text(headers, &header::HOST).unwrap_or_default();
     let is_own = |origin: &str| {
-        origin.split_once("://").is_some_and(|(_, place)| place.eq_ignore_ascii_case(host))
+        origin.split_once("://").is_some_and(|(_, authority)| authority.eq_ignore_ascii_case(host))
     };
     let site = text(headers, &HeaderName::from_static("sec-fetch-site"));
     if text(headers, &header::ORIGIN).is_none_or(is_own)
@@ -97,19 +97,19 @@ fn check_site(method: &Method, headers: &HeaderMap) -> Result<(), HttpError> {
 
 /// Checks a request, runs its handler, renders any error and adds the security headers.
 pub(super) async fn guard(State(web): State<Arc<Web>>, request: Request, next: Next) -> Response {
-    let began = web.service.clock.monotonic();
-    let name = name(request.method(), request.uri().path());
+    let started = web.service.clock.monotonic();
+    let name = metric_label(request.method(), request.uri().path());
     let is_api = name != CONSOLE;
     let allowed = web.hosts.check(request.headers(), request.uri());
     let allowed = allowed.and_then(|()| check_site(request.method(), request.headers()));
-    let traced = web.service.traces.begin(request.headers());
+    let traced = web.service.traces.start_span(request.headers());
     let mut response = match (allowed, &traced) {
         (Ok(()), None) => next.run(request).await,
-        (Ok(()), Some(call)) => call.around(next.run(request)).await,
+        (Ok(()), Some(call)) => call.instrument(next.run(request)).await,
         (Err(error), _) => axum::response::IntoResponse::into_response(error),
     };
     if let Some(error) = response.extensions_mut().remove::<HttpError>() {
-        let rendered = if is_api { error.as_problem() } else { web.refused(&error) };
+        let rendered = if is_api { error.as_problem() } else { web.error_page(&error) };
         let (head, _) = response.into_parts();
         response = rendered;
         for name in [header::ALLOW, header::RETRY_AFTER, header::WWW_AUTHENTICATE] {
@@ -122,11 +122,11 @@ pub(super) async fn guard(State(web): State<Arc<Web>>, request: Request, next: N
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
     let is_stream = text(response.headers(), &header::CONTENT_TYPE) == Some("text/event-stream");
-    let took = web.service.clock.monotonic().saturating_sub(began).as_secs_f64();
-    let seconds = (!is_stream).then_some(took);
+    let elapsed = web.service.clock.monotonic().saturating_sub(started).as_secs_f64();
+    let seconds = (!is_stream).then_some(elapsed);
     web.service.metrics.request_done(name, code(response.status()), seconds);
     if let Some(call) = traced {
-        web.service.traces.end(call, name, code(response.status()));
+        web.service.traces.end_span(call, name, code(response.status()));
     }
     response
 }
@@ -135,7 +135,7 @@ pub(super) async fn guard(State(web): State<Arc<Web>>, request: Request, next: N
 const CONSOLE: &str = "http/console";
 
 /// Returns the request's metric label. The set of labels is fixed, whatever paths clients request.
-fn name(method: &Method, path: &str) -> &'static str {
+fn metric_label(method: &Method, path: &str) -> &'static str {
     match (path.starts_with("/v1/"), method.is_safe()) {
         (true, false) if path.starts_with("/v1/services/") => "http/ask",
         (true, false) if path.ends_with("/progress") => "http/commit",
@@ -179,12 +179,12 @@ mod tests {
             "Console.Example.org.",
             "[fd00::1]:443",
         ] {
-            assert!(hosts.admit(ours), "{ours}");
+            assert!(hosts.accepts(ours), "{ours}");
         }
         for other in
             ["", "example.org", "localhost.example.org", "10.0.0.1", "a b", "evillocalhost"]
         {
-            assert!(!hosts.admit(other), "{other}");
+            assert!(!hosts.accepts(other), "{other}");
         }
     }
 
@@ -198,11 +198,14 @@ mod tests {
             })
             .collect()
         };
-        let fine = |pairs: &[(&'static str, &'static str)]| {
+        let is_allowed = |pairs: &[(&'static str, &'static str)]| {
             check_site(&Method::POST, &headers(pairs)).is_ok()
         };
-        assert!(fine(&[]), "not a browser");
-        assert!(fine(&[("origin", "http://localhost:7424"), ("sec-fetch-site", "same-origin")]));
+        assert!(is_allowed(&[]), "not a browser");
+        assert!(is_allowed(&[
+            ("origin", "http://localhost:7424"),
+            ("sec-fetch-site", "same-origin")
+        ]));
         for foreign in [
             ("origin", "http://localhost:8080"),
             ("origin", "https://example.org"),
@@ -210,7 +213,7 @@ mod tests {
             ("sec-fetch-site", "cross-site"),
             ("sec-fetch-site", "same-site"),
         ] {
-            assert!(!fine(&[foreign]), "{foreign:?}");
+            assert!(!is_allowed(&[foreign]), "{foreign:?}");
             assert!(check_site(&Method::GET, &headers(&[foreign])).is_ok(), "{foreign:?}");
         }
     }

@@ -22,7 +22,7 @@ pub(super) struct HttpError {
     may_have_been_written: bool,
     /// Additional fields that depend on the reason.
     #[serde(flatten)]
-    facts: BTreeMap<String, String>,
+    extensions: BTreeMap<String, String>,
 }
 
 /// Maps a reason code, as in [`BrokerError::reason`], to an HTTP status.
@@ -64,13 +64,13 @@ impl HttpError {
             reason: reason.to_owned(),
             retriable: false,
             may_have_been_written: false,
-            facts: BTreeMap::new(),
+            extensions: BTreeMap::new(),
         }
     }
 
     /// Adds a field to the problem details.
-    pub(super) fn with_field(mut self, name: &str, fact: String) -> Self {
-        self.facts.insert(name.to_owned(), fact);
+    pub(super) fn with_field(mut self, name: &str, value: String) -> Self {
+        self.extensions.insert(name.to_owned(), value);
         self
     }
 
@@ -102,7 +102,7 @@ impl HttpError {
 impl From<BrokerError> for HttpError {
     fn from(error: BrokerError) -> Self {
         // HTTP clients need no leader addresses, because every node forwards requests.
-        let facts = error_details(&error, &|_| None);
+        let extensions = error_details(&error, &|_| None);
         let is_over_limit = matches!(&error, BrokerError::InvalidBatch(why) if why.is_over_limit());
         let status = match is_over_limit {
             true => StatusCode::PAYLOAD_TOO_LARGE,
@@ -111,7 +111,7 @@ impl From<BrokerError> for HttpError {
         Self {
             retriable: is_transient_error(&error),
             may_have_been_written: error.may_have_been_written(),
-            facts,
+            extensions,
             ..Self::new(status, error.reason(), error.to_string())
         }
     }
@@ -121,12 +121,13 @@ impl From<CallError> for HttpError {
     fn from(error: CallError) -> Self {
         match error {
             CallError::Local(error) => error.into(),
-            CallError::Remote { reason, message, metadata: mut facts } => {
-                let mut take_flag = |name| facts.remove(name).is_some_and(|value| value == "true");
+            CallError::Remote { reason, message, metadata: mut extensions } => {
+                let mut take_flag =
+                    |name| extensions.remove(name).is_some_and(|value| value == "true");
                 let (retriable, may_have_been_written) =
                     (take_flag("retriable"), take_flag("may_have_been_written"));
                 let error = Self::new(status(&reason), &reason, message);
-                Self { retriable, may_have_been_written, facts, ..error }
+                Self { retriable, may_have_been_written, extensions, ..error }
             }
         }
     }
@@ -139,8 +140,9 @@ impl IntoResponse for HttpError {
         let mut response = self.status().into_response();
         if self.status == 401 {
             // Makes browsers prompt for a user name and password.
-            let ask = HeaderValue::from_static("Basic realm=\"Highwater\", charset=\"UTF-8\"");
-            response.headers_mut().insert(header::WWW_AUTHENTICATE, ask);
+            let challenge =
+                HeaderValue::from_static("Basic realm=\"Highwater\", charset=\"UTF-8\"");
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
         }
         if self.retriable {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));

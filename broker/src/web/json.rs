@@ -17,10 +17,10 @@ pub(super) async fn render(
     covered_bytes: usize,
 ) -> Result<(Vec<u8>, Reservation), BrokerError> {
     let bytes = match render_within(value, Vec::new(), covered_bytes)? {
-        Rendered { text, bytes, .. } if text.len() == bytes => {
+        LimitedWriter { text, bytes, .. } if text.len() == bytes => {
             return Ok((text, Reservation::default()));
         }
-        Rendered { bytes, .. } => bytes,
+        LimitedWriter { bytes, .. } => bytes,
     };
     let memory = budget.reserve(topic, bytes).await?;
     Ok((render_within(value, Vec::with_capacity(bytes), bytes)?.text, memory))
@@ -30,21 +30,21 @@ fn render_within(
     value: &impl Serialize,
     text: Vec<u8>,
     bytes_max: usize,
-) -> Result<Rendered, BrokerError> {
-    let mut out = Rendered { text, bytes: 0, bytes_max };
+) -> Result<LimitedWriter, BrokerError> {
+    let mut out = LimitedWriter { text, bytes: 0, bytes_max };
     serde_json::to_writer(&mut out, value)
         .map_err(|error| BrokerError::Internal(format!("rendering JSON failed: {error}")))?;
     Ok(out)
 }
 
 /// A writer that stores up to `bytes_max` bytes, and counts all bytes written.
-struct Rendered {
+struct LimitedWriter {
     text: Vec<u8>,
     bytes: usize,
     bytes_max: usize,
 }
 
-impl io::Write for Rendered {
+impl io::Write for LimitedWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.write_all(bytes).map(|()| bytes.len())
     }

@@ -16,9 +16,9 @@ mod parameters;
 mod positions;
 mod route;
 mod serve;
-mod shapes;
 mod streams;
 mod topic_locks;
+mod views;
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 
 use crate::config::WEB_LISTENER;
-use crate::net::{ByteBudget, Certificates, ConnectionLimits, from_clients, serve_each};
+use crate::net::{ByteBudget, Certificates, ConnectionLimits, accept_clients, serve_each};
 use crate::service::Service;
 use guard::Hosts;
 use route::boxed;
@@ -49,7 +49,7 @@ struct Web {
     closing: watch::Receiver<bool>,
     rates: console::Rates,
     /// Held while a topic's dead letters are requeued.
-    returning: TopicLocks,
+    requeue_locks: TopicLocks,
     /// Whether other machines can reach the listener without a client certificate.
     is_exposed: bool,
 }
@@ -69,18 +69,18 @@ pub(crate) async fn serve(
         bodies: ByteBudget::new(BODIES_BYTES_MAX),
         closing: closing.clone(),
         rates: console::Rates::default(),
-        returning: TopicLocks::default(),
+        requeue_locks: TopicLocks::default(),
         is_exposed: service.config.is_web_exposed(),
         service,
     });
-    let sockets = from_clients(socket, limits, tls, serve::HTTP1);
+    let sockets = accept_clients(socket, limits, tls, serve::HTTP1);
     let router = router(Arc::clone(&web));
     let serve = |(connection, socket)| {
         serve_http1(socket, Some(connection), router.clone(), closing.clone())
     };
     tokio::select! {
         () = serve_each(sockets, closing.clone(), serve) => {}
-        () = web.rates.keep(&web.service.metrics) => {}
+        () = web.rates.run_sampler(&web.service.metrics) => {}
     }
 }
 

@@ -10,13 +10,13 @@ use super::http_error::HttpError;
 /// The parameters of a request, by name.
 #[derive(Debug, Default)]
 pub(super) struct Parameters {
-    given: BTreeMap<String, String>,
+    values: BTreeMap<String, String>,
 }
 
 impl Parameters {
     /// Parses a URL query or a form body. Rejects duplicates, and names that are not in `known`.
     pub(super) fn read(text: &[u8], known: &[&str]) -> Result<Self, HttpError> {
-        let mut given = BTreeMap::new();
+        let mut values = BTreeMap::new();
         for (name, value) in form_urlencoded::parse(text) {
             if !known.contains(&&*name) {
                 let what = match known {
@@ -25,16 +25,16 @@ impl Parameters {
                 };
                 return Err(HttpError::invalid(&name, format!("no such parameter; {what}")));
             }
-            if given.insert(name.to_string(), value.into_owned()).is_some() {
+            if values.insert(name.to_string(), value.into_owned()).is_some() {
                 return Err(HttpError::invalid(&name, "is given twice"));
             }
         }
-        Ok(Self { given })
+        Ok(Self { values })
     }
 
     /// Returns the value unchanged.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
-        self.given.get(name).map(String::as_str)
+        self.values.get(name).map(String::as_str)
     }
 
     /// Returns the trimmed value. An empty one counts as absent, because forms submit every field.
@@ -72,13 +72,13 @@ mod tests {
     fn unknown_parameter_is_rejected_by_name() {
         let known = ["key", "partition"];
         let read = |text: &str| Parameters::read(text.as_bytes(), &known);
-        let given = read("key=customer%207&partition=3").unwrap();
+        let values = read("key=customer%207&partition=3").unwrap();
         assert_eq!(
-            (given.text("key"), given.number("partition").unwrap()),
+            (values.text("key"), values.number("partition").unwrap()),
             (Some("customer 7"), Some(3))
         );
-        let refused = read("partitoin=3").unwrap_err();
-        assert_eq!(refused.detail, "partitoin: no such parameter; expected one of key, partition");
+        let error = read("partitoin=3").unwrap_err();
+        assert_eq!(error.detail, "partitoin: no such parameter; expected one of key, partition");
         assert!(read("key=a&key=b").is_err());
         assert!(read("partition=-1").unwrap().number::<u32>("partition").is_err());
     }

@@ -40,8 +40,12 @@ pub(super) fn at_time(time_ms: i64) -> Position {
 }
 
 /// Parses a start position in `topic`.
-pub(super) fn place(topic: &str, text: &str, now_ms: i64) -> Result<StartPosition, HttpError> {
-    let wrong = || {
+pub(super) fn parse_start(
+    topic: &str,
+    text: &str,
+    now_ms: i64,
+) -> Result<StartPosition, HttpError> {
+    let invalid = || {
         let why = format!(
             "'{text}' is not start, end, an offset, @TIME or a cursor from an earlier response"
         );
@@ -52,26 +56,26 @@ pub(super) fn place(topic: &str, text: &str, now_ms: i64) -> Result<StartPositio
         "end" => Ok(StartPosition::At(end())),
         _ if text.starts_with('@') => {
             let time_ms =
-                time(&text[1..], now_ms).map_err(|why| HttpError::invalid("from", why))?;
+                parse_time(&text[1..], now_ms).map_err(|why| HttpError::invalid("from", why))?;
             Ok(StartPosition::At(at_time(time_ms)))
         }
         _ => match text.parse::<i64>() {
             Ok(number) if number >= 0 => Ok(StartPosition::At(offset(number))),
-            _ => cursor(topic, text).map(StartPosition::Cursor).ok_or_else(wrong),
+            _ => parse_cursor(topic, text).map(StartPosition::Cursor).ok_or_else(invalid),
         },
     }
 }
 
 /// The accepted time formats, for error messages.
-const TIMES: &str =
+const TIME_FORMATS: &str =
     "use 2026-01-31, 2026-01-31T12:00:00Z, -15m (ago), or seconds or milliseconds since 1970";
 const YEAR_1971_MS: i64 = 31_536_000_000;
 const SECONDS: std::ops::Range<i64> = 946_684_800..4_102_444_800;
 
 /// Parses a time into Unix milliseconds. As in the CLI, a number's magnitude decides whether it
 /// means seconds or milliseconds.
-pub(super) fn time(text: &str, now_ms: i64) -> Result<i64, String> {
-    let unreadable = || format!("cannot read '{text}' as a time: {TIMES}");
+pub(super) fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
+    let unreadable = || format!("cannot read '{text}' as a time: {TIME_FORMATS}");
     if let Some(ago) = text.strip_prefix('-') {
         let ago = parse_duration(ago).map(|ago| ago.as_millis());
         let ago = ago.and_then(|ago| i64::try_from(ago).ok()).ok_or_else(unreadable)?;
@@ -97,11 +101,11 @@ pub(super) fn time(text: &str, now_ms: i64) -> Result<i64, String> {
 
 /// A cursor as URL-safe text: `ID.17.0` for all partitions, `ID.p2.17` for partition 2 alone. An
 /// offset whose leader epoch is known is written `17e3`.
-pub(super) fn show(cursor: &Cursor) -> String {
+pub(super) fn format_cursor(cursor: &Cursor) -> String {
     let mut text = cursor.topic_id.clone();
     for (partition, offset) in &cursor.next {
         // Writing to a string cannot fail.
-        let _ = match cursor.is_whole {
+        let _ = match cursor.covers_all_partitions {
             true => write!(text, ".{offset}"),
             false => write!(text, ".p{partition}.{offset}"),
         };
@@ -112,8 +116,8 @@ pub(super) fn show(cursor: &Cursor) -> String {
     text
 }
 
-/// Parses a cursor in the format of [`show`].
-pub(super) fn cursor(topic: &str, text: &str) -> Option<Cursor> {
+/// Parses a cursor in the format of [`format_cursor`].
+pub(super) fn parse_cursor(topic: &str, text: &str) -> Option<Cursor> {
     let (topic_id, rest) = text.split_once('.')?;
     let one = rest.strip_prefix('p');
     let mut cursor = Cursor::new(topic, topic_id, one.is_none());
@@ -153,11 +157,11 @@ mod tests {
             ("5b0c-9.17e1.0.99e1002", 99, Some(1_002)),
             ("5b0c-9.p2.5e3", 5, Some(3)),
         ] {
-            let parsed = cursor("orders", text).unwrap();
+            let parsed = parse_cursor("orders", text).unwrap();
             assert_eq!(parsed.position(2), LogPosition { offset, epoch }, "{text}");
-            assert_eq!(show(&parsed), text);
+            assert_eq!(format_cursor(&parsed), text);
         }
-        for wrong in [
+        for invalid in [
             "",
             ".",
             "id",
@@ -174,7 +178,7 @@ mod tests {
             "id.1e-1",
             "id.1e2e3",
         ] {
-            assert_eq!(cursor("orders", wrong), None, "{wrong}");
+            assert_eq!(parse_cursor("orders", invalid), None, "{invalid}");
         }
     }
 
@@ -189,10 +193,10 @@ mod tests {
             ("0", 0),
             ("-15m", 100_000_000 - 900_000),
         ] {
-            assert_eq!(time(text, 100_000_000), Ok(expected), "{text}");
+            assert_eq!(parse_time(text, 100_000_000), Ok(expected), "{text}");
         }
-        for wrong in ["", "yesterday", "5", "-15", "2026-13-01", "-", "9999999999999999999999"] {
-            assert!(time(wrong, 0).is_err(), "{wrong}");
+        for invalid in ["", "yesterday", "5", "-15", "2026-13-01", "-", "9999999999999999999999"] {
+            assert!(parse_time(invalid, 0).is_err(), "{invalid}");
         }
     }
 }

@@ -45,7 +45,7 @@ pub(crate) fn serve_http1(
     router: Router,
     closing: watch::Receiver<bool>,
 ) -> impl Future<Output = ()> {
-    let answer = move |mut request: hyper::Request<Incoming>| {
+    let handle_request = move |mut request: hyper::Request<Incoming>| {
         if let Some(connection) = &connection {
             request.extensions_mut().insert(connection.clone());
         }
@@ -54,19 +54,19 @@ pub(crate) fn serve_http1(
     let mut http = Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
     let socket = TokioIo::new(WriteTimeoutSocket::new(socket));
-    run_http(http.serve_connection(socket, service_fn(answer)), closing)
+    run_http(http.serve_connection(socket, service_fn(handle_request)), closing)
 }
 
 /// A socket whose writes fail once the peer has read nothing for too long.
 struct WriteTimeoutSocket {
     socket: Socket,
     /// The timer that runs while a write is blocked.
-    stuck: Option<Pin<Box<tokio::time::Sleep>>>,
+    write_timer: Option<Pin<Box<tokio::time::Sleep>>>,
 }
 
 impl WriteTimeoutSocket {
     fn new(socket: Socket) -> Self {
-        Self { socket, stuck: None }
+        Self { socket, write_timer: None }
     }
 
     fn write<T>(
@@ -75,11 +75,12 @@ impl WriteTimeoutSocket {
         write: impl FnOnce(Pin<&mut Socket>, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         if let Poll::Ready(written) = write(Pin::new(&mut self.socket), context) {
-            self.stuck = None;
+            self.write_timer = None;
             return Poll::Ready(written);
         }
-        let stuck = self.stuck.get_or_insert_with(|| Box::pin(tokio::time::sleep(WRITE_TIMEOUT)));
-        ready!(stuck.as_mut().poll(context));
+        let write_timer =
+            self.write_timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(WRITE_TIMEOUT)));
+        ready!(write_timer.as_mut().poll(context));
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 }

@@ -15,12 +15,12 @@ use super::Web;
 use super::caller::Caller;
 use super::http_error::HttpError;
 use super::json;
-use super::positions::show;
-use super::shapes::{RecordShape, ResetShape};
+use super::positions::format_cursor;
+use super::views::{RecordView, ResetView};
 use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
 use crate::error::BrokerError;
-use crate::net::turned_on;
-use crate::service::{CallError, Cursor, LogPosition, Piece, Service, Tail, memory_bytes};
+use crate::net::wait_until_set;
+use crate::service::{CallError, Cursor, LogPosition, PartitionSlice, Service, Tail, memory_bytes};
 
 /// The JSON size up to which a record needs no reservation.
 const UNRESERVED_JSON_BYTES_MAX: usize = 2 * UNRESERVED_BYTES_MAX;
@@ -30,27 +30,27 @@ const JSON_EXPANSION_MAX: usize = 6;
 
 impl Web {
     /// Streams a topic from `cursor` until the client disconnects or the broker stops.
-    pub(super) async fn follow(
+    pub(super) async fn stream_topic(
         &self,
         caller: &Caller,
         cursor: Cursor,
     ) -> Result<Response, HttpError> {
-        let first = Event::default().id(show(&cursor));
+        let first = Event::default().id(format_cursor(&cursor));
         let (service, principal) = (Arc::clone(&self.service), caller.principal.clone());
         let topic = cursor.topic.clone();
         let revoked =
             async move { Some(problem(service.read_revoked(&principal, &topic).await.into())) };
-        let follower = Box::new(Follower {
+        let event_stream = Box::new(EventStream {
             tail: self.service.tail(&caller.principal, cursor.clone()).await?,
             service: Arc::clone(&self.service),
             sent: cursor,
-            unsent: Unsent::default(),
+            unsent: PendingRecords::default(),
             json_memory: Reservation::default(),
         });
-        let events = stream::unfold(Some(follower), |follower| async {
-            let mut follower = follower?;
-            Some(match follower.next().await {
-                Ok(event) => (event, Some(follower)),
+        let events = stream::unfold(Some(event_stream), |event_stream| async {
+            let mut event_stream = event_stream?;
+            Some(match event_stream.next().await {
+                Ok(event) => (event, Some(event_stream)),
                 Err(error) => (problem(error), None),
             })
         });
@@ -87,8 +87,8 @@ impl Web {
         let ended = async move {
             tokio::select! {
                 last = revoked => last,
-                () = turned_on(&mut stopping) => None,
-                () = turned_on(&mut closing) => None,
+                () = wait_until_set(&mut stopping) => None,
+                () = wait_until_set(&mut closing) => None,
             }
         };
         let mut events = events.boxed().take_until(Box::pin(ended));
@@ -106,12 +106,12 @@ impl Web {
 }
 
 /// The state of one stream. It renders an event only when the connection has room for one.
-struct Follower {
+struct EventStream {
     service: Arc<Service>,
     tail: Tail,
     /// The position after the last event.
     sent: Cursor,
-    unsent: Unsent,
+    unsent: PendingRecords,
     /// The reservation for the last event. It is kept until the connection polls for the next
     /// event, by which time the last one is mostly written.
     json_memory: Reservation,
@@ -119,54 +119,57 @@ struct Follower {
 
 /// The fetched records that have not been sent yet.
 #[derive(Default)]
-struct Unsent {
+struct PendingRecords {
     partition: u32,
     epoch: Option<u64>,
     records: std::vec::IntoIter<v1::FetchedRecord>,
     _memory: Reservation,
 }
 
-impl Follower {
+impl EventStream {
     async fn next(&mut self) -> Result<Event, CallError> {
         self.json_memory = Reservation::default();
         loop {
             if let Some(record) = self.unsent.records.next() {
                 return self.event(&record).await;
             }
-            self.unsent = Unsent::default();
-            let Piece { partition, from, records, next, is_lost, memory, .. } =
+            self.unsent = PendingRecords::default();
+            let PartitionSlice { partition, from, records, next, is_gap: is_lost, memory, .. } =
                 self.tail.next().await?;
             self.sent.clone_from(self.tail.cursor());
             if is_lost {
-                let lost = ResetShape { partition, from, to: next.offset };
-                return Ok(written(Event::default().event("reset").id(show(&self.sent)), &lost));
+                let lost = ResetView { partition, from, to: next.offset };
+                return Ok(with_json_data(
+                    Event::default().event("reset").id(format_cursor(&self.sent)),
+                    &lost,
+                ));
             }
             let records = records.into_iter();
-            self.unsent = Unsent { partition, epoch: next.epoch, records, _memory: memory };
+            self.unsent = PendingRecords { partition, epoch: next.epoch, records, _memory: memory };
         }
     }
 
     async fn event(&mut self, record: &v1::FetchedRecord) -> Result<Event, CallError> {
-        let Unsent { partition, epoch, .. } = self.unsent;
+        let PendingRecords { partition, epoch, .. } = self.unsent;
         self.sent.set(partition, LogPosition { offset: record.offset + 1, epoch });
         let topic = &self.sent.topic;
-        let shape = RecordShape::new(topic, partition, record);
+        let view = RecordView::new(topic, partition, record);
         if memory_bytes(record) * JSON_EXPANSION_MAX <= UNRESERVED_JSON_BYTES_MAX {
-            return Ok(written(Event::default(), &shape).id(show(&self.sent)));
+            return Ok(with_json_data(Event::default(), &view).id(format_cursor(&self.sent)));
         }
         let budget = &self.service.read_limits.json;
         let (text, memory) = loop {
-            match json::render(budget, topic, &shape, UNRESERVED_JSON_BYTES_MAX).await {
+            match json::render(budget, topic, &view, UNRESERVED_JSON_BYTES_MAX).await {
                 Err(BrokerError::Overloaded { .. }) => {}
                 rendered => break rendered?,
             }
         };
         self.json_memory = memory;
-        Ok(Event::default().data(String::from_utf8_lossy(&text)).id(show(&self.sent)))
+        Ok(Event::default().data(String::from_utf8_lossy(&text)).id(format_cursor(&self.sent)))
     }
 }
 
-pub(super) fn written(event: Event, data: &impl serde::Serialize) -> Event {
+pub(super) fn with_json_data(event: Event, data: &impl serde::Serialize) -> Event {
     // The data consists of strings and numbers, so serialization cannot fail.
     event.data(serde_json::to_string(data).unwrap_or_default())
 }
@@ -174,5 +177,5 @@ pub(super) fn written(event: Event, data: &impl serde::Serialize) -> Event {
 /// Returns the final event, which reports why the stream ends. A browser that reconnects gets the
 /// same error as an HTTP status, and then stops retrying.
 fn problem(error: CallError) -> Event {
-    written(Event::default().event("problem"), &HttpError::from(error))
+    with_json_data(Event::default().event("problem"), &HttpError::from(error))
 }

@@ -10,10 +10,10 @@ pub(super) struct TopicLocks(parking_lot::Mutex<HashMap<String, Weak<Mutex<()>>>
 
 impl TopicLocks {
     pub(super) async fn lock(&self, topic: &str) -> OwnedMutexGuard<()> {
-        self.of(topic).lock_owned().await
+        self.mutex_for(topic).lock_owned().await
     }
 
-    fn of(&self, topic: &str) -> Arc<Mutex<()>> {
+    fn mutex_for(&self, topic: &str) -> Arc<Mutex<()>> {
         let mut locks = self.0.lock();
         locks.retain(|_, lock| lock.strong_count() > 0);
         locks.get(topic).and_then(Weak::upgrade).unwrap_or_else(|| {

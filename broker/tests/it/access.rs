@@ -45,9 +45,10 @@ impl SecuredBroker {
         secured
     }
 
-    pub(crate) async fn user(&self, name: &str, rights: &[&str]) {
-        let rights: Vec<Right> = rights.iter().map(|it| it.parse().unwrap()).collect();
-        self.local.admin().add_user(name, Some(PASSWORD), &rights).await.unwrap();
+    pub(crate) async fn user(&self, name: &str, permissions: &[&str]) {
+        let permissions: Vec<Right> =
+            permissions.iter().map(|permission| permission.parse().unwrap()).collect();
+        self.local.admin().add_user(name, Some(PASSWORD), &permissions).await.unwrap();
     }
 
     /// Creates an API key for `user`. Returns a client that uses it, and the key's id.
@@ -97,7 +98,7 @@ async fn users_are_limited_to_their_permissions() {
     let command = "broker-cli user may shop admin topic orders.us";
     assert_denied(shop.admin().create_topic(NewTopic::new("orders.us")).await, command);
     let seen = shop.admin().list_topics(false).await.unwrap();
-    assert_eq!(seen.iter().map(|it| &*it.name).collect::<Vec<_>>(), ["orders.eu"]);
+    assert_eq!(seen.iter().map(|topic| &*topic.name).collect::<Vec<_>>(), ["orders.eu"]);
     // The error for a hidden topic is the same whether or not the topic exists.
     let send_request = async |topic: &str| {
         let error = shop.admin().get_topic(topic).await.unwrap_err();
@@ -127,10 +128,10 @@ async fn subscription_ends_when_its_key_or_permission_is_revoked() {
     let (billing, id) = secured.with_key("billing").await;
     let (shop, _) = secured.with_key("shop").await;
     let mut with_key = billing.consumer("orders").subscribe().await.unwrap();
-    let mut with_right = shop.consumer("orders").subscribe().await.unwrap();
+    let mut with_permission = shop.consumer("orders").subscribe().await.unwrap();
     let producer = shop.producer("orders").build();
     producer.send("one").await.unwrap().await.unwrap();
-    for events in [&mut with_key, &mut with_right] {
+    for events in [&mut with_key, &mut with_permission] {
         soon("an event", events.next()).await.unwrap().unwrap();
     }
 
@@ -140,12 +141,13 @@ async fn subscription_ends_when_its_key_or_permission_is_revoked() {
         .unwrap()
         .unwrap_err();
     assert_eq!(ended.reason(), reason::NOT_AUTHENTICATED, "{ended}");
-    let right = "consume topic orders".parse().unwrap();
-    secured.local.admin().withdraw("shop", &right).await.unwrap();
-    let ended = soon("the stream closing after the permission's revocation", with_right.next())
-        .await
-        .unwrap()
-        .unwrap_err();
+    let permission = "consume topic orders".parse().unwrap();
+    secured.local.admin().withdraw("shop", &permission).await.unwrap();
+    let ended =
+        soon("the stream closing after the permission's revocation", with_permission.next())
+            .await
+            .unwrap()
+            .unwrap_err();
     assert_eq!(ended.reason(), reason::NOT_ALLOWED, "{ended}");
     // The user's other permission still works.
     producer.send("two").await.unwrap().await.unwrap();
@@ -160,9 +162,9 @@ async fn kafka_clients_log_in_and_have_the_same_permissions() {
     }
     const SASL_AUTHENTICATION_FAILED: i16 = 58;
     const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
-    let mut conn = KafkaConnection::to(&secured.broker).await;
+    let mut conn = KafkaConnection::connect_to(&secured.broker).await;
     assert_eq!(conn.log_in("shop", "another password").await, SASL_AUTHENTICATION_FAILED);
-    let mut conn = KafkaConnection::to(&secured.broker).await;
+    let mut conn = KafkaConnection::connect_to(&secured.broker).await;
     assert_eq!(conn.log_in("shop", PASSWORD).await, 0);
     assert_eq!(conn.produce("orders", -1, batch(&["one"])).await, (0, 0));
     assert_eq!(conn.produce("salaries", -1, batch(&["one"])).await.0, TOPIC_AUTHORIZATION_FAILED);
@@ -251,9 +253,9 @@ async fn audit_log_records_changes_and_denials_and_is_read_only() {
     let (ada, _) = secured.with_key("ada").await;
     let (shop, _) = secured.with_key("shop").await;
     ada.admin().create_topic(NewTopic::new("orders")).await.unwrap();
-    let keep = |ms: &str| [("retention.ms".to_owned(), ms.to_owned())];
-    ada.admin().update_topic("orders", keep("60000"), []).await.unwrap();
-    ada.admin().update_topic("orders", keep("90000"), []).await.unwrap();
+    let retention = |ms: &str| [("retention.ms".to_owned(), ms.to_owned())];
+    ada.admin().update_topic("orders", retention("60000"), []).await.unwrap();
+    ada.admin().update_topic("orders", retention("90000"), []).await.unwrap();
     for _ in 0..3 {
         assert_denied(shop.admin().delete_topic("orders").await, "admin topic orders");
     }
@@ -277,7 +279,7 @@ async fn audit_log_records_changes_and_denials_and_is_read_only() {
             };
             records.iter().filter(is_match).count()
         };
-    while !wanted.iter().all(|it| count_matches(&records, *it) > 0) {
+    while !wanted.iter().all(|expected| count_matches(&records, *expected) > 0) {
         let event = soon(&format!("more than {records:#?}"), events.next()).await.unwrap().unwrap();
         records.push(serde_json::from_str(event.value_str().unwrap()).unwrap());
     }
@@ -311,7 +313,8 @@ async fn quota_throttles_only_the_user_that_exceeds_it() {
     secured.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
     let throttled = async || {
         let (_, metrics) = http_get(secured.broker.broker.http_addr(), "/metrics").await;
-        let line = metrics.lines().find(|it| it.starts_with("highwater_throttled_seconds_total"));
+        let line =
+            metrics.lines().find(|line| line.starts_with("highwater_throttled_seconds_total"));
         line.unwrap().rsplit(' ').next().unwrap().parse::<f64>().unwrap()
     };
     let publish = async |client: &Client| {
@@ -343,7 +346,7 @@ async fn quota_throttles_only_the_user_that_exceeds_it() {
     all_others.consume_bytes_per_s = Some(100_000);
     secured.local.admin().set_quota(&all_others).await.unwrap();
     secured.local.admin().set_auth(Auth::Open).await.unwrap();
-    let mut conn = KafkaConnection::to(&secured.broker).await;
+    let mut conn = KafkaConnection::connect_to(&secured.broker).await;
     let response = conn.fetch("orders", 0, 0).await;
     assert!(response.throttle_time_ms > 0, "{}", response.throttle_time_ms);
 }

@@ -22,7 +22,7 @@ async fn only_another_node_may_forward_a_call() {
         if let Some(sender) = sender {
             request.metadata_mut().insert("highwater-node-id", sender.into());
         }
-        let mut service = AccessServiceClient::new(Clients::of(address).channel());
+        let mut service = AccessServiceClient::new(Clients::connect(address).channel());
         service.list_users(request).await.unwrap_err().code()
     };
     assert_eq!(list_users(broker.client_addr(), Some(own + 1)).await, Code::Unauthenticated);

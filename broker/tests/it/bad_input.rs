@@ -15,7 +15,7 @@ async fn illegal_topic_names_are_rejected() {
         let status = clients.topics().create(request).await.unwrap_err();
         assert_eq!(status.code(), tonic::Code::InvalidArgument, "{name:?}: {status}");
         assert_eq!(reason(&status), "INVALID_ARGUMENT");
-        assert!(fact(&status, "field").unwrap().contains("name"), "{status}");
+        assert!(error_metadata(&status, "field").unwrap().contains("name"), "{status}");
     }
     clients.create_topic(&"x".repeat(249), 1).await;
 }
@@ -68,14 +68,14 @@ async fn internal_topics_are_read_only() {
         records: vec![record("x")],
         ..Default::default()
     };
-    let refusals = [
+    let errors = [
         clients.topics().create(create).await.unwrap_err(),
         clients.topics().update(update).await.unwrap_err(),
         clients.topics().delete(delete).await.unwrap_err(),
         clients.topics().trim(trim).await.unwrap_err(),
         clients.producer().produce(produce).await.unwrap_err(),
     ];
-    for status in refusals {
+    for status in errors {
         assert_eq!(reason(&status), "INVALID_ARGUMENT", "{status}");
         assert!(status.message().contains("is internal and read-only"), "{status}");
     }
@@ -137,7 +137,7 @@ async fn invalid_produce_request_is_rejected() {
     ] {
         let status = clients.producer().produce(request).await.unwrap_err();
         assert_eq!(reason(&status), "INVALID_ARGUMENT", "{field}");
-        assert_eq!(fact(&status, "field").as_deref(), Some(field));
+        assert_eq!(error_metadata(&status, "field").as_deref(), Some(field));
     }
     assert!(clients.fetch("orders", 0, start()).await.unwrap().records.is_empty());
 }
@@ -147,21 +147,21 @@ async fn oversized_records_batches_and_requests_fail_without_closing_the_connect
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
-    let of = |records: Vec<v1::Record>| v1::ProduceRequest {
+    let request_with = |records: Vec<v1::Record>| v1::ProduceRequest {
         topic: "orders".into(),
         records,
         ..Default::default()
     };
     let large = "x".repeat((1 << 20) + 1);
-    let status = clients.producer().produce(of(vec![record(&large)])).await.unwrap_err();
+    let status = clients.producer().produce(request_with(vec![record(&large)])).await.unwrap_err();
     assert_eq!(reason(&status), "INVALID_BATCH");
     assert!(status.message().contains("1048576"), "{status}");
     let fitting = "x".repeat(1 << 20);
     let many = vec![record(&fitting); 5];
-    let status = clients.producer().produce(of(many)).await.unwrap_err();
+    let status = clients.producer().produce(request_with(many)).await.unwrap_err();
     assert_eq!(status.code(), tonic::Code::InvalidArgument, "{status}");
     let request = vec![record(&fitting); 9];
-    let status = clients.producer().produce(of(request)).await.unwrap_err();
+    let status = clients.producer().produce(request_with(request)).await.unwrap_err();
     assert_eq!(status.code(), tonic::Code::OutOfRange, "{status}");
     clients.publish("orders", 0, &["fine"]).await;
 }

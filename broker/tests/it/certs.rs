@@ -8,19 +8,19 @@ use rcgen::{
 };
 
 /// A CA. Its root certificate is stored in `file`.
-pub(crate) struct Authority {
+pub(crate) struct TestCa {
     issuer: CertifiedIssuer<'static, KeyPair>,
     pub(crate) file: PathBuf,
 }
 
 /// The paths of a certificate and its private key.
 #[derive(Clone)]
-pub(crate) struct Issued {
+pub(crate) struct CertificateFiles {
     pub(crate) certificate: PathBuf,
     pub(crate) key: PathBuf,
 }
 
-impl Authority {
+impl TestCa {
     pub(crate) fn new(dir: &Path, name: &str) -> Self {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -33,13 +33,13 @@ impl Authority {
     }
 
     /// Issues a certificate for `sans`, replacing the files of any earlier one with this name.
-    pub(crate) fn issue(&self, dir: &Path, name: &str, sans: &[SanType]) -> Issued {
+    pub(crate) fn issue(&self, dir: &Path, name: &str, sans: &[SanType]) -> CertificateFiles {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
         params.subject_alt_names = sans.to_vec();
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
-        let issued = Issued {
+        let issued = CertificateFiles {
             certificate: dir.join(format!("{name}-cert.pem")),
             key: dir.join(format!("{name}-key.pem")),
         };

@@ -3,39 +3,39 @@
 mod addresses;
 mod bad_disk;
 mod behind_retention;
+mod bootstrap;
 mod compaction;
 mod console;
 mod dedup;
 mod directories;
 mod durability;
-mod ends;
 mod faults;
 mod fencing;
+mod follower_fetch;
 mod formats;
-mod founding;
 mod full_disk;
 mod group_faults;
 mod groups;
 mod health;
-mod hostile_bytes;
 mod logging;
+mod malformed_http2;
 mod membership;
-mod moves;
-mod nearest;
 mod nodes;
-mod on_processes;
-mod operated;
-mod operators;
+mod operator_commands;
+mod ops_integration;
+mod permissions;
+mod process_faults;
 pub(crate) mod processes;
 mod quiesce;
+mod reassignment;
 mod repair;
-mod replaced;
-mod restored;
+mod restore;
 mod revocation;
-mod secured;
+mod rolling_replacement;
 mod services;
+mod stale_end_offset;
 mod tls;
-mod topic_life;
+mod topic_lifecycle;
 mod truncation;
 mod upgrade;
 
@@ -80,7 +80,7 @@ impl ThreeNodes {
     }
 
     fn clients(&self, index: usize) -> Clients {
-        Clients::of(self.brokers[index].client_addr())
+        Clients::connect(self.brokers[index].client_addr())
     }
 
     /// Returns a node's index in `brokers`.

@@ -11,17 +11,17 @@ use v1::subscribe_response::Message as Response;
 
 use crate::harness::*;
 
-const PLENTY: v1::Credit = v1::Credit { bytes: 1 << 30, records: 1 << 30 };
+const LARGE_CREDIT: v1::Credit = v1::Credit { bytes: 1 << 30, records: 1 << 30 };
 
 fn init(partitions: &[u32], at: At, credit: v1::Credit) -> v1::SubscribeInit {
     v1::SubscribeInit {
-        partitions: partitions.iter().map(|&partition| wanted(partition, at)).collect(),
+        partitions: partitions.iter().map(|&partition| partition_at(partition, at)).collect(),
         credit: Some(credit),
         ..Default::default()
     }
 }
 
-fn wanted(partition: u32, at: At) -> v1::SubscribePartition {
+fn partition_at(partition: u32, at: At) -> v1::SubscribePartition {
     v1::SubscribePartition {
         topic: "orders".into(),
         partition,
@@ -66,7 +66,7 @@ async fn fetch_starts_at_the_requested_position() {
         let status = clients.fetch("orders", 0, At::Offset(outside)).await.unwrap_err();
         assert_eq!(status.code(), tonic::Code::OutOfRange, "{outside}: {status}");
         assert_eq!(reason(&status), "OFFSET_OUT_OF_RANGE");
-        assert_eq!(fact(&status, "high_watermark").as_deref(), Some("5"));
+        assert_eq!(error_metadata(&status, "high_watermark").as_deref(), Some("5"));
     }
 }
 
@@ -131,14 +131,14 @@ async fn subscription_delivers_stored_and_then_new_records() {
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
     clients.publish("orders", 0, &["a", "b"]).await;
-    let mut subscription = clients.subscribe(init(&[0], start(), PLENTY)).await;
+    let mut subscription = clients.subscribe(init(&[0], start(), LARGE_CREDIT)).await;
     let assigned = subscription.assigned().await;
     assert_eq!((assigned.offset, assigned.high_watermark), (0, 2));
     assert!(!assigned.topic_id.is_empty());
     let first = subscription.batch().await;
     assert_eq!(values(&first.records), ["a", "b"]);
     assert_eq!((first.next_offset, first.record_count), (2, 2));
-    assert!(subscription.is_silent().await);
+    assert!(subscription.is_idle().await);
     clients.publish("orders", 0, &["c"]).await;
     let second = subscription.batch().await;
     assert_eq!((values(&second.records), second.next_offset), (vec!["c".to_owned()], 3));
@@ -153,12 +153,12 @@ async fn nothing_is_sent_without_credit_for_both_bytes_and_records() {
     let nothing = v1::Credit::default();
     let mut subscription = clients.subscribe(init(&[0], start(), nothing)).await;
     subscription.assigned().await;
-    assert!(subscription.is_silent().await);
+    assert!(subscription.is_idle().await);
     subscription.credit(1_000, 0).await;
-    assert!(subscription.is_silent().await);
+    assert!(subscription.is_idle().await);
     subscription.credit(0, 2).await;
     assert_eq!(values(&subscription.batch().await.records), ["a", "b"]);
-    assert!(subscription.is_silent().await);
+    assert!(subscription.is_idle().await);
     subscription.credit(0, 1).await;
     assert_eq!(values(&subscription.batch().await.records), ["c"]);
     subscription.credit(0, 100).await;
@@ -184,7 +184,7 @@ async fn raw_batch_may_exceed_the_credit_and_start_before_the_position() {
     assert_eq!(view.header().base_offset, 0, "stamped by the broker");
     let offsets: Vec<i64> = view.records().unwrap().map(|record| record.unwrap().offset).collect();
     assert_eq!(offsets, [0, 1, 2]);
-    assert!(subscription.is_silent().await, "overdrawn");
+    assert!(subscription.is_idle().await, "overdrawn");
     subscription.credit(1 << 20, 1 << 20).await;
     let second = subscription.batch().await;
     assert_eq!(BatchView::parse(second.batches[0].clone()).unwrap().header().base_offset, 3);
@@ -226,19 +226,19 @@ async fn seek_moves_the_cursor_and_is_confirmed() {
     clients.create_topic("orders", 2).await;
     clients.publish("orders", 0, &["a", "b", "c"]).await;
     clients.publish("orders", 1, &["other"]).await;
-    let mut subscription = clients.subscribe(init(&[0], At::Offset(3), PLENTY)).await;
+    let mut subscription = clients.subscribe(init(&[0], At::Offset(3), LARGE_CREDIT)).await;
     assert_eq!(subscription.assigned().await.offset, 3);
-    subscription.send(Request::Seek(wanted(0, At::Offset(1)))).await;
+    subscription.send(Request::Seek(partition_at(0, At::Offset(1)))).await;
     assert_eq!(subscription.assigned().await.offset, 1);
     assert_eq!(values(&subscription.batch().await.records), ["b", "c"]);
     // Seeking in another partition adds it to the subscription.
-    subscription.send(Request::Seek(wanted(1, start()))).await;
+    subscription.send(Request::Seek(partition_at(1, start()))).await;
     assert_eq!(subscription.assigned().await.partition, 1);
     assert_eq!(values(&subscription.batch().await.records), ["other"]);
     // The seek replaced the old cursor, so a new record arrives only once.
     clients.publish("orders", 0, &["d"]).await;
     assert_eq!(values(&subscription.batch().await.records), ["d"]);
-    assert!(subscription.is_silent().await);
+    assert!(subscription.is_idle().await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -246,7 +246,7 @@ async fn drain_ends_every_partition_and_then_the_stream() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 2).await;
-    let mut subscription = clients.subscribe(init(&[0, 1], start(), PLENTY)).await;
+    let mut subscription = clients.subscribe(init(&[0, 1], start(), LARGE_CREDIT)).await;
     subscription.assigned().await;
     subscription.assigned().await;
     subscription.send(Request::Drain(v1::Drain {})).await;
@@ -262,9 +262,10 @@ async fn error_in_one_partition_does_not_stop_the_others() {
     let clients = broker.clients();
     clients.create_topic("orders", 2).await;
     clients.publish("orders", 0, &["a"]).await;
-    let mut init = init(&[0, 1, 7], start(), PLENTY);
+    let mut init = init(&[0, 1, 7], start(), LARGE_CREDIT);
     init.partitions[1].position = position(At::Offset(99));
-    init.partitions.push(v1::SubscribePartition { topic: "nowhere".into(), ..wanted(0, start()) });
+    init.partitions
+        .push(v1::SubscribePartition { topic: "nowhere".into(), ..partition_at(0, start()) });
     let mut subscription = clients.subscribe(init).await;
     let mut revoked = BTreeMap::new();
     let mut read = Vec::new();
@@ -290,7 +291,7 @@ async fn half_closed_subscription_keeps_delivering() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
-    let message = Some(Request::Init(init(&[0], start(), PLENTY)));
+    let message = Some(Request::Init(init(&[0], start(), LARGE_CREDIT)));
     let only_init = tokio_stream::iter([v1::SubscribeRequest { message }]);
     let mut inbound = clients.consumer().subscribe(only_init).await.unwrap().into_inner();
     let assigned = soon("assigned", inbound.message()).await.unwrap().unwrap();
@@ -305,7 +306,7 @@ async fn deleted_topic_ends_its_partitions() {
     let broker = TestBroker::start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
-    let mut subscription = clients.subscribe(init(&[0], start(), PLENTY)).await;
+    let mut subscription = clients.subscribe(init(&[0], start(), LARGE_CREDIT)).await;
     subscription.assigned().await;
     let delete = v1::TopicServiceDeleteRequest { name: "orders".into() };
     clients.topics().delete(delete).await.unwrap();

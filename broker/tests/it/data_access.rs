@@ -15,7 +15,7 @@ const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 const CLUSTER_AUTHORIZATION_FAILED: i16 = 31;
 
 pub(crate) async fn kafka_as(secured: &SecuredBroker, user: &str) -> KafkaConnection {
-    let mut conn = KafkaConnection::to(&secured.broker).await;
+    let mut conn = KafkaConnection::connect_to(&secured.broker).await;
     assert_eq!(conn.log_in(user, PASSWORD).await, 0);
     conn
 }
@@ -87,7 +87,7 @@ async fn auto_creation_needs_create_over_kafka_and_publish_elsewhere() {
     // The new topic may not have a leader yet, so only its existence is checked.
     kafka_as(&secured, "ada").await.produce("new.c", -1, batch(&["one"])).await;
     let topics = secured.local.admin().list_topics(false).await.unwrap();
-    assert_eq!(topics.iter().map(|it| &*it.name).collect::<Vec<_>>(), ["new.b", "new.c"]);
+    assert_eq!(topics.iter().map(|topic| &*topic.name).collect::<Vec<_>>(), ["new.b", "new.c"]);
 }
 
 #[tokio::test]
@@ -107,8 +107,8 @@ async fn long_polls_fail_when_the_permission_is_revoked() {
         async {
             // The result is the same whether or not the polls have begun to wait by then.
             http(&secured, &key, "GET", "/v1/topics/orders/events?wait=200ms", "").await;
-            let right = "consume topic orders".parse().unwrap();
-            secured.local.admin().withdraw("billing", &right).await.unwrap();
+            let permission = "consume topic orders".parse().unwrap();
+            secured.local.admin().withdraw("billing", &permission).await.unwrap();
             secured.local.producer("orders").build().send("secret").await.unwrap().await.unwrap();
         }
     );
@@ -134,8 +134,8 @@ async fn http_stream_fails_only_when_its_own_permission_is_revoked() {
         stream
     };
     let (mut orders, mut bills) = (follow("orders").await, follow("bills").await);
-    let right = "consume topic bills".parse().unwrap();
-    guarded.local.admin().withdraw("billing", &right).await.unwrap();
+    let permission = "consume topic bills".parse().unwrap();
+    guarded.local.admin().withdraw("billing", &permission).await.unwrap();
 
     let last = bills.next().await;
     assert!(last.event == "problem" && last.data.contains("NOT_ALLOWED"), "{last:?}");

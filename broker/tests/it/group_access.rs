@@ -53,7 +53,7 @@ async fn seed(secured: &SecuredBroker, group: &str) {
 /// Returns a group's committed offsets in both topics.
 async fn committed(secured: &SecuredBroker, group: &str) -> [Option<i64>; 2] {
     let all: Vec<GroupOffset> = secured.local.admin().group_offsets(group).await.unwrap();
-    BOTH.map(|topic| all.iter().find(|it| it.topic == topic).map(|it| it.offset))
+    BOTH.map(|topic| all.iter().find(|entry| entry.topic == topic).map(|entry| entry.offset))
 }
 
 /// A user's permission on all groups and its permission on `salaries`. Every user may consume
@@ -90,7 +90,8 @@ async fn users_with_all_combinations(secured: &SecuredBroker) -> Vec<(Permission
                 format!("{salaries} topic salaries"),
             ];
             let rules = rules.iter().map(String::as_str);
-            let rules: Vec<&str> = rules.filter(|it| !it.starts_with(Permissions::NONE)).collect();
+            let rules: Vec<&str> =
+                rules.filter(|rule| !rule.starts_with(Permissions::NONE)).collect();
             let user = User::add(secured, &format!("{group}-{salaries}"), &rules).await;
             users.push((Permissions { group, salaries }, user));
         }
@@ -229,7 +230,7 @@ impl Change {
                 let partition = member.assigned(1, 0).await.remove(0);
                 let outcome = member.commit(&partition, END).await;
                 member.send(Message::Leave(v1::LeaveGroup {})).await;
-                assert!(member.ended().await.is_none());
+                assert!(member.wait_closed().await.is_none());
                 outcome.error.is_none()
             }
             Self::CommitOverHttp => {
@@ -308,8 +309,8 @@ async fn member_that_replaces_another_does_not_inherit_hidden_topics() {
 
     let mut second = user.join(join("billing", "member", &[ORDERS])).await.unwrap();
     let inherited = second.assignment().await;
-    assert!(inherited.iter().all(|it| it.topic == ORDERS), "{inherited:?}");
-    let salaries = owned.iter().find(|it| it.topic == SALARIES).unwrap();
+    assert!(inherited.iter().all(|partition| partition.topic == ORDERS), "{inherited:?}");
+    let salaries = owned.iter().find(|partition| partition.topic == SALARIES).unwrap();
     assert_eq!(second.commit(salaries, END).await.error.unwrap().reason, "NOT_ALLOWED");
     // The broker has released the `salaries` partition, which the new member may not see.
     assert_eq!(payroll.assigned(1, 0).await[0].committed_offset, Some(COMMITTED));
@@ -352,9 +353,10 @@ async fn kafka_offset_requests_are_authorized_per_topic() {
 async fn each_kafka_request_needs_the_group_operation_that_kafka_checks() {
     let (secured, _) = start().await;
     // Bits 3, 6 and 8 stand for READ, DELETE and DESCRIBE.
-    for (right, operations) in [("see", 0x100), ("consume", 0x108), ("admin", 0x140)] {
+    for (permission, operations) in [("see", 0x100), ("consume", 0x108), ("admin", 0x140)] {
         seed(&secured, "billing").await;
-        let mut user = User::add(&secured, right, &[&format!("{right} group billing")]).await;
+        let mut user =
+            User::add(&secured, permission, &[&format!("{permission} group billing")]).await;
         assert_eq!(user.kafka_describe("billing", true).await.authorized_operations, operations);
         assert_eq!(user.kafka_describe("billing", false).await.authorized_operations, i32::MIN);
         let other = user.kafka_describe("other", true).await;
@@ -364,9 +366,9 @@ async fn each_kafka_request_needs_the_group_operation_that_kafka_checks() {
         assert_eq!(user.find_coordinator("other").await, GROUP_AUTHORIZATION_FAILED);
         for (request, code) in user.requests_of_an_unknown_member("billing").await {
             let is_denied = code == GROUP_AUTHORIZATION_FAILED;
-            assert_eq!(is_denied, right != "consume", "{request} with {right}: {code}");
+            assert_eq!(is_denied, permission != "consume", "{request} with {permission}: {code}");
         }
-        let expected = if right == "admin" { 0 } else { GROUP_AUTHORIZATION_FAILED };
+        let expected = if permission == "admin" { 0 } else { GROUP_AUTHORIZATION_FAILED };
         assert_eq!(user.kafka_delete_groups(&["billing", "billing"]).await, [expected]);
     }
 }
@@ -434,7 +436,10 @@ async fn consumer_heartbeat_subscribes_to_and_returns_only_visible_topics() {
     let resumed = user.consumer_heartbeat("billing", "member", joined.member_epoch, None).await;
     let orders = secured.local.admin().get_topic(ORDERS).await.unwrap();
     let assigned = resumed.assignment.unwrap().topic_partitions;
-    assert_eq!(assigned.iter().map(|it| it.topic_id.to_string()).collect::<Vec<_>>(), [orders.id]);
+    assert_eq!(
+        assigned.iter().map(|topic| topic.topic_id.to_string()).collect::<Vec<_>>(),
+        [orders.id]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -463,7 +468,7 @@ async fn requeuing_dead_letters_needs_all_permissions_and_hidden_topics_hide_the
         "publish topic salaries",
     ];
     for (number, missing) in needed.into_iter().enumerate() {
-        let rules: Vec<&str> = needed.into_iter().filter(|it| *it != missing).collect();
+        let rules: Vec<&str> = needed.into_iter().filter(|rule| *rule != missing).collect();
         let user = User::add(&secured, &format!("user-{number}"), &rules).await;
         assert_eq!(user.http("POST", &path, "").await.0, 403, "without {missing}");
         if [needed[0], needed[3]].contains(&missing) {

@@ -59,9 +59,9 @@ async fn rebalance_revokes_only_the_partitions_that_move() {
     let described = describe(&clients, "billing").await;
     assert_eq!(described.state(), v1::GroupState::Stable);
     assert_eq!(described.members.len(), 2);
-    assert!(described.members.iter().all(|it| it.is_connected && it.partitions == 3));
+    assert!(described.members.iter().all(|member| member.is_connected && member.partitions == 3));
     b.send(v1::join_request::Message::Leave(v1::LeaveGroup {})).await;
-    assert!(b.ended().await.is_none(), "leaving ends the stream without an error");
+    assert!(b.wait_closed().await.is_none(), "leaving ends the stream without an error");
     a.assigned(6, 0).await;
 }
 
@@ -82,7 +82,7 @@ async fn only_the_owner_commits_and_offsets_only_advance() {
 
     // After rejoining, the member owns the partition at a later epoch, and the old epoch is fenced.
     a.send(v1::join_request::Message::Leave(v1::LeaveGroup {})).await;
-    assert!(a.ended().await.is_none());
+    assert!(a.wait_closed().await.is_none());
     let mut a = clients.join("billing", "a", "orders").await;
     let second = a.assigned(1, 0).await.remove(0);
     assert!(second.epoch > first.epoch);
@@ -137,15 +137,15 @@ async fn member_is_fenced_by_a_new_stream_with_its_member_id_or_static_id() {
     let before = first.assigned(2, 0).await;
     let mut second = clients.join_with(init("a")).await;
     assert_eq!(second.assignment().await, before);
-    assert_eq!(reason(&first.ended().await.unwrap()), "MEMBER_FENCED");
+    assert_eq!(reason(&first.wait_closed().await.unwrap()), "MEMBER_FENCED");
     let mut third = clients.join_with(init("b")).await;
     let after = third.assigned(2, 0).await;
     assert!(after.iter().zip(&before).all(|(after, before)| after.epoch > before.epoch));
-    assert_eq!(reason(&second.ended().await.unwrap()), "MEMBER_FENCED");
+    assert_eq!(reason(&second.wait_closed().await.unwrap()), "MEMBER_FENCED");
     assert_eq!(third.commit(&before[0], 1).await.fenced, [owned(&before[0])]);
     // The first process was only disconnected, and tries to resume.
-    let back = v1::JoinInit { returns: true, ..init("a") };
-    let status = clients.try_join(back).await.map(drop).unwrap_err();
+    let rejoin = v1::JoinInit { returns: true, ..init("a") };
+    let status = clients.try_join(rejoin).await.map(drop).unwrap_err();
     assert_eq!(reason(&status), "MEMBER_FENCED");
     assert_eq!(third.commit(&after[0], 1).await.fenced, [], "the new member is not fenced");
 }
@@ -165,15 +165,15 @@ async fn member_without_progress_is_fenced_despite_heartbeats() {
     };
     let mut a = clients.join_with(init).await;
     a.assigned(1, 0).await;
-    let beat = v1::MemberHeartbeat { sequence: 9, extend_ms: 1_500, ..Default::default() };
-    a.send(v1::join_request::Message::Heartbeat(beat)).await;
+    let heartbeat = v1::MemberHeartbeat { sequence: 9, extend_ms: 1_500, ..Default::default() };
+    a.send(v1::join_request::Message::Heartbeat(heartbeat)).await;
     match a.next().await {
         Some(Ok(v1::join_response::Message::Heartbeat(response))) => {
             assert_eq!(response.sequence, 9)
         }
         other => panic!("{other:?}"),
     }
-    let status = a.ended().await.unwrap();
+    let status = a.wait_closed().await.unwrap();
     assert_eq!(reason(&status), "MEMBER_FENCED");
     assert!(status.message().contains("progress"), "{status}");
 }
@@ -199,9 +199,9 @@ async fn groups_are_listed_reset_and_deleted_only_without_members() {
     let delete = || v1::GroupServiceDeleteRequest { group: "billing".into() };
     assert_eq!(reason(&clients.groups().delete(delete()).await.unwrap_err()), "GROUP_NOT_EMPTY");
     a.send(v1::join_request::Message::Leave(v1::LeaveGroup {})).await;
-    a.ended().await;
+    a.wait_closed().await;
     let moved = clients.groups().reset_offsets(reset(start(), true)).await.unwrap().into_inner();
-    assert_eq!(moved.offsets.iter().map(|it| it.offset).collect::<Vec<_>>(), [0, 0]);
+    assert_eq!(moved.offsets.iter().map(|entry| entry.offset).collect::<Vec<_>>(), [0, 0]);
     assert_eq!(fetch_offsets(&clients, "billing").await, [(0, 2)], "a dry run moves nothing");
     clients.groups().reset_offsets(reset(At::End(v1::position::End {}), false)).await.unwrap();
     assert_eq!(fetch_offsets(&clients, "billing").await, [(0, 3), (1, 0)]);
@@ -220,17 +220,17 @@ async fn groups_are_listed_reset_and_deleted_only_without_members() {
 #[tokio::test(flavor = "multi_thread")]
 async fn members_and_offsets_survive_a_restart() {
     let TestBroker { broker, dir } = TestBroker::start().await;
-    let clients = Clients::of(broker.client_addr());
+    let clients = Clients::connect(broker.client_addr());
     clients.create_topic("orders", 2).await;
     let mut a = clients.join("billing", "a", "orders").await;
     let before = a.assigned(2, 0).await;
     a.commit(&before[0], 5).await;
     soon("stopping", broker.stop()).await;
-    assert_eq!(reason(&a.ended().await.unwrap()), "NOT_COORDINATOR");
+    assert_eq!(reason(&a.wait_closed().await.unwrap()), "NOT_COORDINATOR");
     drop(broker);
     let broker = highwater_broker::Broker::start(quick_config(&dir)).await.unwrap();
     soon("readiness", broker.wait_ready()).await;
-    let clients = Clients::of(broker.client_addr());
+    let clients = Clients::connect(broker.client_addr());
     let mut a = clients.join("billing", "a", "orders").await;
     let after = a.assignment().await;
     assert_eq!(after[0].committed_offset, Some(5));
@@ -277,7 +277,7 @@ async fn partition_added_after_the_group_is_read_from_the_start() {
     assert_eq!(begun(&a.assigned(3, 0).await), [None, Some(0), Some(0)]);
     a.commit(&assigned[0], 0).await;
     a.send(v1::join_request::Message::Leave(v1::LeaveGroup {})).await;
-    a.ended().await;
+    a.wait_closed().await;
     // An empty group also gets an offset for a new partition.
     clients.topics().update(grow(4)).await.unwrap();
     until("an offset for the new partition", || async {
@@ -289,7 +289,7 @@ async fn partition_added_after_the_group_is_read_from_the_start() {
 #[tokio::test(flavor = "multi_thread")]
 async fn group_reads_a_topic_recreated_after_a_restart_from_the_start() {
     let TestBroker { broker, dir } = TestBroker::start().await;
-    let clients = Clients::of(broker.client_addr());
+    let clients = Clients::connect(broker.client_addr());
     clients.create_topic("orders", 1).await;
     clients.publish("orders", 0, &["0", "1"]).await;
     let commit = v1::CommitOffsetsRequest {
@@ -311,7 +311,7 @@ async fn group_reads_a_topic_recreated_after_a_restart_from_the_start() {
     drop(broker);
     let broker = highwater_broker::Broker::start(quick_config(&dir)).await.unwrap();
     soon("readiness", broker.wait_ready()).await;
-    let clients = Clients::of(broker.client_addr());
+    let clients = Clients::connect(broker.client_addr());
     clients.create_topic("orders", 2).await;
     until("offsets for the new topic", || async {
         fetch_offsets(&clients, "billing").await == [(0, 0), (1, 0)]
@@ -330,7 +330,7 @@ async fn group_behind_retention_resumes_at_the_log_start() {
     let assigned = a.assigned(1, 0).await;
     a.commit(&assigned[0], 2).await;
     a.send(v1::join_request::Message::Leave(v1::LeaveGroup {})).await;
-    a.ended().await;
+    a.wait_closed().await;
     let (name, to) = ("orders".to_owned(), position(At::Offset(5)));
     let trim = v1::TopicServiceTrimRequest { name, partition: 0, to };
     clients.topics().trim(trim).await.unwrap();
@@ -387,7 +387,7 @@ async fn commits_for_a_deleted_topic_do_not_apply_to_its_successor() {
 #[tokio::test(flavor = "multi_thread")]
 async fn coordinator_with_older_metadata_than_its_predecessor_waits() {
     let TestBroker { broker, dir } = TestBroker::start().await;
-    let clients = Clients::of(broker.client_addr());
+    let clients = Clients::connect(broker.client_addr());
     clients.create_topic("orders", 2).await;
     let mut a = clients.join("billing", "a", "orders").await;
     let before = a.assigned(2, 0).await;
@@ -410,7 +410,7 @@ async fn coordinator_with_older_metadata_than_its_predecessor_waits() {
     let broker = highwater_broker::Broker::start(quick_config(&dir)).await.unwrap();
     soon("readiness", broker.wait_ready()).await;
     assert!(broker.node().view().metadata_index < ahead);
-    let clients = Clients::of(broker.client_addr());
+    let clients = Clients::connect(broker.client_addr());
     let background = clients.clone();
     let runtime = tokio::runtime::Handle::current();
     let pending = runtime.spawn(async move { fetch_offsets(&background, "billing").await });
@@ -446,7 +446,7 @@ async fn offsets_of_an_empty_group_expire() {
         "a group with a member keeps its offsets"
     );
     a.send(v1::join_request::Message::Leave(v1::LeaveGroup {})).await;
-    a.ended().await;
+    a.wait_closed().await;
     until("the group expiring", || async { fetch_offsets(&clients, "billing").await.is_empty() })
         .await;
 }
@@ -499,7 +499,7 @@ async fn invalid_joins_and_commits_are_rejected() {
     // The health check reports the rejected member.
     let health = clients.cluster().get_health(v1::GetHealthRequest {}).await.unwrap().into_inner();
     let problems = health.problems.join("\n");
-    assert!(problems.contains("group 'billing' lacks members"), "{problems}");
+    assert!(problems.contains("group 'billing' rejected a join"), "{problems}");
     assert!(problems.contains("groups.members"), "{problems}");
     let commit = |topic: &str, partition, offset| v1::CommitOffsetsRequest {
         group: "other".into(),
@@ -524,7 +524,7 @@ async fn invalid_joins_and_commits_are_rejected() {
 async fn offsets_survive_compaction_and_a_restart() {
     let TestBroker { broker, dir } =
         TestBroker::start_with(|config| config.topics.retention_check_ms = 50).await;
-    let clients = Clients::of(broker.client_addr());
+    let clients = Clients::connect(broker.client_addr());
     clients.create_topic("orders", 2).await;
     // Create the offsets topic as the broker would, but with the smallest segment size.
     let config = [("cleanup.policy", "compact"), ("segment.bytes", "1048576")]
@@ -560,7 +560,7 @@ async fn offsets_survive_compaction_and_a_restart() {
     drop(broker);
     let broker = highwater_broker::Broker::start(quick_config(&dir)).await.unwrap();
     soon("readiness", broker.wait_ready()).await;
-    let clients = Clients::of(broker.client_addr());
+    let clients = Clients::connect(broker.client_addr());
     assert_eq!(fetch_offsets(&clients, "billing").await, [(0, offset - 1)]);
     assert_eq!(fetch_offsets(&clients, "early").await, [(1, 77)]);
     broker.stop().await;

@@ -81,7 +81,7 @@ impl TestBroker {
     }
 
     pub(crate) fn clients(&self) -> Clients {
-        Clients::of(self.broker.client_addr())
+        Clients::connect(self.broker.client_addr())
     }
 }
 
@@ -92,7 +92,7 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    pub(crate) fn of(address: SocketAddr) -> Self {
+    pub(crate) fn connect(address: SocketAddr) -> Self {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
         Self { channel: endpoint.connect_lazy() }
     }
@@ -117,7 +117,7 @@ impl Clients {
         GroupServiceClient::new(self.channel.clone())
     }
 
-    pub(crate) fn questions(&self) -> AskServiceClient<Channel> {
+    pub(crate) fn ask_service(&self) -> AskServiceClient<Channel> {
         AskServiceClient::new(self.channel.clone())
     }
 
@@ -384,7 +384,7 @@ impl Member {
     }
 
     /// Reads to the end of the stream and returns its error, if any.
-    pub(crate) async fn ended(&mut self) -> Option<Status> {
+    pub(crate) async fn wait_closed(&mut self) -> Option<Status> {
         loop {
             match self.next().await {
                 Some(Ok(_)) => {}
@@ -452,7 +452,7 @@ impl Subscription {
     }
 
     /// Returns whether only heartbeats arrive for 300 ms.
-    pub(crate) async fn is_silent(&mut self) -> bool {
+    pub(crate) async fn is_idle(&mut self) -> bool {
         tokio::time::timeout(Duration::from_millis(300), self.next()).await.is_err()
     }
 }
@@ -500,7 +500,7 @@ pub(crate) fn reason(status: &Status) -> String {
 }
 
 /// Returns one entry of the `ErrorInfo` metadata of a failed call.
-pub(crate) fn fact(status: &Status, name: &str) -> Option<String> {
+pub(crate) fn error_metadata(status: &Status, name: &str) -> Option<String> {
     status.get_details_error_info()?.metadata.get(name).cloned()
 }
 

@@ -1,11 +1,11 @@
 //! The Kafka listener, tested with the independent codec of the `kafka-protocol` crate.
 
+mod consumer_protocol;
 pub(crate) mod credentials;
-mod damaged;
 pub(crate) mod fetching;
 mod idempotence;
+mod mutated_requests;
 pub(crate) mod offset_retention;
-mod polled;
 mod responses;
 pub(crate) mod sasl;
 pub(crate) mod versions;
@@ -63,7 +63,7 @@ impl KafkaConnection {
         Self { stream: TcpStream::connect(address).await.unwrap(), sent: 0 }
     }
 
-    pub(crate) async fn to(broker: &TestBroker) -> Self {
+    pub(crate) async fn connect_to(broker: &TestBroker) -> Self {
         Self::connect(broker.broker.kafka_addr().unwrap()).await
     }
 
@@ -218,12 +218,13 @@ async fn records_are_shared_between_kafka_and_grpc() {
     let broker = start().await;
     let clients = broker.clients();
     clients.create_topic("orders", 1).await;
-    let mut conn = KafkaConnection::to(&broker).await;
+    let mut conn = KafkaConnection::connect_to(&broker).await;
     let sent = batch(&["one", "two"]);
     assert_eq!(conn.produce("orders", -1, sent.clone()).await, (0, 0));
     clients.publish("orders", 0, &["three"]).await;
     let fetched = clients.fetch("orders", 0, crate::harness::start()).await.unwrap();
-    let values: Vec<_> = fetched.records.iter().map(|it| it.value.clone().unwrap()).collect();
+    let values: Vec<_> =
+        fetched.records.iter().map(|record| record.value.clone().unwrap()).collect();
     assert_eq!(values, ["one", "two", "three"]);
     let response = conn.fetch("orders", 1, 0).await;
     let found = &response.responses[0].partitions[0];
@@ -246,7 +247,7 @@ async fn fetch_waits_for_records_and_reports_out_of_range() {
     let broker = start().await;
     broker.clients().create_topic("orders", 1).await;
     let (mut reader, mut writer) =
-        (KafkaConnection::to(&broker).await, KafkaConnection::to(&broker).await);
+        (KafkaConnection::connect_to(&broker).await, KafkaConnection::connect_to(&broker).await);
     let nothing = reader.fetch("orders", 0, 20).await;
     let found = &nothing.responses[0].partitions[0];
     // Clients treat null records as a malformed response.
@@ -270,7 +271,7 @@ async fn producer_of_another_cluster_continues_and_a_batch_sent_twice_is_written
     use highwater_proto::batch::{BatchBuilder, Compression};
     let broker = start().await;
     broker.clients().create_topic("orders", 1).await;
-    let mut conn = KafkaConnection::to(&broker).await;
+    let mut conn = KafkaConnection::connect_to(&broker).await;
     let numbered = |sequence| {
         let mut builder = BatchBuilder::new(Compression::Lz4);
         builder.set_producer(77, 0, sequence);
@@ -310,7 +311,7 @@ async fn classic_group_assigns_partitions_and_shares_offsets_with_grpc() {
     let clients = broker.clients();
     clients.create_topic("orders", 2).await;
     clients.publish("orders", 0, &["a", "b", "c"]).await;
-    let mut conn = KafkaConnection::to(&broker).await;
+    let mut conn = KafkaConnection::connect_to(&broker).await;
     let refused = conn.join("billing", "").await;
     assert_eq!(refused.error_code, 79, "MEMBER_ID_REQUIRED");
     let joined = conn.join("billing", &refused.member_id).await;
@@ -318,14 +319,14 @@ async fn classic_group_assigns_partitions_and_shares_offsets_with_grpc() {
     assert_eq!(joined.leader, joined.member_id);
     let member = joined.member_id.clone();
     assert_eq!(joined.members[0].metadata, "subscription metadata");
-    let given = SyncGroupRequestAssignment::default()
+    let assignment = SyncGroupRequestAssignment::default()
         .with_member_id(member.clone())
         .with_assignment(Bytes::from_static(b"all"));
     let sync = SyncGroupRequest::default()
         .with_group_id(GroupId(text("billing")))
         .with_generation_id(1)
         .with_member_id(member.clone())
-        .with_assignments(vec![given]);
+        .with_assignments(vec![assignment]);
     let response = conn.send_request(ApiKey::SyncGroup, 3, RequestKind::SyncGroup(sync)).await;
     let ResponseKind::SyncGroup(response) = response else { unreachable!() };
     assert_eq!((response.error_code, response.assignment), (0, Bytes::from_static(b"all")));
@@ -359,11 +360,11 @@ async fn classic_group_assigns_partitions_and_shares_offsets_with_grpc() {
         reason(&clients.groups().commit_offsets(request).await.unwrap_err()),
         "GROUP_NOT_EMPTY"
     );
-    let beat = HeartbeatRequest::default()
+    let heartbeat = HeartbeatRequest::default()
         .with_group_id(GroupId(text("billing")))
         .with_generation_id(1)
         .with_member_id(member);
-    let response = conn.send_request(ApiKey::Heartbeat, 3, RequestKind::Heartbeat(beat)).await;
+    let response = conn.send_request(ApiKey::Heartbeat, 3, RequestKind::Heartbeat(heartbeat)).await;
     assert!(matches!(response, ResponseKind::Heartbeat(response) if response.error_code == 0));
     let request = v1::GroupServiceDescribeRequest { group: "billing".into() };
     let described = clients.groups().describe(request).await.unwrap().into_inner();
@@ -374,7 +375,7 @@ async fn classic_group_assigns_partitions_and_shares_offsets_with_grpc() {
 async fn malformed_request_closes_only_its_connection() {
     let broker = start().await;
     broker.clients().create_topic("orders", 1).await;
-    let mut healthy = KafkaConnection::to(&broker).await;
+    let mut healthy = KafkaConnection::connect_to(&broker).await;
     assert_eq!(healthy.produce("orders", 1, batch(&["a"])).await, (0, 0));
     let request = |key: i16, version: i16, rest: &[u8]| {
         let body =
@@ -388,7 +389,7 @@ async fn malformed_request_closes_only_its_connection() {
         ("a version that was not offered", request(1, 99, &[0xff, 0xff])),
         ("a list that is not there", request(3, 1, &[0xff, 0xff, 0x7f, 0xff, 0xff, 0xff])),
     ] {
-        let mut conn = KafkaConnection::to(&broker).await;
+        let mut conn = KafkaConnection::connect_to(&broker).await;
         conn.stream.write_all(&bytes).await.unwrap();
         let mut response = Vec::new();
         // The connection is closed, or reset if the broker left bytes unread.

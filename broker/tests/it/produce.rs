@@ -8,7 +8,12 @@ use v1::produce_stream_response::Message;
 
 use crate::harness::*;
 
-fn to(topic: &str, partition: u32, request_id: u64, batch: bytes::Bytes) -> v1::ProduceBatch {
+fn produce_batch(
+    topic: &str,
+    partition: u32,
+    request_id: u64,
+    batch: bytes::Bytes,
+) -> v1::ProduceBatch {
     v1::ProduceBatch { request_id, topic: topic.to_owned(), partition, batch, ..Default::default() }
 }
 
@@ -87,7 +92,7 @@ async fn stream_acknowledges_in_order_per_partition() {
     assert!(initialized.batch_bytes_max > 0 && initialized.in_flight_bytes_max > 0);
     for request_id in 1..=BATCHES {
         let partition = u32::try_from(request_id % 3).unwrap();
-        stream.send_batch(to("orders", partition, request_id, batch(&["a", "b"]))).await;
+        stream.send_batch(produce_batch("orders", partition, request_id, batch(&["a", "b"]))).await;
     }
     stream.close();
     let mut acks: BTreeMap<u32, Vec<v1::ProduceAck>> = BTreeMap::new();
@@ -116,22 +121,22 @@ async fn invalid_batch_fails_without_ending_the_stream() {
     let large = "x".repeat((1 << 20) + 1);
     let with_id = |topic_id: &str| v1::ProduceBatch {
         topic_id: topic_id.to_owned(),
-        ..to("orders", 0, 5, batch(&["x"]))
+        ..produce_batch("orders", 0, 5, batch(&["x"]))
     };
-    let bad_acks = v1::ProduceBatch { acks: 77, ..to("orders", 0, 6, batch(&["x"])) };
+    let bad_acks = v1::ProduceBatch { acks: 77, ..produce_batch("orders", 0, 6, batch(&["x"])) };
     let mut too_large = batch(&["x"]).to_vec();
     too_large.resize((4 << 20) + 1, 0);
     let limits = highwater_proto::batch::BatchLimits::default();
     assert!(large.len() > limits.record_bytes_max);
     for (bad, expected) in [
-        (to("orders", 0, 1, flipped.into()), "INVALID_BATCH"),
-        (to("nowhere", 0, 2, batch(&["x"])), "UNKNOWN_TOPIC"),
-        (to("orders", 9, 3, batch(&["x"])), "UNKNOWN_PARTITION"),
-        (to("orders", 0, 4, "not a batch".into()), "INVALID_BATCH"),
+        (produce_batch("orders", 0, 1, flipped.into()), "INVALID_BATCH"),
+        (produce_batch("nowhere", 0, 2, batch(&["x"])), "UNKNOWN_TOPIC"),
+        (produce_batch("orders", 9, 3, batch(&["x"])), "UNKNOWN_PARTITION"),
+        (produce_batch("orders", 0, 4, "not a batch".into()), "INVALID_BATCH"),
         (with_id("11111111-2222-3333-4444-555555555555"), "TOPIC_ID_MISMATCH"),
         (bad_acks, "INVALID_ARGUMENT"),
-        (to("orders", 0, 7, bytes::Bytes::new()), "INVALID_BATCH"),
-        (to("orders", 0, 8, too_large.into()), "TOO_LARGE"),
+        (produce_batch("orders", 0, 7, bytes::Bytes::new()), "INVALID_BATCH"),
+        (produce_batch("orders", 0, 8, too_large.into()), "TOO_LARGE"),
     ] {
         let request_id = bad.request_id;
         stream.send_batch(bad).await;
@@ -140,7 +145,7 @@ async fn invalid_batch_fails_without_ending_the_stream() {
         assert!(!error.retriable && !error.may_have_been_written, "{error:?}");
         assert!(!error.message.is_empty());
     }
-    stream.send_batch(to("orders", 0, 9, batch(&["fine"]))).await;
+    stream.send_batch(produce_batch("orders", 0, 9, batch(&["fine"]))).await;
     assert_eq!(stream.ack().await.base_offset, 0, "the invalid batches were not written");
 }
 
@@ -156,7 +161,7 @@ async fn retried_idempotent_batch_gets_its_original_offset() {
     let first = batch_of(&["a", "b"], Some((producer_id, 0)));
     let second = batch_of(&["c"], Some((producer_id, 2)));
     for (request_id, batch) in [(1, &first), (2, &second), (3, &first), (4, &second)] {
-        stream.send_batch(to("orders", 0, request_id, batch.clone())).await;
+        stream.send_batch(produce_batch("orders", 0, request_id, batch.clone())).await;
     }
     let mut responses = Vec::new();
     for _ in 0..4 {
@@ -165,7 +170,7 @@ async fn retried_idempotent_batch_gets_its_original_offset() {
     }
     assert_eq!(responses, [(1, 0, false), (2, 2, false), (3, 0, true), (4, 2, true)]);
     let gap = batch_of(&["e"], Some((producer_id, 9)));
-    stream.send_batch(to("orders", 0, 5, gap)).await;
+    stream.send_batch(produce_batch("orders", 0, 5, gap)).await;
     let error = stream.failure(5).await;
     assert_eq!((error.reason.as_str(), error.retriable), ("OUT_OF_ORDER_SEQUENCE", false));
     // Duplicates are also recognised on a new stream with the same producer id. A stream that
@@ -173,7 +178,7 @@ async fn retried_idempotent_batch_gets_its_original_offset() {
     let known = v1::ProduceInit { producer_id, ..init.clone() };
     let mut again = clients.produce_stream(known).await;
     assert_eq!(again.initialized().await.producer_id, producer_id);
-    again.send_batch(to("orders", 0, 1, first)).await;
+    again.send_batch(produce_batch("orders", 0, 1, first)).await;
     assert!(again.ack().await.duplicate);
     let mut other = clients.produce_stream(init).await;
     assert_ne!(other.initialized().await.producer_id, producer_id);
@@ -212,16 +217,16 @@ async fn in_flight_limit_applies_backpressure_without_loss() {
     let mut stream = clients.produce_stream(v1::ProduceInit::default()).await;
     assert_eq!(stream.initialized().await.in_flight_bytes_max, 4 << 20);
     for request_id in 0..BATCHES {
-        stream.send_batch(to("orders", 0, request_id, batch(&[&value]))).await;
+        stream.send_batch(produce_batch("orders", 0, request_id, batch(&[&value]))).await;
     }
     stream.close();
-    let mut answered = 0;
+    let mut responses = 0;
     while let Some(response) = stream.next().await {
         let Message::Ack(ack) = response.unwrap() else { panic!("only acks") };
-        assert_eq!((ack.request_id, ack.base_offset as u64), (answered, answered));
-        answered += 1;
+        assert_eq!((ack.request_id, ack.base_offset as u64), (responses, responses));
+        responses += 1;
     }
-    assert_eq!(answered, BATCHES);
+    assert_eq!(responses, BATCHES);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -231,7 +236,7 @@ async fn stopping_broker_sends_goodbye_and_ends_the_stream() {
     clients.create_topic("orders", 1).await;
     let mut stream = clients.produce_stream(v1::ProduceInit::default()).await;
     stream.initialized().await;
-    stream.send_batch(to("orders", 0, 1, batch(&["a"]))).await;
+    stream.send_batch(produce_batch("orders", 0, 1, batch(&["a"]))).await;
     assert_eq!(stream.ack().await.request_id, 1);
     let reading = async {
         let mut seen = Vec::new();
@@ -284,7 +289,7 @@ async fn batches_are_stored_with_the_codec_of_their_topic() {
     let mut stream = clients.produce_stream(v1::ProduceInit::default()).await;
     stream.initialized().await;
     let plain = "plain".repeat(100);
-    stream.send_batch(to("packed", 0, 1, batch(&[&plain]))).await;
+    stream.send_batch(produce_batch("packed", 0, 1, batch(&[&plain]))).await;
     assert_eq!(stream.ack().await.base_offset, 2);
     let request = v1::FetchRequest {
         topic: "packed".into(),

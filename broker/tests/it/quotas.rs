@@ -35,8 +35,8 @@ const GRACE: Duration = Duration::from_millis(500);
 /// Starts a broker with the topic `orders`. Returns it and an API key of the user `shop`.
 async fn setup() -> (SecuredBroker, String) {
     let secured = SecuredBroker::start().await;
-    let rights = ["publish topic orders", "consume topic orders", "consume group pricing"];
-    secured.user("shop", &rights).await;
+    let permissions = ["publish topic orders", "consume topic orders", "consume group pricing"];
+    secured.user("shop", &permissions).await;
     secured.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
     let key = new_key(&secured, "shop").await;
     (secured, key)
@@ -94,7 +94,7 @@ async fn throttled_publish_writes_nothing_until_the_quota_is_raised() {
     let _pricing = secured.local.service("pricing").answer_raw(echo).await.unwrap();
     let (client, _) = secured.with_key("shop").await;
     let (mut conn, clients) = (kafka_as(&secured, "shop").await, secured.broker.clients());
-    set_quota(&secured, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
+    set_quota(&secured, "shop", |quota| quota.publish_bytes_per_s = Some(1)).await;
     let response =
         conn.send_request(ApiKey::Produce, 9, produce("orders", 1, batch(&[&value()]))).await;
     assert!(matches!(response, ResponseKind::Produce(it) if it.throttle_time_ms == 1_000));
@@ -118,7 +118,7 @@ async fn throttled_publish_writes_nothing_until_the_quota_is_raised() {
         }),
         named("Ask", async {
             let request = v1::AskRequest { service: "pricing".into(), ..Default::default() };
-            clients.questions().ask(with_key(&key, request)).await.unwrap();
+            clients.ask_service().ask(with_key(&key, request)).await.unwrap();
         }),
         named("a question over HTTP", async {
             assert_eq!(http(&secured, &key, "POST", ASK, "a").await.code, 200);
@@ -126,7 +126,7 @@ async fn throttled_publish_writes_nothing_until_the_quota_is_raised() {
     ];
     assert_held_until(requests, async || {
         assert_eq!(high_watermark(&secured).await, 1);
-        set_quota(&secured, "shop", |it| it.publish_bytes_per_s = Some(1 << 30)).await;
+        set_quota(&secured, "shop", |quota| quota.publish_bytes_per_s = Some(1 << 30)).await;
     })
     .await;
     assert_eq!(high_watermark(&secured).await, 6);
@@ -140,7 +140,7 @@ async fn reading_waits_until_the_quota_is_removed() {
     let _pricing = secured.local.service("pricing").answer_raw(echo).await.unwrap();
     let (client, _) = secured.with_key("shop").await;
     let (mut conn, clients) = (kafka_as(&secured, "shop").await, secured.broker.clients());
-    set_quota(&secured, "shop", |it| it.consume_bytes_per_s = Some(1)).await;
+    set_quota(&secured, "shop", |quota| quota.consume_bytes_per_s = Some(1)).await;
     // A search is charged for what it reads, even if it finds nothing.
     assert_eq!(http(&secured, &key, "GET", "/topics/orders?search=none", "").await.code, 200);
 
@@ -182,7 +182,7 @@ async fn event_stream_stops_at_the_quota() {
     let (secured, _) = setup().await;
     fill(&secured, 2).await;
     secured.local.admin().set_auth(Auth::Open).await.unwrap();
-    set_quota(&secured, "*", |it| it.consume_bytes_per_s = Some(1)).await;
+    set_quota(&secured, "*", |quota| quota.consume_bytes_per_s = Some(1)).await;
     let address = secured.broker.broker.web_addr().unwrap();
     let mut stream = web::follow(address, &format!("{EVENTS}?from=start"), "").await;
     stream.event().await;
@@ -195,7 +195,7 @@ async fn response_size_is_limited_by_the_quota() {
     const RATE: usize = 10 * EVENT_BYTES;
     let (secured, key) = setup().await;
     fill(&secured, 50).await;
-    set_quota(&secured, "shop", |it| it.consume_bytes_per_s = Some(RATE as u64)).await;
+    set_quota(&secured, "shop", |quota| quota.consume_bytes_per_s = Some(RATE as u64)).await;
     let assert_cut = |name: &str, events: usize| {
         assert!((1..=3 * RATE / 2 / EVENT_BYTES).contains(&events), "{name}: {events} events");
     };
@@ -227,7 +227,7 @@ async fn batch_larger_than_the_quota_is_delivered_in_parts() {
     let sent: Vec<String> = (0..500).map(|number| format!("{number:01000}")).collect();
     let whole = batch(&sent.iter().map(String::as_str).collect::<Vec<_>>());
     assert_eq!(kafka_as(&secured, "ada").await.produce("orders", 1, whole).await, (0, 1));
-    set_quota(&secured, "shop", |it| it.consume_bytes_per_s = Some(RATE as u64)).await;
+    set_quota(&secured, "shop", |quota| quota.consume_bytes_per_s = Some(RATE as u64)).await;
 
     let (mut conn, mut received) = (kafka_as(&secured, "shop").await, Vec::new());
     while received.len() < sent.len() {
@@ -236,7 +236,7 @@ async fn batch_larger_than_the_quota_is_delivered_in_parts() {
         let mut bytes = response.responses.remove(0).partitions.remove(0).records.unwrap();
         assert!(bytes.len() <= 3 * RATE / 2, "{}", bytes.len());
         let batches = RecordBatchDecoder::decode_all(&mut bytes).unwrap();
-        for (record, offset) in batches.into_iter().flat_map(|it| it.records).zip(offset..) {
+        for (record, offset) in batches.into_iter().flat_map(|batch| batch.records).zip(offset..) {
             assert_eq!(record.offset, offset);
             received.push(record.value.unwrap());
         }
@@ -253,7 +253,7 @@ async fn batch_larger_than_the_quota_is_delivered_in_parts() {
 async fn idle_long_polls_do_not_use_up_the_quota() {
     let (secured, key) = setup().await;
     fill(&secured, 1).await;
-    set_quota(&secured, "shop", |it| it.consume_bytes_per_s = Some(1 << 20)).await;
+    set_quota(&secured, "shop", |quota| quota.consume_bytes_per_s = Some(1 << 20)).await;
     let mut conn = kafka_as(&secured, "shop").await;
     let mut consumer = secured.broker.clients().consumer();
     let request = v1::FetchRequest {
@@ -291,7 +291,7 @@ async fn idle_long_polls_do_not_use_up_the_quota() {
 #[tokio::test(flavor = "multi_thread")]
 async fn throttled_uploads_hold_no_memory_that_other_users_need() {
     let (secured, key) = setup().await;
-    set_quota(&secured, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
+    set_quota(&secured, "shop", |quota| quota.publish_bytes_per_s = Some(1)).await;
     let body = "x".repeat(100_000);
     assert_eq!(http(&secured, &key, "POST", EVENTS, &body).await.code, 201);
     let head = format!("POST {EVENTS} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {key}");
@@ -317,7 +317,7 @@ async fn throttled_uploads_hold_no_memory_that_other_users_need() {
 async fn throttled_request_has_no_effect_once_its_key_is_revoked() {
     let (secured, _) = setup().await;
     let key = secured.local.admin().create_key("shop", None).await.unwrap();
-    set_quota(&secured, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
+    set_quota(&secured, "shop", |quota| quota.publish_bytes_per_s = Some(1)).await;
     assert_eq!(http(&secured, &key.key, "POST", EVENTS, &value()).await.code, 201);
     let request = named("HTTP", async {
         let response = http(&secured, &key.key, "POST", EVENTS, "a").await;
@@ -338,7 +338,7 @@ async fn throttled_producer_does_not_time_out() {
     let timeout = Duration::from_secs(6);
     let producer = client.producer("orders").delivery_timeout(timeout).build();
     producer.send("opens the stream").await.unwrap().await.unwrap();
-    set_quota(&secured, "shop", |it| it.publish_bytes_per_s = Some(1)).await;
+    set_quota(&secured, "shop", |quota| quota.publish_bytes_per_s = Some(1)).await;
     producer.send("is acknowledged with a pause").await.unwrap().await.unwrap();
     assert!(producer.is_throttled());
     let mut ticket = producer.send("waits").await.unwrap();
@@ -353,7 +353,7 @@ async fn requests_of_all_protocols_share_a_queue_that_heartbeats_bypass() {
     let (mut heartbeats, mut conn) =
         (kafka_as(&secured, "shop").await, kafka_as(&secured, "shop").await);
     let clients = secured.broker.clients();
-    set_quota(&secured, "shop", |it| it.requests_per_s = Some(1)).await;
+    set_quota(&secured, "shop", |quota| quota.requests_per_s = Some(1)).await;
     let list = async || {
         let request = with_key(&key, v1::TopicServiceListRequest::default());
         clients.topics().list(request).await.map(drop)
@@ -363,7 +363,7 @@ async fn requests_of_all_protocols_share_a_queue_that_heartbeats_bypass() {
     let scenario = async {
         until("a backlog", || async {
             let (_, metrics) = http_get(port, "/metrics").await;
-            let line = metrics.lines().find(|it| it.starts_with("highwater_throttled_seconds"));
+            let line = metrics.lines().find(|line| line.starts_with("highwater_throttled_seconds"));
             line.unwrap().rsplit(' ').next().unwrap().parse::<f64>().unwrap() > 1.5
         })
         .await;
@@ -392,11 +392,11 @@ async fn every_kafka_response_reports_the_request_quota() {
     let topic = secured.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
     let id = Uuid::parse_str(&topic.id).unwrap();
     secured.local.admin().set_auth(Auth::Open).await.unwrap();
-    let mut conn = KafkaConnection::to(&secured.broker).await;
+    let mut conn = KafkaConnection::connect_to(&secured.broker).await;
     let is_login = |key| matches!(key, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
     let mut offered = offered(&mut conn).await;
     offered.retain(|(key, _)| !is_login(*key));
-    set_quota(&secured, "*", |it| it.requests_per_s = Some(20)).await;
+    set_quota(&secured, "*", |quota| quota.requests_per_s = Some(20)).await;
     for (key, version) in offered {
         let reported = async {
             loop {

@@ -8,10 +8,10 @@ use highwater_broker::StartError;
 use highwater_broker::config::{Config, NamedListener};
 use highwater_client::{Client, ClientBuilder, ConnectError, NewTopic, Record};
 
-use crate::certs::{Authority, Issued, local};
+use crate::certs::{CertificateFiles, TestCa, local};
 use crate::harness::*;
 
-fn with_tls(config: &mut Config, issued: &Issued, client_ca: Option<&Authority>) {
+fn with_tls(config: &mut Config, issued: &CertificateFiles, client_ca: Option<&TestCa>) {
     config.tls.cert_file = Some(issued.certificate.clone());
     config.tls.key_file = Some(issued.key.clone());
     config.tls.client_ca_file = client_ca.map(|authority| authority.file.clone());
@@ -45,8 +45,8 @@ async fn round_trip(builder: ClientBuilder) {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_client_that_trusts_the_ca_connects() {
     let dir = tempfile::tempdir().unwrap();
-    let authority = Authority::new(dir.path(), "authority");
-    let other = Authority::new(dir.path(), "other");
+    let authority = TestCa::new(dir.path(), "authority");
+    let other = TestCa::new(dir.path(), "other");
     let issued = authority.issue(dir.path(), "broker", &local());
     let broker = TestBroker::start_with(|config| with_tls(config, &issued, None)).await;
     let why = connect_error(builder(&broker, "https://").tls_ca_file(&other.file)).await;
@@ -60,7 +60,7 @@ async fn only_a_client_that_trusts_the_ca_connects() {
 #[tokio::test(flavor = "multi_thread")]
 async fn plaintext_and_tls_listeners_can_coexist() {
     let dir = tempfile::tempdir().unwrap();
-    let authority = Authority::new(dir.path(), "authority");
+    let authority = TestCa::new(dir.path(), "authority");
     let issued = authority.issue(dir.path(), "broker", &local());
     let broker = TestBroker::start_with(|config| {
         with_tls(config, &issued, None);
@@ -84,7 +84,7 @@ async fn plaintext_and_tls_listeners_can_coexist() {
 #[tokio::test(flavor = "multi_thread")]
 async fn certificate_for_another_host_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
-    let authority = Authority::new(dir.path(), "authority");
+    let authority = TestCa::new(dir.path(), "authority");
     let elsewhere = [rcgen::SanType::DnsName("elsewhere.example".try_into().unwrap())];
     let issued = authority.issue(dir.path(), "broker", &elsewhere);
     let broker = TestBroker::start_with(|config| with_tls(config, &issued, None)).await;
@@ -95,8 +95,8 @@ async fn certificate_for_another_host_is_rejected() {
 #[tokio::test(flavor = "multi_thread")]
 async fn mutual_tls_accepts_only_certificates_of_the_client_ca() {
     let dir = tempfile::tempdir().unwrap();
-    let authority = Authority::new(dir.path(), "authority");
-    let clients = Authority::new(dir.path(), "clients");
+    let authority = TestCa::new(dir.path(), "authority");
+    let clients = TestCa::new(dir.path(), "clients");
     let issued = authority.issue(dir.path(), "broker", &local());
     let mine = clients.issue(dir.path(), "mine", &[]);
     let foreign = authority.issue(dir.path(), "foreign", &[]);
@@ -110,7 +110,7 @@ async fn mutual_tls_accepts_only_certificates_of_the_client_ca() {
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_handshakes_do_not_block_other_clients() {
     let dir = tempfile::tempdir().unwrap();
-    let authority = Authority::new(dir.path(), "authority");
+    let authority = TestCa::new(dir.path(), "authority");
     let issued = authority.issue(dir.path(), "broker", &local());
     let broker = TestBroker::start_with(|config| with_tls(config, &issued, None)).await;
     let mut silent = Vec::new();
@@ -124,9 +124,9 @@ async fn stalled_handshakes_do_not_block_other_clients() {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_ca_in_a_bundle_is_trusted_by_broker_and_client() {
     let dir = tempfile::tempdir().unwrap();
-    let first = Authority::new(dir.path(), "first");
-    let second = Authority::new(dir.path(), "second");
-    let pem = |authority: &Authority| std::fs::read_to_string(&authority.file).unwrap();
+    let first = TestCa::new(dir.path(), "first");
+    let second = TestCa::new(dir.path(), "second");
+    let pem = |authority: &TestCa| std::fs::read_to_string(&authority.file).unwrap();
     // Simulate `cat` of a file without a final newline and a file saved on Windows.
     let joined =
         format!("{}\u{feff}{}", pem(&first).trim_end(), pem(&second).replace('\n', "\r\n"));
@@ -148,7 +148,7 @@ async fn every_ca_in_a_bundle_is_trusted_by_broker_and_client() {
 #[tokio::test(flavor = "multi_thread")]
 async fn private_key_never_appears_in_an_error() {
     let dir = tempfile::tempdir().unwrap();
-    let authority = Authority::new(dir.path(), "authority");
+    let authority = TestCa::new(dir.path(), "authority");
     let issued = authority.issue(dir.path(), "broker", &local());
     let read = |path: &Path| std::fs::read_to_string(path).unwrap();
     let key = read(&issued.key);
@@ -192,7 +192,7 @@ async fn start_error(change: impl FnOnce(&mut Config)) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_tls_files_are_reported_with_their_setting_at_startup() {
     let dir = tempfile::tempdir().unwrap();
-    let authority = Authority::new(dir.path(), "authority");
+    let authority = TestCa::new(dir.path(), "authority");
     let issued = authority.issue(dir.path(), "broker", &local());
     let other = authority.issue(dir.path(), "other", &local());
     let nonsense = dir.path().join("nonsense.pem");
@@ -240,15 +240,15 @@ async fn until_rejected_files(broker: &TestBroker, expected: u32) {
 #[tokio::test(flavor = "multi_thread")]
 async fn reload_applies_valid_certificates_to_new_connections_only() {
     let dir = tempfile::tempdir().unwrap();
-    let first = Authority::new(dir.path(), "first");
-    let second = Authority::new(dir.path(), "second");
+    let first = TestCa::new(dir.path(), "first");
+    let second = TestCa::new(dir.path(), "second");
     let issued = first.issue(dir.path(), "broker", &local());
     let broker = TestBroker::start_with(|config| {
         with_tls(config, &issued, None);
         config.tls.reload_ms = 20;
     })
     .await;
-    let connect = async |authority: &Authority| {
+    let connect = async |authority: &TestCa| {
         builder(&broker, "https://").tls_ca_file(&authority.file).connect().await
     };
     let old = connect(&first).await.unwrap();

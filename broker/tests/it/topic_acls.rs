@@ -65,7 +65,7 @@ struct Session {
 impl Session {
     async fn open(broker: &SecuredBroker, user: &str) -> Self {
         let key = broker.local.admin().create_key(user, None).await.unwrap().key;
-        let mut kafka = KafkaConnection::to(&broker.broker).await;
+        let mut kafka = KafkaConnection::connect_to(&broker.broker).await;
         assert_eq!(kafka.log_in(user, &key).await, 0);
         let web = broker.broker.broker.web_addr().unwrap();
         Self { key, grpc: broker.broker.clients(), kafka, web }

@@ -70,7 +70,7 @@ async fn recreated_topic_is_empty_and_has_a_new_id() {
     };
     let status = clients.consumer().fetch(stale).await.unwrap_err();
     assert_eq!(reason(&status), "TOPIC_ID_MISMATCH");
-    assert_eq!(fact(&status, "topic_id"), Some(second.id));
+    assert_eq!(error_metadata(&status, "topic_id"), Some(second.id));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -102,9 +102,9 @@ async fn configuration_is_changed_key_by_key() {
         .unwrap();
     let changed = changed.into_inner().topic.unwrap().config;
     assert_eq!((&*changed["retention.ms"], &*changed["segment.bytes"]), ("5000", "2097152"));
-    let back = clients.topics().update(update(&[], &["retention.ms"])).await.unwrap();
-    let back = back.into_inner().topic.unwrap().config;
-    assert_eq!((&*back["retention.ms"], &*back["segment.bytes"]), ("604800000", "2097152"));
+    let restored = clients.topics().update(update(&[], &["retention.ms"])).await.unwrap();
+    let restored = restored.into_inner().topic.unwrap().config;
+    assert_eq!((&*restored["retention.ms"], &*restored["segment.bytes"]), ("604800000", "2097152"));
     for (wrong, mentioned) in [
         (update(&[("retention.hours", "1")], &[]), "retention.hours"),
         (update(&[("segment.bytes", "7")], &[]), "1048576"),
@@ -149,7 +149,7 @@ async fn trim_advances_the_log_start_offset() {
     let trimmed = clients.topics().trim(trim(position(At::Offset(2)))).await.unwrap();
     assert_eq!(trimmed.into_inner().log_start_offset, 2);
     let status = clients.fetch("orders", 0, At::Offset(0)).await.unwrap_err();
-    assert_eq!(fact(&status, "log_start_offset").as_deref(), Some("2"));
+    assert_eq!(error_metadata(&status, "log_start_offset").as_deref(), Some("2"));
     let fetched = clients.fetch("orders", 0, start()).await.unwrap();
     assert_eq!(values(&fetched.records), ["c", "d"]);
     let status = clients.topics().trim(trim(position(At::Offset(99)))).await.unwrap_err();
@@ -181,7 +181,7 @@ async fn options_list_every_key_with_default_and_bounds() {
 async fn topic_with_many_partitions_survives_a_restart() {
     const PARTITIONS: u32 = 100;
     let TestBroker { broker, dir } = TestBroker::start().await;
-    let clients = Clients::of(broker.client_addr());
+    let clients = Clients::connect(broker.client_addr());
     clients.create_topic("wide", PARTITIONS).await;
     clients.publish("wide", PARTITIONS - 1, &["a"]).await;
     soon("stopping", broker.stop()).await;
@@ -193,7 +193,7 @@ async fn topic_with_many_partitions_survives_a_restart() {
     let broker = highwater_broker::Broker::start(quick_config(&dir)).await.unwrap();
     soon("readiness", broker.wait_ready()).await;
     assert!(!unfinished.exists());
-    let clients = Clients::of(broker.client_addr());
+    let clients = Clients::connect(broker.client_addr());
     let fetched = clients.fetch("wide", PARTITIONS - 1, start()).await.unwrap();
     assert_eq!(values(&fetched.records), ["a"]);
     clients.publish("wide", 0, &["b"]).await;

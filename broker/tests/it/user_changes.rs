@@ -9,18 +9,21 @@ async fn revoking_a_permission_fails_if_no_rule_matches_or_another_still_grants_
     let secured = SecuredBroker::start().await;
     secured.user("shop", &["consume topic orders.*", "consume topic orders.eu"]).await;
     let admin = secured.local.admin();
-    let withdraw = async |right: &str| {
-        admin.withdraw("shop", &right.parse().unwrap()).await.map_err(|error| error.to_string())
+    let revoke = async |permission: &str| {
+        admin
+            .withdraw("shop", &permission.parse().unwrap())
+            .await
+            .map_err(|error| error.to_string())
     };
-    for (right, parts) in [
+    for (permission, parts) in [
         ("consume topic orders.us", ["nothing was changed", "'consume topic orders.*'"]),
         ("consume topic orders.eu", ["was removed", "'consume topic orders.*'"]),
         ("publish topic orders.eu", ["nothing was changed", "has no rule"]),
     ] {
-        let error = withdraw(right).await.unwrap_err();
+        let error = revoke(permission).await.unwrap_err();
         assert!(parts.iter().all(|part| error.contains(part)), "{error}");
     }
-    withdraw("consume topic orders.*").await.unwrap();
+    revoke("consume topic orders.*").await.unwrap();
     assert!(admin.users().await.unwrap()[1].rights.is_empty());
 }
 

@@ -28,8 +28,8 @@ pub(crate) struct HttpResponse {
 
 impl HttpResponse {
     fn header(&self, name: &str) -> Option<&str> {
-        let of = |line: &&str| line.to_lowercase().starts_with(&format!("{name}:"));
-        self.head.lines().find(of)?.split_once(':').map(|(_, value)| value.trim())
+        let is_match = |line: &&str| line.to_lowercase().starts_with(&format!("{name}:"));
+        self.head.lines().find(is_match)?.split_once(':').map(|(_, value)| value.trim())
     }
 
     pub(crate) fn json(&self) -> Value {
@@ -46,12 +46,12 @@ impl HttpResponse {
 }
 
 /// A broker with its web listener enabled.
-struct Site {
+struct WebBroker {
     broker: TestBroker,
     address: SocketAddr,
 }
 
-impl Site {
+impl WebBroker {
     async fn start() -> Self {
         let broker =
             TestBroker::start_with(|config| config.web.listen = Some("127.0.0.1:0".into())).await;
@@ -168,7 +168,7 @@ impl Stream {
 
 #[derive(Clone, Debug, PartialEq, serde::Serialize, serde::Deserialize, Event)]
 #[event(name = "order.placed", key = "order")]
-struct Placed {
+struct OrderPlaced {
     note: String,
     order: String,
 }
@@ -177,9 +177,9 @@ const EVENTS: &str = "/v1/topics/orders/events";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn http_and_the_rust_client_publish_identical_events() {
-    let site = Site::start().await;
+    let site = WebBroker::start().await;
     site.broker.clients().create_topic("orders", 1).await;
-    let placed = Placed { order: "o-1".into(), note: "Café \"A\"".into() };
+    let placed = OrderPlaced { order: "o-1".into(), note: "Café \"A\"".into() };
     let data = serde_json::to_string(&placed).unwrap();
     let event = json!({"specversion": "1.0", "id": "e-1", "source": "/shop", "type": "order.placed.v1",
         "partitionkey": "o-1", "data": placed});
@@ -210,7 +210,7 @@ async fn http_and_the_rust_client_publish_identical_events() {
     let fetched = client.admin().fetch("orders", 0, FetchOptions::default()).await.unwrap();
     assert_eq!(fetched.events.len(), 5);
     for event in &fetched.events {
-        assert_eq!(event.decode::<Placed>().unwrap(), placed);
+        assert_eq!(event.decode::<OrderPlaced>().unwrap(), placed);
         assert_eq!((event.event_type(), event.key_str()), (Some("order.placed.v1"), Some("o-1")));
     }
     // All events read back the same, however they were published.
@@ -227,7 +227,7 @@ async fn http_and_the_rust_client_publish_identical_events() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stream_resumes_exactly_after_the_last_event_id() {
-    let site = Site::start().await;
+    let site = WebBroker::start().await;
     site.broker.clients().create_topic("orders", 3).await;
     // Disconnect before the first event. Events published in the meantime must not be lost.
     let cursor = site.follow(EVENTS, "").await.next().await.id;
@@ -245,8 +245,8 @@ async fn stream_resumes_exactly_after_the_last_event_id() {
         }
     }
     for partition in 0..3 {
-        let own: Vec<u32> = seen.iter().copied().filter(|it| it % 3 == partition).collect();
-        assert_eq!(own, (0..10).map(|it| it * 3 + partition).collect::<Vec<_>>());
+        let own: Vec<u32> = seen.iter().copied().filter(|number| number % 3 == partition).collect();
+        assert_eq!(own, (0..10).map(|index| index * 3 + partition).collect::<Vec<_>>());
     }
     // A page also ends with a cursor, from which a long poll can wait.
     let page = site.page_of(&format!("{EVENTS}?max=30")).await;
@@ -263,7 +263,7 @@ async fn stream_resumes_exactly_after_the_last_event_id() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cursor_before_the_log_start_gets_a_reset() {
-    let site = Site::start().await;
+    let site = WebBroker::start().await;
     let clients = site.broker.clients();
     clients.create_topic("orders", 1).await;
     clients.publish("orders", 0, &["a", "b", "c", "d"]).await;
@@ -296,7 +296,7 @@ async fn cursor_before_the_log_start_gets_a_reset() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn errors_are_problem_documents_with_grpc_reason_codes() {
-    let site = Site::start().await;
+    let site = WebBroker::start().await;
     site.broker.clients().create_topic("orders", 2).await;
     let json = "accept: application/json\r\n";
     let large = "x".repeat(9 << 20);
@@ -350,7 +350,7 @@ async fn errors_are_problem_documents_with_grpc_reason_codes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn group_resumes_at_its_committed_cursor() {
-    let site = Site::start().await;
+    let site = WebBroker::start().await;
     site.broker.clients().create_topic("orders", 2).await;
     for number in 0..5 {
         let path = format!("{EVENTS}?partition={}", number % 2);
@@ -399,7 +399,7 @@ async fn group_resumes_at_its_committed_cursor() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn service_reply_is_proxied_as_an_attachment() {
-    let site = Site::start().await;
+    let site = WebBroker::start().await;
     let client = site.rust_client().await;
     let response = |request: Payload| async move {
         let page = vec![Header::new("content-type", "text/html")];
@@ -427,7 +427,7 @@ async fn service_reply_is_proxied_as_an_attachment() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn openapi_document_matches_the_api() {
-    let site = Site::start().await;
+    let site = WebBroker::start().await;
     site.broker.clients().create_topic("orders", 1).await;
     let document = site.page_of("/v1/openapi.json").await;
     for (path, calls) in document["paths"].as_object().unwrap() {
@@ -440,7 +440,7 @@ async fn openapi_document_matches_the_api() {
         allowed.sort_by_key(|method| method.to_lowercase());
         assert_eq!(
             allowed.join(" ").to_lowercase(),
-            methods.iter().map(|it| it.as_str()).collect::<Vec<_>>().join(" ")
+            methods.iter().map(|method| method.as_str()).collect::<Vec<_>>().join(" ")
         );
         for method in methods {
             let described = calls[method]["parameters"].as_array().cloned().unwrap_or_default();

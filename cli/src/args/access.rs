@@ -167,18 +167,20 @@ pub(crate) enum Quota {
 pub(crate) struct RightArgs {
     /// Action: see, publish, consume or admin.
     #[arg(value_name = "ACTION")]
-    pub(crate) word: String,
+    pub(crate) action: String,
     /// Resource type: topic, group or cluster.
     #[arg(value_name = "TYPE")]
-    pub(crate) kind: String,
+    pub(crate) resource_type: String,
     /// Topic or group name; a trailing '*' matches a prefix, as in 'orders.*'. Omit it for the
     /// cluster.
     #[arg(value_name = "NAME")]
-    pub(crate) what: Option<String>,
+    pub(crate) resource_name: Option<String>,
 }
 
 impl RightArgs {
-    pub(crate) fn read(&self) -> Result<Right, String> {
-        [&self.word, &self.kind, self.what.as_deref().unwrap_or_default()].join(" ").parse()
+    pub(crate) fn to_right(&self) -> Result<Right, String> {
+        [&self.action, &self.resource_type, self.resource_name.as_deref().unwrap_or_default()]
+            .join(" ")
+            .parse()
     }
 }

@@ -112,8 +112,12 @@ impl Rules {
     pub(crate) fn to_acls(&self) -> Vec<client::Acl> {
         let (kind, name) = self.resource.get().expect("clap requires a resource");
         let principal = principal(&self.principal);
-        let allowed = self.allow.iter().map(|it| client::Acl::allow(&principal, *it, kind, name));
-        let denied = self.deny.iter().map(|it| client::Acl::deny(&principal, *it, kind, name));
+        let allowed = self
+            .allow
+            .iter()
+            .map(|operation| client::Acl::allow(&principal, *operation, kind, name));
+        let denied =
+            self.deny.iter().map(|operation| client::Acl::deny(&principal, *operation, kind, name));
         let acls = allowed.chain(denied).map(|acl| acl.prefixed(self.prefixed).host(&self.host));
         let mut acls: Vec<_> = acls.collect();
         acls.sort();

@@ -15,7 +15,7 @@ pub(crate) enum Backup {
     Create {
         /// Backup directory.
         #[arg(value_name = "DIRECTORY")]
-        folder: PathBuf,
+        backup_dir: PathBuf,
         /// Only this topic, or topics with this prefix ('orders*'); may be repeated. Default: all.
         #[arg(long = "topics", value_name = "NAME")]
         topics: Vec<String>,
@@ -26,7 +26,7 @@ pub(crate) enum Backup {
     List {
         /// Backup directory.
         #[arg(value_name = "DIRECTORY")]
-        folder: PathBuf,
+        backup_dir: PathBuf,
         #[command(flatten)]
         out: OutputArgs,
     },
@@ -34,7 +34,7 @@ pub(crate) enum Backup {
     Verify {
         /// Backup directory.
         #[arg(value_name = "DIRECTORY")]
-        folder: PathBuf,
+        backup_dir: PathBuf,
         /// Only this run: a number from 'backup list', or 'latest'. Default: all.
         #[arg(long)]
         run: Option<RunChoice>,
@@ -51,7 +51,7 @@ pub(crate) enum Backup {
 pub(crate) struct Restore {
     /// Backup directory.
     #[arg(value_name = "DIRECTORY")]
-    pub(crate) folder: PathBuf,
+    pub(crate) backup_dir: PathBuf,
     /// Only this topic, or topics with this prefix ('orders*'); may be repeated. Default: all.
     #[arg(long = "topics", value_name = "NAME")]
     pub(crate) topics: Vec<String>,
@@ -84,7 +84,7 @@ pub(crate) struct Restore {
 pub(crate) struct Prune {
     /// Backup directory.
     #[arg(value_name = "DIRECTORY")]
-    pub(crate) folder: PathBuf,
+    pub(crate) backup_dir: PathBuf,
     /// Keep the newest N complete runs of each --topics selection.
     #[arg(long, value_name = "N", group = "policy", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) keep_last: Option<u32>,

@@ -61,19 +61,19 @@ pub(crate) struct Scan {
 }
 
 /// Reads a whole file and checks it against its manifest entry.
-pub(crate) async fn scan(folder: &Path, file: &DataFile, start: i64) -> Result<Scan, Damage> {
-    let mut batches = Batches::open(folder, file)?;
+pub(crate) async fn scan(backup_dir: &Path, file: &DataFile, start: i64) -> Result<Scan, Damage> {
+    let mut batches = Batches::open(backup_dir, file)?;
     blocking(move || {
         let mut scan = Scan::default();
         while let Some(batch) = batches.next_batch()? {
-            scan.last_batch = Some(BatchId::of(&batch));
+            scan.last_batch = Some(BatchId::from_batch(&batch));
             if batch.next_offset() <= start {
                 continue;
             }
             scan.records += records_from(&batch, start);
             scan.bytes += batch.bytes().len() as u64;
             scan.first_offset.get_or_insert(batch.first_offset());
-            let timestamp_ms = Some(batch.max_timestamp_ms()).filter(|it| *it >= 0);
+            let timestamp_ms = Some(batch.max_timestamp_ms()).filter(|ms| *ms >= 0);
             scan.oldest_timestamp_ms =
                 scan.oldest_timestamp_ms.into_iter().chain(timestamp_ms).min();
         }
@@ -92,8 +92,8 @@ pub(crate) struct Batches {
 }
 
 impl Batches {
-    pub(crate) fn open(folder: &Path, expected: &DataFile) -> Result<Self, Damage> {
-        let path = folder.join(&expected.path);
+    pub(crate) fn open(backup_dir: &Path, expected: &DataFile) -> Result<Self, Damage> {
+        let path = backup_dir.join(&expected.path);
         let file = File::open(&path).map_err(|error| Damage::io(&path, &error))?;
         let bytes = file.metadata().map_err(|error| Damage::io(&path, &error))?.len();
         let has_trailing_bytes = bytes > expected.bytes;
@@ -112,20 +112,20 @@ impl Batches {
     }
 
     pub(crate) fn next_batch(&mut self) -> Result<Option<StoredBatch>, Damage> {
-        let left = self.expected.bytes - self.digest.bytes;
-        if left == 0 {
+        let remaining = self.expected.bytes - self.digest.bytes;
+        if remaining == 0 {
             return self.check_end().map(|()| None);
         }
         let mut prefix = [0; BATCH_PREFIX_BYTES];
         self.reader.read_exact(&mut prefix).map_err(|error| Damage::io(&self.path, &error))?;
         let length = StoredBatch::length(&prefix)
-            .filter(|length| *length <= BATCH_BYTES_MAX && *length as u64 <= left)
+            .filter(|length| *length <= BATCH_BYTES_MAX && *length as u64 <= remaining)
             .ok_or_else(|| self.bad_batch("its length is invalid"))?;
         let mut bytes = vec![0; length];
         let (head, rest) = bytes.split_at_mut(BATCH_PREFIX_BYTES);
         head.copy_from_slice(&prefix);
         self.reader.read_exact(rest).map_err(|error| Damage::io(&self.path, &error))?;
-        let batch = StoredBatch::parse(bytes.into()).map_err(|why| self.bad_batch(&why))?;
+        let batch = StoredBatch::parse(bytes.into()).map_err(|cause| self.bad_batch(&cause))?;
         // A batch's checksum does not cover its base offset, and format 1 has no file checksum.
         if !(self.digest.next_offset..self.expected.next_offset).contains(&batch.first_offset())
             || batch.next_offset() > self.expected.next_offset
@@ -137,13 +137,13 @@ impl Batches {
     }
 
     fn check_end(&self) -> Result<(), Damage> {
-        let (found, expected) = (self.digest.file(String::new()), &self.expected);
-        if found.records != expected.records {
+        let (actual, expected) = (self.digest.file(String::new()), &self.expected);
+        if actual.records != expected.records {
             let problem =
-                format!("it has {} records instead of {}", found.records, expected.records);
+                format!("it has {} records instead of {}", actual.records, expected.records);
             return Err(Damage::new(&self.path, problem));
         }
-        if expected.crc32.is_some() && found.crc32 != expected.crc32 {
+        if expected.crc32.is_some() && actual.crc32 != expected.crc32 {
             return Err(Damage::new(&self.path, "its checksum does not match"));
         }
         Ok(())
@@ -156,15 +156,15 @@ impl Batches {
 
 /// The batches of a partition's files that extend past an offset.
 pub(crate) struct PartitionBatches<'a> {
-    folder: &'a Path,
+    backup_dir: &'a Path,
     files: std::slice::Iter<'a, DataFile>,
     current: Option<Batches>,
     from: i64,
 }
 
 impl<'a> PartitionBatches<'a> {
-    pub(crate) fn new(folder: &'a Path, files: &'a [DataFile], from: i64) -> Self {
-        Self { folder, files: files.iter(), current: None, from }
+    pub(crate) fn new(backup_dir: &'a Path, files: &'a [DataFile], from: i64) -> Self {
+        Self { backup_dir, files: files.iter(), current: None, from }
     }
 
     pub(crate) fn next_batch(&mut self) -> Result<Option<StoredBatch>, Damage> {
@@ -173,7 +173,7 @@ impl<'a> PartitionBatches<'a> {
                 Some(batch) if batch.next_offset() > self.from => return Ok(Some(batch)),
                 Some(_) => {}
                 None => match self.files.find(|file| file.next_offset > self.from) {
-                    Some(file) => self.current = Some(Batches::open(self.folder, file)?),
+                    Some(file) => self.current = Some(Batches::open(self.backup_dir, file)?),
                     None => return Ok(None),
                 },
             }

@@ -130,7 +130,7 @@ impl Run {
         let is_data_path = |path: &str| {
             let parts: Vec<_> = path.split('/').collect();
             matches!(parts[..], [TOPICS, directory, file] if is_legal(directory) && is_legal(file))
-                && Path::new(path).components().all(|it| matches!(it, Component::Normal(_)))
+                && Path::new(path).components().all(|part| matches!(part, Component::Normal(_)))
         };
         for (name, topic) in &self.topics {
             let is_valid = is_legal(name)
@@ -139,7 +139,7 @@ impl Run {
                 && topic
                     .partitions
                     .iter()
-                    .all(|it| (0..=it.next_offset).contains(&it.first_offset))
+                    .all(|partition| (0..=partition.next_offset).contains(&partition.first_offset))
                 && topic.files().all(|file| is_data_path(&file.path));
             if !is_valid {
                 return Err(DecodeError::Corrupt(format!(
@@ -165,9 +165,9 @@ impl Run {
         }
         // Format 1 kept the offsets of a deleted topic when one with fewer partitions replaced it.
         for offsets in self.groups.values_mut() {
-            offsets.retain(|it| {
-                let topic = self.topics.get(&it.topic);
-                topic.is_some_and(|topic| (it.partition as usize) < topic.partitions.len())
+            offsets.retain(|offset| {
+                let topic = self.topics.get(&offset.topic);
+                topic.is_some_and(|topic| (offset.partition as usize) < topic.partitions.len())
             });
         }
     }
@@ -175,7 +175,7 @@ impl Run {
 
 impl TopicCopy {
     pub(crate) fn records(&self) -> u64 {
-        self.partitions.iter().map(|it| it.records).fold(0, u64::saturating_add)
+        self.partitions.iter().map(|partition| partition.records).fold(0, u64::saturating_add)
     }
 
     pub(crate) fn files(&self) -> impl Iterator<Item = &DataFile> {
@@ -204,7 +204,7 @@ pub(crate) struct BatchId {
 }
 
 impl BatchId {
-    pub(crate) fn of(batch: &StoredBatch) -> Self {
+    pub(crate) fn from_batch(batch: &StoredBatch) -> Self {
         Self {
             first_offset: batch.first_offset(),
             leader_epoch: batch.leader_epoch(),

@@ -11,7 +11,7 @@ use highwater_client::StoredBatch;
 
 use super::data::Digest;
 use super::manifest::{DataFile, Run, TOPICS};
-use super::{at, blocking, sync_directory};
+use super::{blocking, sync_directory, with_path};
 use crate::failure::Failure;
 
 const STAGING: &str = ".incomplete-run";
@@ -22,7 +22,7 @@ const BUFFER_BYTES: usize = 256 << 10;
 /// The staging directory of the run in progress. Dropping it deletes the files that were not moved
 /// into place.
 pub(crate) struct Staging {
-    folder: PathBuf,
+    backup_dir: PathBuf,
     run: u64,
     files_created: Cell<u64>,
     /// The destination and the staged path of every finished file.
@@ -31,20 +31,20 @@ pub(crate) struct Staging {
 
 impl Staging {
     /// Deletes the files of an interrupted run. The caller must hold the backup's write lock.
-    pub(super) fn clear(folder: &Path) -> Result<(), Failure> {
-        let path = folder.join(STAGING);
+    pub(super) fn clear(backup_dir: &Path) -> Result<(), Failure> {
+        let path = backup_dir.join(STAGING);
         match fs::remove_dir_all(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(at(&path)(error)),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(with_path(&path)(error)),
             _ => Ok(()),
         }
     }
 
-    pub(super) fn new(folder: &Path, run: u64) -> Result<Self, Failure> {
-        Self::clear(folder)?;
-        let path = folder.join(STAGING);
-        fs::create_dir(&path).map_err(at(&path))?;
+    pub(super) fn new(backup_dir: &Path, run: u64) -> Result<Self, Failure> {
+        Self::clear(backup_dir)?;
+        let path = backup_dir.join(STAGING);
+        fs::create_dir(&path).map_err(with_path(&path))?;
         let (files_created, finished) = Default::default();
-        Ok(Self { folder: folder.to_owned(), run, files_created, finished })
+        Ok(Self { backup_dir: backup_dir.to_owned(), run, files_created, finished })
     }
 
     pub(crate) fn run(&self) -> u64 {
@@ -67,22 +67,22 @@ impl Staging {
             if !used.remove(destination.as_str()) {
                 continue;
             }
-            let destination = self.folder.join(destination);
+            let destination = self.backup_dir.join(destination);
             if let Some(directory) = destination.parent() {
-                fs::create_dir_all(directory).map_err(at(directory))?;
+                fs::create_dir_all(directory).map_err(with_path(directory))?;
                 directories.insert(directory.to_owned());
             }
-            fs::rename(&staged, &destination).map_err(at(&destination))?;
+            fs::rename(&staged, &destination).map_err(with_path(&destination))?;
         }
         directories.iter().try_for_each(|directory| sync_directory(directory))?;
-        sync_directory(&self.folder.join(TOPICS))
+        sync_directory(&self.backup_dir.join(TOPICS))
     }
 }
 
 impl Drop for Staging {
     fn drop(&mut self) {
         // If this fails, the next run cleans up.
-        let _ = Self::clear(&self.folder);
+        let _ = Self::clear(&self.backup_dir);
     }
 }
 
@@ -108,7 +108,7 @@ impl Writer<'_> {
             None => self.create_file()?,
         };
         let file = self.current.insert(file);
-        file.writer.write_all(batch.bytes()).map_err(at(&file.path))?;
+        file.writer.write_all(batch.bytes()).map_err(with_path(&file.path))?;
         file.digest.add(batch);
         if file.digest.bytes >= FILE_BYTES_MAX {
             self.finish_file().await?;
@@ -123,10 +123,10 @@ impl Writer<'_> {
     }
 
     fn create_file(&self) -> Result<OpenFile, Failure> {
-        let Staging { folder, files_created, .. } = self.staging;
+        let Staging { backup_dir, files_created, .. } = self.staging;
         let number = files_created.replace(files_created.get() + 1);
-        let path = folder.join(STAGING).join(number.to_string());
-        let file = File::create_new(&path).map_err(at(&path))?;
+        let path = backup_dir.join(STAGING).join(number.to_string());
+        let file = File::create_new(&path).map_err(with_path(&path))?;
         let writer = BufWriter::with_capacity(BUFFER_BYTES, file);
         Ok(OpenFile { writer, path, digest: Digest::default() })
     }
@@ -136,7 +136,7 @@ impl Writer<'_> {
             return Ok(());
         };
         let synced = blocking(move || writer.flush().and_then(|()| writer.get_ref().sync_all()));
-        synced.await.map_err(at(&path))?;
+        synced.await.map_err(with_path(&path))?;
         let destination = self.free_name()?;
         self.files.push(digest.file(destination.clone()));
         self.staging.finished.borrow_mut().push((destination, path));
@@ -153,8 +153,8 @@ impl Writer<'_> {
                 0 => format!("{stem}.log"),
                 _ => format!("{stem}.{}.{number}.log", staging.run),
             };
-            let path = staging.folder.join(&name);
-            let exists = path.try_exists().map_err(at(&path))?;
+            let path = staging.backup_dir.join(&name);
+            let exists = path.try_exists().map_err(with_path(&path))?;
             if !exists && files.iter().all(|file| file.path != name) {
                 return Ok(name);
             }

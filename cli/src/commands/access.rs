@@ -19,14 +19,14 @@ pub(crate) async fn run_auth(session: &Session, subcommand: Auth) -> Result<(), 
             let (auth, principal) =
                 session.with_timeout("reading the authorization state", admin.auth()).await?;
             let view = AuthView::new(auth, principal);
-            return output::show(session.format(out), &view, |it| {
-                format!("{}: {}\nyou are {}\n", it.state, it.meaning(), it.principal)
+            return output::show(session.format(out), &view, |view| {
+                format!("{}: {}\nyou are {}\n", view.state, view.meaning(), view.principal)
             });
         }
         Auth::Missing { since, out } => return missing::run(session, &admin, since, out).await,
         Auth::Explain { principal, right, host, out } => {
             let user = user_of(&principal);
-            let view = match (right.read(), host) {
+            let view = match (right.to_right(), host) {
                 // Every broker version supports this form.
                 (Ok(right), None) => {
                     let explained = admin.explain(Some(user), &right);
@@ -39,8 +39,8 @@ pub(crate) async fn run_auth(session: &Session, subcommand: Auth) -> Result<(), 
                     acl::explain(session, &admin, user, &right, host).await?
                 }
             };
-            return output::show(session.format(out), &view, |it| {
-                format!("{}: {}\n", if it.is_allowed { "yes" } else { "no" }, it.why)
+            return output::show(session.format(out), &view, |view| {
+                format!("{}: {}\n", if view.is_allowed { "yes" } else { "no" }, view.why)
             });
         }
         Auth::Open => client::Auth::Open,
@@ -50,8 +50,8 @@ pub(crate) async fn run_auth(session: &Session, subcommand: Auth) -> Result<(), 
     session.with_timeout("changing the authorization state", admin.set_auth(state)).await
 }
 
-fn read(right: &RightArgs) -> Result<client::Right, Failure> {
-    right.read().map_err(Failure::usage)
+fn parse_right(right: &RightArgs) -> Result<client::Right, Failure> {
+    right.to_right().map_err(Failure::usage)
 }
 
 pub(crate) async fn run_user(session: &Session, subcommand: User) -> Result<(), Failure> {
@@ -100,11 +100,13 @@ pub(crate) async fn run_user(session: &Session, subcommand: User) -> Result<(), 
             session.with_timeout("removing a user", admin.remove_user(&name)).await
         }
         User::May { name, right } => {
-            session.with_timeout("granting a permission", admin.grant(&name, &read(&right)?)).await
+            session
+                .with_timeout("granting a permission", admin.grant(&name, &parse_right(&right)?))
+                .await
         }
         User::MayNot { name, right } => {
             session
-                .with_timeout("revoking a permission", admin.withdraw(&name, &read(&right)?))
+                .with_timeout("revoking a permission", admin.withdraw(&name, &parse_right(&right)?))
                 .await
         }
         User::Key(subcommand) => run_key(session, &admin, subcommand).await,
@@ -117,11 +119,11 @@ async fn run_key(session: &Session, admin: &client::Admin, subcommand: Key) -> R
             let new =
                 session.with_timeout("creating a key", admin.create_key(&name, expires)).await?;
             let view = NewKeyView { id: new.id, key: new.key };
-            output::show(session.format(out), &view, |it| format!("{}\n", it.key))
+            output::show(session.format(out), &view, |view| format!("{}\n", view.key))
         }
         Key::List { name, out } => {
             let user = find_user(session, admin, &name).await?;
-            output::show(session.format(out), &user.keys, |it| keys(it))
+            output::show(session.format(out), &user.keys, |key_views| keys(key_views))
         }
         Key::Revoke { name, id } => {
             session.with_timeout("revoking a key", admin.revoke_key(&name, &id)).await
@@ -154,12 +156,12 @@ pub(crate) async fn run_quota(session: &Session, subcommand: Quota) -> Result<()
         Quota::List { out } => {
             let quotas: Vec<QuotaView> = listed.into_iter().map(QuotaView::from).collect();
             output::show(session.format(out), &quotas, |quotas| {
-                let bytes = |it: Option<u64>| or_dash(it.map(output::human_bytes));
-                let row = |it: &QuotaView| {
-                    let (publish, consume) = (it.publish_bytes_per_s, it.consume_bytes_per_s);
+                let bytes = |limit: Option<u64>| or_dash(limit.map(output::human_bytes));
+                let row = |quota: &QuotaView| {
+                    let (publish, consume) = (quota.publish_bytes_per_s, quota.consume_bytes_per_s);
                     let (requests, connections) =
-                        (or_dash(it.requests_per_s), or_dash(it.connections));
-                    [it.user.clone(), bytes(publish), bytes(consume), requests, connections]
+                        (or_dash(quota.requests_per_s), or_dash(quota.connections));
+                    [quota.user.clone(), bytes(publish), bytes(consume), requests, connections]
                 };
                 let headings = ["user", "publish/s", "consume/s", "requests/s", "connections"];
                 table(&headings, quotas.iter().map(row))

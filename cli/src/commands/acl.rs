@@ -32,8 +32,8 @@ pub(crate) async fn run(session: &Session, subcommand: Acl) -> Result<(), Failur
             let (acls, existing) = (rules.to_acls(), list(session, &admin).await?);
             if let Some(absent) = acls.iter().find(|acl| existing.binary_search(acl).is_err()) {
                 let (principal, rule) = (printable(&absent.principal), acl::describe(absent));
-                let what = format!("{principal} has no rule \"{rule}\"; nothing was removed");
-                return Err(Failure::new(Exit::NotFound, what)
+                let message = format!("{principal} has no rule \"{rule}\"; nothing was removed");
+                return Err(Failure::new(Exit::NotFound, message)
                     .hint("'broker-cli acl list' shows the rules"));
             }
             let deleted = async { admin.delete_acls(&acls).await.map_err(acl::failure) };
@@ -93,16 +93,17 @@ pub(super) async fn explain(
     right: &RightArgs,
     host: Option<String>,
 ) -> Result<ExplanationView, Failure> {
-    let operation = match right.word.as_str() {
+    let operation = match right.action.as_str() {
         "see" => AclOperation::Describe,
         "publish" => AclOperation::Write,
         "consume" => AclOperation::Read,
         "admin" => AclOperation::Alter,
-        word => word.parse().map_err(|why: String| {
+        action => action.parse().map_err(|why: String| {
             Failure::usage(why).hint("see, publish, consume and admin are accepted too")
         })?,
     };
-    let (resource_type, name) = match (right.kind.as_str(), right.what.as_deref()) {
+    let (resource_type, name) = match (right.resource_type.as_str(), right.resource_name.as_deref())
+    {
         ("topic", Some(name)) => (AclResourceType::Topic, name),
         ("group", Some(name)) => (AclResourceType::Group, name),
         ("cluster", None) => (AclResourceType::Cluster, client::Acl::CLUSTER_NAME),

@@ -14,10 +14,10 @@ use crate::acl;
 use crate::args::Apply;
 use crate::deletion::{confirm_or_warn, warn_if_unit_is_missing};
 use crate::failure::{Exit, Failure};
-use crate::manifest::{AuthSetting, Manifest, Setting, TopicEntry, covers};
+use crate::manifest::{AuthSetting, Manifest, Setting, TopicEntry, matches_any};
 use crate::output::{self, Format, confirm, notice};
 use crate::plan::{AccessState, Action, Change, Step};
-use crate::profile::secret;
+use crate::profile::read_secret;
 
 /// The maximum number of consecutive rule changes in one request.
 const RULE_STEPS_MAX: usize = 500;
@@ -29,17 +29,17 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
     let mut steps = plan(session, &admin, &manifest, is_dry_run || prune).await?;
     let format = session.format(out);
     if is_dry_run {
-        let is_due = |step: &Step| prune || step.change != Change::Remove;
-        let due = steps.iter().filter(|step| is_due(step)).count();
+        let is_pending = |step: &Step| prune || step.change != Change::Remove;
+        let pending = steps.iter().filter(|step| is_pending(step)).count();
         output::show(format, &steps, |steps| {
             let width = width(steps);
             let line = |step: &Step| {
-                let only = if is_due(step) { "" } else { "     only with --prune" };
-                format!("{}{only}\n", step.line(width))
+                let suffix = if is_pending(step) { "" } else { "     only with --prune" };
+                format!("{}{suffix}\n", step.line(width))
             };
             steps.iter().map(line).collect()
         })?;
-        return match due {
+        return match pending {
             0 => Ok(()),
             // Pending changes are not an error, so only the exit code reports them.
             _ => Err(Failure::new(Exit::Pending, "")),
@@ -48,7 +48,7 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
     if !prune {
         steps.retain(|step| step.change != Change::Remove);
     }
-    if let Some(step) = steps.iter().find(|step| matches!(step.act, Action::Unsupported)) {
+    if let Some(step) = steps.iter().find(|step| matches!(step.action, Action::Unsupported)) {
         return Err(acl::unsupported().context(&format!("removing {}", step.what)));
     }
     let width = width(&steps);
@@ -56,7 +56,7 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
     if steps.is_empty() {
         notice("nothing to do");
     }
-    let batches = steps.chunk_by(can_share_request).flat_map(|it| it.chunks(RULE_STEPS_MAX));
+    let batches = steps.chunk_by(can_share_request).flat_map(|chunk| chunk.chunks(RULE_STEPS_MAX));
     for (done, batch) in batches.enumerate() {
         execute(session, &admin, batch).await.map_err(|failure| match done {
             0 => failure,
@@ -75,10 +75,10 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
 }
 
 fn can_share_request(first: &Step, second: &Step) -> bool {
-    let acts = (&first.act, &second.act);
+    let actions = (&first.action, &second.action);
     first.phase() == second.phase()
         && matches!(
-            acts,
+            actions,
             (Action::CreateAcls(_), Action::CreateAcls(_))
                 | (Action::DeleteAcls(_), Action::DeleteAcls(_))
         )
@@ -98,7 +98,7 @@ fn confirm_losses(yes: bool, steps: &[Step]) -> Result<(), Failure> {
     });
     let mut losses: Vec<String> = deletions.collect();
     let weakening =
-        steps.iter().find(|it| matches!(it.act, Action::SetAuth { from, to } if to < from));
+        steps.iter().find(|step| matches!(step.action, Action::SetAuth { from, to } if to < from));
     losses.extend(weakening.map(|step| format!("weakens authorization ({})", step.how)));
     if removals.is_empty() && weakening.is_none() {
         return match losses.is_empty() {
@@ -110,10 +110,10 @@ fn confirm_losses(yes: bool, steps: &[Step]) -> Result<(), Failure> {
         let width = width(steps);
         removals.iter().for_each(|step| notice(&step.line(width)));
     }
-    let mut what: Vec<&str> = removals.iter().map(|step| step.what.as_str()).collect();
-    what.dedup();
-    if !what.is_empty() {
-        losses.push(format!("applies the planned removals to {}", what.join(", ")));
+    let mut resources: Vec<&str> = removals.iter().map(|step| step.what.as_str()).collect();
+    resources.dedup();
+    if !resources.is_empty() {
+        losses.push(format!("applies the planned removals to {}", resources.join(", ")));
     }
     confirm(yes, &losses.join(", and "))
 }
@@ -133,28 +133,28 @@ async fn plan(
     for (name, entry) in &manifest.topics {
         steps.extend(plan_topic(session, admin, name, entry, existing.get(name.as_str())).await?);
     }
-    let names_users = !manifest.users.is_empty() || !manifest.prune.users.is_empty();
-    if names_users || !manifest.acls.is_empty() || !manifest.prune.acls.is_empty() {
+    let mentions_users = !manifest.users.is_empty() || !manifest.prune.users.is_empty();
+    if mentions_users || !manifest.acls.is_empty() || !manifest.prune.acls.is_empty() {
         steps.extend(Step::access(manifest, &access_state(session, admin).await?)?);
     }
-    if let Some(wanted) = manifest.auth {
-        let (now, _) =
+    if let Some(desired) = manifest.auth {
+        let (current, _) =
             session.with_timeout("reading the authorization state", admin.auth()).await?;
-        steps.extend(Step::auth(now, wanted));
+        steps.extend(Step::auth(current, desired));
     }
     if manifest.users.values().any(|user| !user.quota.is_empty()) {
         let quotas = session.with_timeout("listing quotas", admin.quotas()).await?;
         for (name, user) in manifest.users.iter().filter(|(_, user)| !user.quota.is_empty()) {
-            let now = quotas.iter().find(|quota| quota.user == *name);
-            let mut wanted = now.cloned().unwrap_or_else(|| Quota::new(name));
+            let current = quotas.iter().find(|quota| quota.user == *name);
+            let mut desired = current.cloned().unwrap_or_else(|| Quota::new(name));
             for (limit, value) in &user.quota {
-                set_limit(&mut wanted, limit, value.0.as_deref().unwrap_or("0"))?;
+                set_limit(&mut desired, limit, value.0.as_deref().unwrap_or("0"))?;
             }
-            steps.extend(Step::quota(now, wanted));
+            steps.extend(Step::quota(current, desired));
         }
     }
     for name in existing.keys().filter(|name| !manifest.topics.contains_key(**name)) {
-        if with_topic_removals && covers(&manifest.prune.topics, name) {
+        if with_topic_removals && matches_any(&manifest.prune.topics, name) {
             steps.push(plan_removal(session, admin, name).await?);
         }
     }
@@ -173,17 +173,17 @@ async fn plan_topic(
     admin: &Admin,
     name: &str,
     entry: &TopicEntry,
-    now: Option<&&TopicListing>,
+    current: Option<&&TopicListing>,
 ) -> Result<Option<Step>, Failure> {
     let context = format!("planning topic '{name}'");
     let value = |(key, value): (&String, &Setting)| Some((key.clone(), value.0.clone()?));
     let set: BTreeMap<String, String> = entry.config.iter().filter_map(value).collect();
     for (key, value) in &set {
-        if now.is_none_or(|now| now.config.get(key) != Some(value)) {
+        if current.is_none_or(|current| current.config.get(key) != Some(value)) {
             warn_if_unit_is_missing(name, key, value);
         }
     }
-    let Some(now) = now else {
+    let Some(current) = current else {
         let new = NewTopic {
             name: name.to_owned(),
             partitions: entry.partitions.unwrap_or(0),
@@ -193,18 +193,20 @@ async fn plan_topic(
         let planned = session.with_timeout(&context, admin.plan_topic(new)).await?;
         return Ok(Some(Step::create_topic(planned)));
     };
-    if let Some(wanted) = entry.replication_factor.filter(|it| *it != now.replication_factor) {
-        let has = now.replication_factor;
-        let what =
-            format!("{context}: cannot change the replication factor from {has} to {wanted}");
-        return Err(Failure::usage(what)
-            .hint(format!("set 'replication-factor: {has}', or remove that line")));
+    if let Some(desired) =
+        entry.replication_factor.filter(|factor| *factor != current.replication_factor)
+    {
+        let actual = current.replication_factor;
+        let message =
+            format!("{context}: cannot change the replication factor from {actual} to {desired}");
+        return Err(Failure::usage(message)
+            .hint(format!("set 'replication-factor: {actual}', or remove that line")));
     }
     let unset = entry.config.iter().filter(|(_, value)| value.0.is_none());
     let unset = unset.map(|(key, _)| key.clone());
     let planned = admin.preview_topic_update(name, set, unset, entry.partitions.unwrap_or(0));
     let planned = session.with_timeout(&context, planned).await?;
-    Ok(Step::alter_topic(now, &planned.topic, planned.deletion.as_ref()))
+    Ok(Step::alter_topic(current, &planned.topic, planned.deletion.as_ref()))
 }
 
 /// Plans the deletion of a topic, reporting its record count and the groups that read it.
@@ -231,7 +233,7 @@ async fn execute(session: &Session, admin: &Admin, batch: &[Step]) -> Result<(),
         context += &format!(" and {} more rules", others.len());
     }
     let acls: Vec<Acl> = batch.iter().flat_map(Step::acls).cloned().collect();
-    match &step.act {
+    match &step.action {
         Action::CreateTopic(new) => {
             let create = async |admin: Admin| admin.create_topic(new.clone()).await;
             session.change_with_retry(&context, create).await.map(drop)
@@ -251,11 +253,11 @@ async fn execute(session: &Session, admin: &Admin, batch: &[Step]) -> Result<(),
             session.with_timeout(&context, admin.delete_topic(name)).await.map(drop)
         }
         Action::AddUser { name, password_file, may } => {
-            let password = password_file.as_ref().map(|file| secret(file)).transpose()?;
+            let password = password_file.as_ref().map(|file| read_secret(file)).transpose()?;
             session.with_timeout(&context, admin.add_user(name, password.as_deref(), may)).await
         }
         Action::SetPassword { name, file } => {
-            session.with_timeout(&context, admin.set_password(name, &secret(file)?)).await
+            session.with_timeout(&context, admin.set_password(name, &read_secret(file)?)).await
         }
         Action::RemoveUser { name, kept, .. } => {
             let removed = session.with_timeout(&context, admin.remove_user(name)).await;
@@ -276,7 +278,7 @@ async fn execute(session: &Session, admin: &Admin, batch: &[Step]) -> Result<(),
             session.with_timeout(&context, admin.grant(name, right)).await
         }
         Action::SetQuota(quota) => session.with_timeout(&context, admin.set_quota(quota)).await,
-        Action::Withdraw(name, right) => {
+        Action::Revoke(name, right) => {
             session.with_timeout(&context, admin.withdraw(name, right)).await
         }
     }

@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::Session;
 use crate::args::{Backup, OutputArgs};
 use crate::failure::{Exit, Failure};
-use crate::manifest::covers;
+use crate::manifest::matches_any;
 use crate::output::{self, Format};
 
 /// The size of one fetch or restore request, unless a single batch is larger.
@@ -23,9 +23,13 @@ const CONCURRENT_REQUESTS: usize = 32;
 
 pub(crate) async fn run(session: &Session, subcommand: Backup) -> Result<(), Failure> {
     match subcommand {
-        Backup::Create { folder, topics, out } => create::run(session, &folder, topics, out).await,
-        Backup::List { folder, out } => inspect::list(session, &folder, out),
-        Backup::Verify { folder, run, out } => inspect::verify(session, &folder, run, out).await,
+        Backup::Create { backup_dir, topics, out } => {
+            create::run(session, &backup_dir, topics, out).await
+        }
+        Backup::List { backup_dir, out } => inspect::list(session, &backup_dir, out),
+        Backup::Verify { backup_dir, run, out } => {
+            inspect::verify(session, &backup_dir, run, out).await
+        }
         Backup::Restore(arguments) => restore::run(session, &arguments).await,
         Backup::Prune(arguments) => prune::run(session, &arguments),
     }
@@ -33,13 +37,14 @@ pub(crate) async fn run(session: &Session, subcommand: Backup) -> Result<(), Fai
 
 /// Whether `--topics` selects a topic; without patterns it selects all.
 fn is_selected(patterns: &[String], name: &str) -> bool {
-    patterns.is_empty() || covers(patterns, name)
+    patterns.is_empty() || matches_any(patterns, name)
 }
 
 /// Fails if a `--topics` pattern matches none of the topics in `source`.
 fn check_patterns(patterns: &[String], names: &[&str], source: &str) -> Result<(), Failure> {
-    let is_unmatched =
-        |pattern: &&String| !names.iter().any(|name| covers(std::slice::from_ref(pattern), name));
+    let is_unmatched = |pattern: &&String| {
+        !names.iter().any(|name| matches_any(std::slice::from_ref(pattern), name))
+    };
     match patterns.iter().find(is_unmatched) {
         Some(pattern) => {
             let message =

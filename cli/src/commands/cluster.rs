@@ -77,8 +77,8 @@ pub(crate) async fn ready(session: &Session, address: &str) -> Result<(), Failur
     if head.split(' ').nth(1) == Some("200") {
         return output::print("ready\n");
     }
-    let why = if body.trim().is_empty() { head.lines().next().unwrap_or_default() } else { body };
-    Err(Failure::new(Exit::Unhealthy, format!("not ready: {}", why.trim())))
+    let cause = if body.trim().is_empty() { head.lines().next().unwrap_or_default() } else { body };
+    Err(Failure::new(Exit::Unhealthy, format!("not ready: {}", cause.trim())))
 }
 
 /// Sends a single HTTP/1.0 request, which does not justify an HTTP client dependency.

@@ -51,18 +51,19 @@ pub(crate) async fn run(session: &Session, consume: Consume) -> Result<(), Failu
         let message = format!("'{}' has no partition {missing}: it has {count}", consume.topic);
         return Err(Failure::new(Exit::NotFound, message));
     }
-    let found = resolve_range(&admin, &consume.topic, &partitions, position, consume.follow);
-    let found = session.with_timeout("reading the partitions' offsets", found).await;
-    let ReadRange { starts, ends } = match found {
+    let resolved = resolve_range(&admin, &consume.topic, &partitions, position, consume.follow);
+    let resolved = session.with_timeout("reading the partitions' offsets", resolved).await;
+    let ReadRange { starts, ends } = match resolved {
         Ok(range) => range,
         // Only connection failures need a diagnosis of the cluster.
-        Err(failure) if failure.is(reason::CONNECTION) => {
+        Err(failure) if failure.has_reason(reason::CONNECTION) => {
             return Err(diagnosis::diagnose(&client, failure).await);
         }
         Err(failure) => return Err(failure.hint_if(reason::OFFSET_OUT_OF_RANGE, OUT_OF_RANGE_HINT)),
     };
-    let mut stop = StopCondition { ends: (!consume.follow).then_some(ends), left: consume.number };
-    if stop.reached() {
+    let mut stop =
+        StopCondition { ends: (!consume.follow).then_some(ends), remaining: consume.number };
+    if stop.is_reached() {
         return Ok(());
     }
     let mut builder = client.consumer(&consume.topic).stall_timeout(session.timeout);
@@ -78,7 +79,7 @@ pub(crate) async fn run(session: &Session, consume: Consume) -> Result<(), Failu
     }
     let events = session.with_timeout("subscribing", builder.subscribe()).await?;
     match print(events, &style, &mut stop, consume.follow).await {
-        Err(failure) if failure.is(reason::CONNECTION) => {
+        Err(failure) if failure.has_reason(reason::CONNECTION) => {
             Err(diagnosis::diagnose(&client, failure).await)
         }
         Err(failure) => Err(failure.hint_if(reason::OFFSET_OUT_OF_RANGE, OUT_OF_RANGE_HINT)),
@@ -100,9 +101,9 @@ async fn consume_in_group(
     let mut events = session.with_timeout("joining the group", subscribing).await?;
     let mut out = BufWriter::with_capacity(1 << 16, io::stdout());
     write_heading(style, &mut out)?;
-    let mut left = consume.number;
+    let mut remaining = consume.number;
     let mut outcome = Ok(());
-    while left != Some(0) && outcome.is_ok() {
+    while remaining != Some(0) && outcome.is_ok() {
         // Polling for the next record marks the previous one as processed, so flush it first.
         quiet_on_broken_pipe(out.flush())?;
         let event = tokio::select! {
@@ -112,7 +113,7 @@ async fn consume_in_group(
         match event {
             Some(Ok(event)) => {
                 outcome = quiet_on_broken_pipe(write_event(&event, style, &mut out));
-                left = left.map(|left| left - 1);
+                remaining = remaining.map(|remaining| remaining - 1);
             }
             Some(Err(error)) if error.is_retriable() => crate::output::notice(&error.to_string()),
             Some(Err(error)) => outcome = Err(error.into()),
@@ -142,11 +143,11 @@ fn write_heading(style: &Style, out: &mut impl Write) -> Result<(), Failure> {
 fn split_output_option(values: &[PositionOrFormat]) -> Result<(Position, Option<Format>), Failure> {
     let (mut position, mut format) = (None, None);
     for value in values {
-        let twice = match *value {
+        let is_duplicate = match *value {
             PositionOrFormat::Position(new) => position.replace(new).is_some(),
             PositionOrFormat::Format(new) => format.replace(new).is_some(),
         };
-        if twice {
+        if is_duplicate {
             return Err(Failure::usage("-o was given two positions or two formats")
                 .hint("give at most one of each, for example '-o end -o json'"));
         }
@@ -219,16 +220,16 @@ struct StopCondition {
     /// The end offsets of the unfinished partitions; `None` with `--follow`.
     ends: Option<BTreeMap<u32, i64>>,
     /// The number of records left to print, with `-n`.
-    left: Option<u64>,
+    remaining: Option<u64>,
 }
 
 impl StopCondition {
-    fn reached(&self) -> bool {
-        self.left == Some(0) || self.ends.as_ref().is_some_and(BTreeMap::is_empty)
+    fn is_reached(&self) -> bool {
+        self.remaining == Some(0) || self.ends.as_ref().is_some_and(BTreeMap::is_empty)
     }
 
     /// Returns whether to print this record, and updates the remaining ends and count.
-    fn admits(&mut self, event: &Event) -> bool {
+    fn should_print(&mut self, event: &Event) -> bool {
         if let Some(ends) = &mut self.ends {
             let Some(end) = ends.get(&event.partition) else { return false };
             if event.offset + 1 >= *end {
@@ -239,8 +240,8 @@ impl StopCondition {
                 }
             }
         }
-        if let Some(left) = &mut self.left {
-            *left -= 1;
+        if let Some(remaining) = &mut self.remaining {
+            *remaining -= 1;
         }
         true
     }
@@ -254,7 +255,7 @@ async fn print(
 ) -> Result<(), Failure> {
     let mut out = BufWriter::with_capacity(1 << 16, io::stdout());
     write_heading(style, &mut out)?;
-    while !stop.reached() {
+    while !stop.is_reached() {
         // Flush the output before blocking for more records.
         let event = match events.next().now_or_never() {
             Some(event) => event,
@@ -277,7 +278,7 @@ async fn print(
             }
             None => break,
         };
-        if stop.admits(&event) {
+        if stop.should_print(&event) {
             quiet_on_broken_pipe(write_event(&event, style, &mut out))?;
         }
     }
@@ -326,22 +327,26 @@ mod tests {
 
     #[test]
     fn reading_stops_when_every_partition_reaches_its_initial_end() {
-        let mut stop = StopCondition { ends: Some([(0, 2), (1, 1)].into()), left: None };
-        assert!(stop.admits(&event(0, 0)) && stop.admits(&event(1, 0)) && !stop.reached());
-        assert!(!stop.admits(&event(1, 1)), "written after reading began");
-        assert!(stop.admits(&event(0, 1)) && stop.reached());
+        let mut stop = StopCondition { ends: Some([(0, 2), (1, 1)].into()), remaining: None };
+        assert!(
+            stop.should_print(&event(0, 0))
+                && stop.should_print(&event(1, 0))
+                && !stop.is_reached()
+        );
+        assert!(!stop.should_print(&event(1, 1)), "written after reading began");
+        assert!(stop.should_print(&event(0, 1)) && stop.is_reached());
     }
 
     #[test]
     fn reading_stops_when_a_gap_skips_the_end_offset() {
-        let mut stop = StopCondition { ends: Some([(0, 2)].into()), left: None };
-        assert!(!stop.admits(&event(0, 5)) && stop.reached());
+        let mut stop = StopCondition { ends: Some([(0, 2)].into()), remaining: None };
+        assert!(!stop.should_print(&event(0, 5)) && stop.is_reached());
     }
 
     #[test]
     fn reading_stops_after_the_requested_count() {
-        let mut stop = StopCondition { ends: None, left: Some(1) };
-        assert!(stop.admits(&event(0, 0)) && stop.reached());
+        let mut stop = StopCondition { ends: None, remaining: Some(1) };
+        assert!(stop.should_print(&event(0, 0)) && stop.is_reached());
     }
 
     #[test]

@@ -20,11 +20,11 @@ pub(super) async fn diagnose(client: &Client, failure: Failure) -> Failure {
     };
     if !unreachable.is_empty() {
         let hint = "check that these brokers are running, and that their listen.advertise (--advertise) is an address that clients can reach";
-        return failure.because(&unreachable.join("; ")).hint(hint);
+        return failure.with_cause(&unreachable.join("; ")).hint(hint);
     }
     match problems.is_empty() {
         true => failure,
-        false => failure.because(&format!("the cluster is unhealthy: {}", problems.join("; "))),
+        false => failure.with_cause(&format!("the cluster is unhealthy: {}", problems.join("; "))),
     }
 }
 
@@ -37,14 +37,14 @@ async fn unreachable(client: &Client) -> Vec<String> {
         // Use half of the time limit, so that one unresponsive node cannot hide the other results.
         let connecting =
             tokio::time::timeout(DIAGNOSIS_TIMEOUT / 2, TcpStream::connect(&node.address));
-        let why = match connecting.await {
+        let cause = match connecting.await {
             Ok(Ok(_)) => return None,
             Ok(Err(error)) => error.to_string(),
             Err(_elapsed) => "no response".to_owned(),
         };
         let (id, address) = (node.id, node.address);
         Some(format!(
-            "node {id} advertises {address} to clients, which cannot be reached from here ({why})"
+            "node {id} advertises {address} to clients, which cannot be reached from here ({cause})"
         ))
     });
     join_all(probes).await.into_iter().flatten().collect()

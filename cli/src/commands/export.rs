@@ -18,8 +18,8 @@ pub(crate) async fn run(session: &Session) -> Result<(), Failure> {
     let manifest = read(session, &admin).await?;
     let text = serde_yaml_ng::to_string(&manifest);
     let text = text.map_err(|error| Failure::error(format!("cannot print: {error}")))?;
-    if let Err(why) = Manifest::check_size(&text) {
-        notice(&format!("warning: split this file before passing it to 'apply': {why}"));
+    if let Err(cause) = Manifest::check_size(&text) {
+        notice(&format!("warning: split this file before passing it to 'apply': {cause}"));
     }
     output::print(&text)
 }

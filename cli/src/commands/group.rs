@@ -25,7 +25,7 @@ pub(crate) async fn run(session: &Session, subcommand: Group) -> Result<(), Fail
             // could mistake the list for a complete one.
             if listed.is_complete() || (format == Format::Table && !listed.groups.is_empty()) {
                 let groups: Vec<_> = listed.groups.iter().cloned().map(Into::into).collect();
-                output::show(format, &groups, |groups| summary(groups))?;
+                output::show(format, &groups, |groups| group_table(groups))?;
             }
             Ok(listed.into_complete().map(drop)?)
         }
@@ -45,7 +45,7 @@ pub(crate) async fn run(session: &Session, subcommand: Group) -> Result<(), Fail
             let admin = session.connect().await?.admin();
             let context = format!("deleting group '{name}'");
             let delete = async || Ok(admin.delete_group(&name).await?);
-            once_empty(session, &admin, &name, wait, &context, delete).await?;
+            run_when_empty(session, &admin, &name, wait, &context, delete).await?;
             notice(&format!("deleted group {name}"));
             Ok(())
         }
@@ -62,9 +62,11 @@ async fn complete_lag(session: &Session, admin: &Admin, name: &str) -> Result<La
             return Ok(lag);
         }
         if env::now() + POLL_INTERVAL >= deadline {
-            let unknown = group.partitions.iter().filter(|it| it.known_lag().is_none());
-            let unknown: Vec<_> =
-                unknown.map(|it| format!("{}/{}", it.topic, it.partition)).collect();
+            let unknown =
+                group.partitions.iter().filter(|partition| partition.known_lag().is_none());
+            let unknown: Vec<_> = unknown
+                .map(|partition| format!("{}/{}", partition.topic, partition.partition))
+                .collect();
             let message = format!("{context}: no leader responded for {}", unknown.join(", "));
             return Err(Failure::new(Exit::TimedOut, message)
                 .hint("'broker-cli group describe' shows the lag of the other partitions"));
@@ -77,8 +79,9 @@ async fn reset_offsets(session: &Session, reset: Reset) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
     let context = format!("resetting group '{}'", reset.name);
     let to = reset.to.start()?;
-    let move_all = async || reset_topics(&admin, &reset, to).await;
-    let moved = once_empty(session, &admin, &reset.name, reset.wait, &context, move_all).await?;
+    let reset_all = async || reset_topics(&admin, &reset, to).await;
+    let moved =
+        run_when_empty(session, &admin, &reset.name, reset.wait, &context, reset_all).await?;
     if !reset.execute {
         notice("nothing was changed; --execute applies it");
     }
@@ -103,7 +106,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs an operation that requires an empty group. With `wait`, retries until the members are gone
 /// or the timeout expires.
-async fn once_empty<T>(
+async fn run_when_empty<T>(
     session: &Session,
     admin: &Admin,
     group: &str,
@@ -114,11 +117,11 @@ async fn once_empty<T>(
     let deadline = env::now() + session.timeout;
     loop {
         match session.with_timeout(context, operation()).await {
-            Err(failure) if failure.is(reason::GROUP_NOT_EMPTY) => {
+            Err(failure) if failure.has_reason(reason::GROUP_NOT_EMPTY) => {
                 if !wait || env::now() + POLL_INTERVAL >= deadline {
                     let members = session.with_timeout(context, admin.describe_group(group)).await;
                     return Err(match members {
-                        Ok(group) => failure.hint(how_to_empty(&group.members)),
+                        Ok(group) => failure.hint(empty_group_hint(&group.members)),
                         Err(_) => failure,
                     });
                 }
@@ -131,7 +134,7 @@ async fn once_empty<T>(
 
 /// Returns a hint on how to empty a group. A killed member could reconnect, so it stays in the
 /// group until its session expires.
-fn how_to_empty(members: &[GroupMember]) -> String {
+fn empty_group_hint(members: &[GroupMember]) -> String {
     let connected = members.iter().filter(|member| member.is_connected).count();
     let disconnected = members.len() - connected;
     let wait = "their sessions will expire (after 10 s by default; see groups.session_timeout_ms): try again then, or add --wait --timeout 30s";
@@ -183,7 +186,7 @@ async fn reset_topics(
     Ok(moved)
 }
 
-fn summary(groups: &[GroupListView]) -> String {
+fn group_table(groups: &[GroupListView]) -> String {
     table(
         &["group", "state", "members", "coordinator"],
         groups.iter().map(|group| {
@@ -280,12 +283,12 @@ mod tests {
             topics: vec!["orders".into()],
             partitions: 1,
         };
-        let killed = how_to_empty(&[member(false)]);
+        let killed = empty_group_hint(&[member(false)]);
         assert!(killed.contains("10 s") && killed.contains("--wait"), "{killed}");
         assert!(!killed.contains("stop"), "{killed}");
-        let alive = how_to_empty(&[member(true)]);
+        let alive = empty_group_hint(&[member(true)]);
         assert!(alive.contains("stop the 1") && !alive.contains("session"), "{alive}");
-        let both = how_to_empty(&[member(true), member(false)]);
+        let both = empty_group_hint(&[member(true), member(false)]);
         assert!(both.contains("stop the 1") && both.contains("10 s"), "{both}");
     }
 }

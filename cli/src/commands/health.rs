@@ -53,7 +53,8 @@ impl Attempt {
     }
 
     fn needs_operator(&self) -> bool {
-        !self.unreachable.is_empty() || self.check.problems.iter().any(|it| it.needs_operator)
+        !self.unreachable.is_empty()
+            || self.check.problems.iter().any(|problem| problem.needs_operator)
     }
 
     fn problems(&self) -> Vec<String> {
@@ -65,7 +66,7 @@ impl Attempt {
 /// Prints the cluster's health. With `wait`, first runs [`wait_until_safe`].
 pub(crate) async fn health(session: &Session, wait: bool, out: OutputArgs) -> Result<(), Failure> {
     let health =
-        if wait { awaited_health(session).await? } else { current_health(session).await? };
+        if wait { wait_for_health(session).await? } else { current_health(session).await? };
     output::show(session.format(out), &health, |health| {
         let mut text = match (health.healthy, health.problems.is_empty()) {
             (true, _) => "healthy\n".to_owned(),
@@ -99,7 +100,7 @@ async fn current_health(session: &Session) -> Result<HealthView, Failure> {
 
 /// Waits for the cluster to be healthy, and reports the result of the last attempt. It does not
 /// check again afterwards, because that check could fail with time still left to wait.
-async fn awaited_health(session: &Session) -> Result<HealthView, Failure> {
+async fn wait_for_health(session: &Session) -> Result<HealthView, Failure> {
     let last = wait_until_safe(session, None).await?;
     let (healthy, problems) = (last.is_safe(), last.problems());
     let counts = match last.summary {
@@ -126,13 +127,13 @@ async fn unreachable_nodes(
     let alive = cluster.nodes.into_iter().filter(|node| node.alive && is_advertised(&node.address));
     let probes = alive.filter(|node| !dead_nodes.contains(&node.id)).map(|node| async move {
         let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&node.address)).await;
-        let why = match connected {
+        let cause = match connected {
             Ok(Ok(_)) => return None,
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no response within {CONNECT_TIMEOUT:?}"),
         };
         Some(format!(
-            "node {} advertises {} to clients, which cannot be reached from here ({why}): check its listen.advertise",
+            "node {} advertises {} to clients, which cannot be reached from here ({cause}): check its listen.advertise",
             node.id, node.address
         ))
     });
@@ -140,7 +141,7 @@ async fn unreachable_nodes(
 }
 
 /// Prints whether a node can be stopped now. With `wait`, first runs [`wait_until_safe`].
-pub(crate) async fn without(
+pub(crate) async fn check_safe_to_stop(
     session: &Session,
     node: u64,
     wait: bool,
@@ -171,11 +172,11 @@ async fn wait_until_safe(session: &Session, without: Option<u64>) -> Result<Atte
             _ => None,
         };
         let is_stuck = stuck_since.is_some_and(|since| env::now() >= since + STUCK_TIMEOUT);
-        let is_over = match &last {
+        let is_done = match &last {
             Ok(last) => last.is_safe() || is_stuck,
             Err(failure) => failure.exit_code() == Exit::Usage as u8,
         };
-        if is_over || env::now() >= deadline {
+        if is_done || env::now() >= deadline {
             break last;
         }
         if let Some(spinner) = &spinner {

@@ -42,9 +42,9 @@ pub(super) async fn run(
 
     let mut gaps = tally.gaps();
     gaps.extend(
-        unflushed
-            .iter()
-            .map(|(node, why)| format!("the latest records of node {node} may be missing: {why}")),
+        unflushed.iter().map(|(node, cause)| {
+            format!("the latest records of node {node} may be missing: {cause}")
+        }),
     );
     if session.with_timeout("reading the authorization state", admin.auth()).await?.0 == Auth::Open
     {
@@ -71,7 +71,7 @@ async fn read_audit_log(
         let Fetched { events, next_offset, high_watermark, .. } =
             match session.with_timeout("reading the audit log", fetch).await {
                 // The topic is created with its first record.
-                Err(failure) if end.is_none() && failure.is(reason::UNKNOWN_TOPIC) => break,
+                Err(failure) if end.is_none() && failure.has_reason(reason::UNKNOWN_TOPIC) => break,
                 fetched => fetched?,
             };
         events.iter().for_each(|event| tally.add(event.value.as_deref().unwrap_or_default()));

@@ -52,8 +52,8 @@ pub(crate) async fn remove(session: &Session, node: u64, wait: bool) -> Result<(
     let spinner = std::io::stderr().is_terminal().then(ProgressBar::new_spinner);
     loop {
         let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
-        let left = cluster.nodes.iter().find(|known| known.id == node);
-        let Some(left) = left else {
+        let draining = cluster.nodes.iter().find(|known| known.id == node);
+        let Some(draining) = draining else {
             if let Some(spinner) = spinner {
                 spinner.finish_and_clear();
             }
@@ -61,13 +61,13 @@ pub(crate) async fn remove(session: &Session, node: u64, wait: bool) -> Result<(
             return Ok(());
         };
         if env::now() + POLL_INTERVAL >= deadline {
-            let message = format!("node {node} still has {} replicas", left.replicas);
+            let message = format!("node {node} still has {} replicas", draining.replicas);
             return Err(Failure::new(Exit::TimedOut, message).hint(
                 "the removal continues in the background; 'broker-cli cluster health' shows its progress",
             ));
         }
         if let Some(spinner) = &spinner {
-            spinner.set_message(format!("{} replicas left to move", left.replicas));
+            spinner.set_message(format!("{} replicas left to move", draining.replicas));
             spinner.tick();
         }
         tokio::time::sleep(POLL_INTERVAL).await;

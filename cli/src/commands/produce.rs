@@ -49,7 +49,7 @@ pub(crate) async fn run(session: &Session, produce: Produce) -> Result<(), Failu
         .producer(&produce.topic)
         .acks(produce.acks)
         .compression(produce.compression)
-        .wait_for_room(false)
+        .retry_on_disk_full(false)
         .linger(Duration::from_millis(2));
     if let Some(partition) = produce.partition {
         builder = builder.partition(partition);
@@ -79,8 +79,9 @@ pub(crate) async fn run(session: &Session, produce: Produce) -> Result<(), Failu
     match publisher.failure() {
         None => Ok(producer.close().await?),
         Some((error, is_stall)) => {
-            let is_late =
-                is_stall || error.is(reason::TIMEOUT) || error.is(reason::OUTCOME_UNKNOWN);
+            let is_late = is_stall
+                || error.has_reason(reason::TIMEOUT)
+                || error.has_reason(reason::OUTCOME_UNKNOWN);
             Err(if is_late { diagnosis::diagnose(&client, error).await } else { error })
         }
     }

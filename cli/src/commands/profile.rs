@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use crate::args::{Credentials, Global, Profile as ProfileCommand, Tls};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Format, notice, table};
-use crate::profile::{Profile, Profiles, file};
+use crate::profile::{Profile, Profiles, file_path};
 use crate::views::ProfileView;
 
 pub(crate) fn run(
@@ -14,7 +14,7 @@ pub(crate) fn run(
     global: Global,
     output: Option<Format>,
 ) -> Result<(), Failure> {
-    let path = file()?;
+    let path = file_path()?;
     let mut profiles = Profiles::load(&path)?;
     match subcommand {
         ProfileCommand::Create { name, servers } => {
@@ -23,14 +23,14 @@ pub(crate) fn run(
                     .hint(format!("run 'broker-cli profile delete {name}' first")));
             }
             // Store absolute paths, because the profile will be used from other directories.
-            let proof = Credentials {
-                api_key_file: global.proof.api_key_file.map(absolute_path),
-                password_file: global.proof.password_file.map(absolute_path),
-                ..global.proof
+            let credentials = Credentials {
+                api_key_file: global.credentials.api_key_file.map(absolute_path),
+                password_file: global.credentials.password_file.map(absolute_path),
+                ..global.credentials
             };
             let profile = Profile::from(absolute_socket(servers))
                 .with_tls(absolute(global.tls))
-                .with_credentials(proof);
+                .with_credentials(credentials);
             profile.builder()?;
             profiles.profiles.insert(name.clone(), profile);
             profiles.current.get_or_insert_with(|| name.clone());

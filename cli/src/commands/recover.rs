@@ -87,9 +87,9 @@ fn describe_loss(name: &str, from: u64, copies: &Copies) -> String {
         text += &format!(", although node {} has more data", list(&better));
     }
     if !copies.silent_nodes.is_empty() {
-        let silent = list(&copies.silent_nodes);
+        let unresponsive = list(&copies.silent_nodes);
         text += &format!(
-            "; acknowledged data that only node {silent} had is lost. Keep those nodes stopped, or able to reach node {from}: if they run isolated from it, they can accept events that are later lost"
+            "; acknowledged data that only node {unresponsive} had is lost. Keep those nodes stopped, or able to reach node {from}: if they run isolated from it, they can accept events that are later lost"
         );
     }
     text
@@ -112,9 +112,10 @@ fn show(session: &Session, out: OutputArgs, copies: CopiesView) -> Result<(), Fa
         });
         let mut text = table(&["node", "leader epoch", "last index", "end offset", "state"], rows);
         if !copies.silent_nodes.is_empty() {
-            let silent = list(&copies.silent_nodes);
-            text +=
-                &format!("node {silent} held a copy but is unreachable: it may have more data\n");
+            let unresponsive = list(&copies.silent_nodes);
+            text += &format!(
+                "node {unresponsive} held a copy but is unreachable: it may have more data\n"
+            );
         }
         text
     })

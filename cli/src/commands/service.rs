@@ -15,25 +15,28 @@ use crate::views::{ChangeView, InstanceView, ServiceView};
 pub(crate) async fn run(session: &Session, subcommand: Service) -> Result<(), Failure> {
     match subcommand {
         Service::List { service, out } => {
-            let instances = listed(session, service.as_deref()).await?;
-            output::show(session.format(out), &instances, |instances| lines(instances))
+            let instances = list_instances(session, service.as_deref()).await?;
+            output::show(session.format(out), &instances, |instances| instance_table(instances))
         }
         Service::Describe { name, out } => {
-            let instances = listed(session, Some(&name)).await?;
+            let instances = list_instances(session, Some(&name)).await?;
             if instances.is_empty() {
                 let message = format!("service '{name}' has no instances");
                 return Err(Failure::new(Exit::NotFound, message)
                     .hint("'broker-cli service list' shows the registered services"));
             }
             let view = ServiceView { service: name, instances };
-            output::show(session.format(out), &view, |view| lines(&view.instances))
+            output::show(session.format(out), &view, |view| instance_table(&view.instances))
         }
-        Service::Ask(question) => ask::run(session, question).await,
+        Service::Ask(request) => ask::run(session, request).await,
         Service::Watch { name, count, out } => watch(session, &name, count, out).await,
     }
 }
 
-async fn listed(session: &Session, service: Option<&str>) -> Result<Vec<InstanceView>, Failure> {
+async fn list_instances(
+    session: &Session,
+    service: Option<&str>,
+) -> Result<Vec<InstanceView>, Failure> {
     let registry = session.connect().await?.registry();
     let instances = session.with_timeout("listing services", registry.list(service)).await?;
     Ok(instances.iter().map(Into::into).collect())
@@ -49,18 +52,18 @@ async fn watch(
     let context = format!("watching service '{name}'");
     let mut instances = session.with_timeout(&context, registry.watch(name)).await?;
     let format = session.format(out);
-    let mut left = count.unwrap_or(u64::MAX);
+    let mut remaining = count.unwrap_or(u64::MAX);
     let mut known = BTreeMap::new();
     let mut list = instances.current();
     loop {
         for change in changes(&mut known, &list) {
-            if left == 0 {
+            if remaining == 0 {
                 return Ok(());
             }
-            left -= 1;
+            remaining -= 1;
             print(format, &change)?;
         }
-        if left == 0 {
+        if remaining == 0 {
             return Ok(());
         }
         list = match instances.changed().await {
@@ -73,12 +76,12 @@ async fn watch(
 
 /// Returns the differences between `known` and `list`, and replaces `known` with `list`.
 fn changes(known: &mut BTreeMap<String, Instance>, list: &[Instance]) -> Vec<ChangeView> {
-    let now: BTreeMap<String, Instance> =
+    let current: BTreeMap<String, Instance> =
         list.iter().map(|instance| (instance.id.clone(), instance.clone())).collect();
-    let before = std::mem::replace(known, now);
+    let before = std::mem::replace(known, current);
     let view = |change, instance: &Instance| ChangeView { change, instance: instance.into() };
-    let gone = before.values().filter(|instance| !known.contains_key(&instance.id));
-    let mut changes: Vec<_> = gone.map(|instance| view("down", instance)).collect();
+    let removed = before.values().filter(|instance| !known.contains_key(&instance.id));
+    let mut changes: Vec<_> = removed.map(|instance| view("down", instance)).collect();
     for instance in known.values() {
         match before.get(&instance.id) {
             None => changes.push(view("up", instance)),
@@ -108,7 +111,7 @@ fn unprintable(error: impl std::fmt::Display) -> Failure {
     Failure::error(format!("cannot print: {error}"))
 }
 
-fn lines(instances: &[InstanceView]) -> String {
+fn instance_table(instances: &[InstanceView]) -> String {
     table(
         &["service", "id", "address", "lease", "attributes"],
         instances.iter().map(|instance| {
@@ -147,7 +150,10 @@ mod tests {
         let mut known = BTreeMap::new();
         let mut describe_changes = |list: &[Instance]| -> Vec<String> {
             let changes = changes(&mut known, list);
-            changes.iter().map(|it| format!("{} {}", it.change, it.instance.id)).collect()
+            changes
+                .iter()
+                .map(|change| format!("{} {}", change.change, change.instance.id))
+                .collect()
         };
         assert_eq!(describe_changes(&[instance("a", "1"), instance("b", "1")]), ["up a", "up b"]);
         assert_eq!(describe_changes(&[instance("a", "1"), instance("b", "1")]), [""; 0]);

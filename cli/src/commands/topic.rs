@@ -29,13 +29,13 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
                 config: config.into_iter().collect(),
             };
             let context = format!("creating '{name}'");
-            let wanted = topic.config.clone();
+            let requested = topic.config.clone();
             let created = session.change_with_retry(&context, async |admin: Admin| {
                 admin.create_topic(topic.clone()).await
             });
             let topic = TopicView::from(created.await.map_err(with_limit_hint)?);
             notice(&format!("created topic {name}"));
-            notice_differences(wanted, &topic);
+            report_adjusted_settings(requested, &topic);
             output::show(session.format(out), &topic, summarize)
         }
         Topic::List { internal, out } => {
@@ -43,7 +43,7 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
             let topics =
                 session.with_timeout("listing topics", admin.list_topics(internal)).await?;
             let topics: Vec<TopicListView> = topics.into_iter().map(Into::into).collect();
-            output::show(session.format(out), &topics, |topics| summary(topics))
+            output::show(session.format(out), &topics, |topics| topic_table(topics))
         }
         Topic::Describe { name, out } => {
             let admin = session.connect().await?.admin();
@@ -72,7 +72,7 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
             };
             let topic = TopicView::from(topic);
             notice(&format!("changed topic {name}"));
-            notice_differences(config, &topic);
+            report_adjusted_settings(config, &topic);
             output::show(session.format(out), &topic, summarize)
         }
         Topic::Delete { name } => {
@@ -107,8 +107,8 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
             let admin = session.connect().await?.admin();
             let context = format!("trimming '{name}'");
             let trimmed = session.with_timeout(&context, admin.trim(&name, partition, to)).await;
-            let log_start_offset = trimmed.map_err(|why| {
-                why.hint_if(
+            let log_start_offset = trimmed.map_err(|failure| {
+                failure.hint_if(
                     reason::OFFSET_OUT_OF_RANGE,
                     "'topic describe' shows the partition's start and end offsets",
                 )
@@ -144,10 +144,10 @@ async fn confirm_change(
     let deletion = match session.with_timeout(&format!("changing '{name}'"), planned).await {
         Ok(planned) => planned.deletion,
         // The first release cannot preview changes.
-        Err(failure) if failure.is(reason::UNIMPLEMENTED) => None,
+        Err(failure) if failure.has_reason(reason::UNIMPLEMENTED) => None,
         Err(failure) => return Err(failure),
     };
-    match Loss::of(deletion.as_ref(), keys()).filter(|loss| loss.is_destructive) {
+    match Loss::for_change(deletion.as_ref(), keys()).filter(|loss| loss.is_destructive) {
         Some(loss) => confirm_or_warn(session.yes, &format!("{} in topic {name}", loss.summary)),
         None => Ok(()),
     }
@@ -164,7 +164,7 @@ async fn count_for_prompt(
     let admin = session.connect().await?.admin();
     let counted = match session.with_timeout("counting records", count(&admin)).await {
         // Deleting and reading are separate permissions.
-        Err(failure) if failure.is(reason::NOT_ALLOWED) => None,
+        Err(failure) if failure.has_reason(reason::NOT_ALLOWED) => None,
         counted => counted?,
     };
     Ok(counted.unwrap_or_else(|| "an unknown number of records".to_owned()))
@@ -179,8 +179,10 @@ async fn trimmed_records(
     to: Start,
 ) -> Result<Option<String>, Failure> {
     let topic = admin.get_topic(name).await?;
-    let described = topic.partitions.iter().find(|it| it.partition == partition);
-    let Some(offsets) = described.and_then(|it| it.offsets()) else { return Ok(None) };
+    let described = topic.partitions.iter().find(|description| description.partition == partition);
+    let Some(offsets) = described.and_then(|description| description.offsets()) else {
+        return Ok(None);
+    };
     let first_kept = match to {
         Start::Earliest => offsets.start,
         Start::Latest => offsets.end,
@@ -197,8 +199,8 @@ async fn trimmed_records(
 
 /// Replaces the default `OVERLOADED` hint, because retrying does not help at a topic or partition
 /// limit.
-fn with_limit_hint(why: Failure) -> Failure {
-    why.hint_if(
+fn with_limit_hint(failure: Failure) -> Failure {
+    failure.hint_if(
         reason::OVERLOADED,
         "delete unused topics, or raise the limit in the configuration of every broker",
     )
@@ -206,8 +208,11 @@ fn with_limit_hint(why: Failure) -> Failure {
 
 /// Reports settings that were not stored as requested: a value capped at its maximum, or a Kafka
 /// setting that has no effect here.
-fn notice_differences(wanted: impl IntoIterator<Item = (String, String)>, topic: &TopicView) {
-    for (key, value) in wanted {
+fn report_adjusted_settings(
+    requested: impl IntoIterator<Item = (String, String)>,
+    topic: &TopicView,
+) {
+    for (key, value) in requested {
         match topic.config.get(&key) {
             None => notice(&format!(
                 "{key} is a Kafka setting that Highwater does not need; it was ignored"
@@ -222,7 +227,7 @@ fn notice_differences(wanted: impl IntoIterator<Item = (String, String)>, topic:
     }
 }
 
-fn summary(topics: &[TopicListView]) -> String {
+fn topic_table(topics: &[TopicListView]) -> String {
     table(
         &["name", "partitions", "replicas", "configured"],
         topics.iter().map(|topic| {

@@ -22,8 +22,8 @@ pub(super) fn check(text: &str) -> Result<(), String> {
     check_line_starts(text)?;
     check_flow_depth(text)?;
     let mut budget = Budget { values: VALUES_MAX, text_bytes: TEXT_BYTES_MAX };
-    let measure = Measure { budget: &mut budget, depth: 0 };
-    measure.deserialize(serde_yaml_ng::Deserializer::from_str(text)).map_err(|error| {
+    let visitor = BudgetVisitor { budget: &mut budget, depth: 0 };
+    visitor.deserialize(serde_yaml_ng::Deserializer::from_str(text)).map_err(|error| {
         // The library's message includes the path of the value, which may be enormous here.
         let line = error.location().map_or(0, |location| location.line());
         match budget {
@@ -67,7 +67,7 @@ fn check_line_starts(text: &str) -> Result<(), String> {
                 return Err(format!("line {number}: %TAG directives are not supported"));
             }
             let indicators =
-                line.split_whitespace().take_while(|it| matches!(*it, "-" | "?" | ":"));
+                line.split_whitespace().take_while(|token| matches!(*token, "-" | "?" | ":"));
             if indicators.take(DEPTH_MAX + 1).count() > DEPTH_MAX {
                 return Err(format!("line {number}: {}", too_deep()));
             }
@@ -187,23 +187,23 @@ struct Budget {
 }
 
 /// Visits a value and charges it to the budget.
-struct Measure<'a> {
+struct BudgetVisitor<'a> {
     budget: &'a mut Budget,
     depth: usize,
 }
 
-impl Measure<'_> {
-    fn child(&mut self) -> Measure<'_> {
-        Measure { budget: self.budget, depth: self.depth + 1 }
+impl BudgetVisitor<'_> {
+    fn child(&mut self) -> BudgetVisitor<'_> {
+        BudgetVisitor { budget: self.budget, depth: self.depth + 1 }
     }
 }
 
-fn charge<E: de::Error>(left: &mut usize, cost: usize) -> Result<(), E> {
-    *left = left.saturating_sub(cost);
-    if *left == 0 { Err(E::custom("the document is too large")) } else { Ok(()) }
+fn charge<E: de::Error>(remaining: &mut usize, cost: usize) -> Result<(), E> {
+    *remaining = remaining.saturating_sub(cost);
+    if *remaining == 0 { Err(E::custom("the document is too large")) } else { Ok(()) }
 }
 
-impl<'de> DeserializeSeed<'de> for Measure<'_> {
+impl<'de> DeserializeSeed<'de> for BudgetVisitor<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -222,7 +222,7 @@ macro_rules! accept {
     };
 }
 
-impl<'de> Visitor<'de> for Measure<'_> {
+impl<'de> Visitor<'de> for BudgetVisitor<'_> {
     type Value = ();
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -10,7 +10,7 @@ use highwater_client::{Acl, Auth, Right, User};
 use super::{Action, Change, Step};
 use crate::acl::{self, WILDCARD, is_plain_user_name, principal_of, user_of};
 use crate::failure::Failure;
-use crate::manifest::{AuthSetting, Manifest, UserEntry, covers};
+use crate::manifest::{AuthSetting, Manifest, UserEntry, matches_any};
 use crate::shell::printable;
 
 /// The users and rules of a cluster.
@@ -30,7 +30,7 @@ impl AccessState {
         let acls = acls.unwrap_or_else(|| {
             users
                 .iter()
-                .flat_map(|user| user.rights.iter().flat_map(|it| it.acls(&user.name)))
+                .flat_map(|user| user.rights.iter().flat_map(|right| right.acls(&user.name)))
                 .collect()
         });
         let users = users.into_iter().map(|user| (user.name.clone(), user)).collect();
@@ -48,19 +48,19 @@ struct Planner<'a> {
     manifest: &'a Manifest,
     state: &'a AccessState,
     /// Every rule that the files declare, under `acls` or `may`.
-    wanted: BTreeSet<Acl>,
+    desired: BTreeSet<Acl>,
     /// The principals of those rules.
-    wanted_principals: BTreeSet<String>,
+    desired_principals: BTreeSet<String>,
     /// Existing rules that the files do not declare and no step removes yet, by principal.
-    unnamed: BTreeMap<&'a str, Vec<&'a Acl>>,
+    undeclared: BTreeMap<&'a str, Vec<&'a Acl>>,
     steps: Vec<Step>,
 }
 
 impl Step {
     /// Returns the steps that make the cluster's users and rules match the manifest.
     pub(crate) fn access(manifest: &Manifest, state: &AccessState) -> Result<Vec<Self>, Failure> {
-        let names_rules = !manifest.acls.is_empty() || !manifest.prune.acls.is_empty();
-        if names_rules && !state.has_acl_service {
+        let mentions_rules = !manifest.acls.is_empty() || !manifest.prune.acls.is_empty();
+        if mentions_rules && !state.has_acl_service {
             return Err(acl::unsupported().context("planning 'acls'"));
         }
         let mut planner = Planner::new(manifest, state);
@@ -71,7 +71,9 @@ impl Step {
             }
         }
         planner.add_rules();
-        for user in state.users.values().filter(|user| covers(&manifest.prune.users, &user.name)) {
+        for user in
+            state.users.values().filter(|user| matches_any(&manifest.prune.users, &user.name))
+        {
             match manifest.users.contains_key(&user.name) {
                 true => planner.prune_permissions(user),
                 false => planner.remove_user(user),
@@ -82,39 +84,40 @@ impl Step {
     }
 
     /// Returns the step that changes the authorization state, if it differs.
-    pub(crate) fn auth(now: Auth, wanted: AuthSetting) -> Option<Self> {
-        let from = AuthSetting::from(now);
-        let (what, how) = ("authorization".to_owned(), format!("{from} -> {wanted}"));
-        (from != wanted)
-            .then(|| Self::new(Change::Alter, what, how, Action::SetAuth { from, to: wanted }))
+    pub(crate) fn auth(current: Auth, desired: AuthSetting) -> Option<Self> {
+        let from = AuthSetting::from(current);
+        let (what, how) = ("authorization".to_owned(), format!("{from} -> {desired}"));
+        (from != desired)
+            .then(|| Self::new(Change::Alter, what, how, Action::SetAuth { from, to: desired }))
     }
 
-    fn for_user(change: Change, name: &str, how: String, act: Action) -> Self {
-        Self::new(change, format!("user {}", printable(name)), how, act)
+    fn for_user(change: Change, name: &str, how: String, action: Action) -> Self {
+        Self::new(change, format!("user {}", printable(name)), how, action)
     }
 
     fn remove_rule(acl: &Acl) -> Self {
-        let act = Action::DeleteAcls(vec![acl.clone()]);
-        Self::for_user(Change::Remove, user_of(&acl.principal), acl::describe(acl), act)
+        let action = Action::DeleteAcls(vec![acl.clone()]);
+        Self::for_user(Change::Remove, user_of(&acl.principal), acl::describe(acl), action)
     }
 }
 
 impl<'a> Planner<'a> {
     fn new(manifest: &'a Manifest, state: &'a AccessState) -> Self {
-        let mut wanted: BTreeSet<Acl> = manifest.acls.iter().map(|entry| entry.0.clone()).collect();
+        let mut desired: BTreeSet<Acl> =
+            manifest.acls.iter().map(|entry| entry.0.clone()).collect();
         for (name, entry) in &manifest.users {
-            wanted.extend(entry.rights().flat_map(|right| right.acls(name)));
+            desired.extend(entry.rights().flat_map(|right| right.acls(name)));
         }
-        let mut unnamed: BTreeMap<&str, Vec<&Acl>> = BTreeMap::new();
-        for acl in state.acls.iter().filter(|acl| !wanted.contains(acl)) {
-            unnamed.entry(&acl.principal).or_default().push(acl);
+        let mut undeclared: BTreeMap<&str, Vec<&Acl>> = BTreeMap::new();
+        for acl in state.acls.iter().filter(|acl| !desired.contains(acl)) {
+            undeclared.entry(&acl.principal).or_default().push(acl);
         }
-        let wanted_principals = wanted.iter().map(|acl| acl.principal.clone()).collect();
-        Self { manifest, state, wanted, wanted_principals, unnamed, steps: Vec::new() }
+        let desired_principals = desired.iter().map(|acl| acl.principal.clone()).collect();
+        Self { manifest, state, desired, desired_principals, undeclared, steps: Vec::new() }
     }
 
     fn add_user(&mut self, name: &str, entry: &UserEntry) {
-        let has_rules = self.wanted_principals.contains(&principal_of(name));
+        let has_rules = self.desired_principals.contains(&principal_of(name));
         // Rules can name principals that `user add` rejects, and they need no user record.
         let needs_no_record = name == WILDCARD || (has_rules && !is_plain_user_name(name));
         if entry.is_quota_only() || (needs_no_record && entry.password_file.is_none()) {
@@ -127,16 +130,16 @@ impl<'a> Planner<'a> {
             (false, _) => may_text(&may),
         };
         let password_file = entry.password_file.clone();
-        let act = Action::AddUser { name: name.to_owned(), password_file, may };
-        self.steps.push(Step::for_user(Change::Add, name, how, act));
+        let action = Action::AddUser { name: name.to_owned(), password_file, may };
+        self.steps.push(Step::for_user(Change::Add, name, how, action));
     }
 
     fn alter_user(&mut self, entry: &UserEntry, user: &User) {
         // Passwords cannot be compared, so an existing password is never replaced.
         if let Some(file) = entry.password_file.clone().filter(|_| !user.has_password) {
-            let act = Action::SetPassword { name: user.name.clone(), file };
+            let action = Action::SetPassword { name: user.name.clone(), file };
             let how = "gets a password".to_owned();
-            self.steps.push(Step::for_user(Change::Alter, &user.name, how, act));
+            self.steps.push(Step::for_user(Change::Alter, &user.name, how, action));
         }
         self.grant(&user.name, entry);
     }
@@ -144,36 +147,38 @@ impl<'a> Planner<'a> {
     fn grant(&mut self, name: &str, entry: &UserEntry) {
         for right in entry.rights().filter(|right| !self.state.has(name, right)) {
             let acls = right.acls(name);
-            let act =
+            let action =
                 match self.state.has_acl_service && !is_plain_user_name(name) && !acls.is_empty() {
                     true => Action::CreateAcls(acls),
                     false => Action::Grant(name.to_owned(), right.clone()),
                 };
-            self.steps.push(Step::for_user(Change::Add, name, may_text([right]), act));
+            self.steps.push(Step::for_user(Change::Add, name, may_text([right]), action));
         }
     }
 
     fn add_rules(&mut self) {
-        let named: BTreeSet<&Acl> = self.manifest.acls.iter().map(|entry| &entry.0).collect();
-        for acl in named.into_iter().filter(|acl| !self.state.acls.contains(acl)) {
-            let (name, act) = (user_of(&acl.principal), Action::CreateAcls(vec![acl.clone()]));
-            self.steps.push(Step::for_user(Change::Add, name, acl::describe(acl), act));
+        let declared: BTreeSet<&Acl> = self.manifest.acls.iter().map(|entry| &entry.0).collect();
+        for acl in declared.into_iter().filter(|acl| !self.state.acls.contains(acl)) {
+            let (name, action) = (user_of(&acl.principal), Action::CreateAcls(vec![acl.clone()]));
+            self.steps.push(Step::for_user(Change::Add, name, acl::describe(acl), action));
         }
     }
 
     /// Revokes the undeclared permissions of a declared user.
     fn prune_permissions(&mut self, user: &User) {
-        let Some(unnamed) = self.unnamed.get_mut(principal_of(&user.name).as_str()) else { return };
+        let Some(undeclared) = self.undeclared.get_mut(principal_of(&user.name).as_str()) else {
+            return;
+        };
         for right in &user.rights {
             let acls = right.acls(&user.name);
             let removed: Vec<Acl> =
-                unnamed.extract_if(.., |acl| acls.contains(acl)).cloned().collect();
-            let act = match self.state.has_acl_service {
+                undeclared.extract_if(.., |acl| acls.contains(acl)).cloned().collect();
+            let action = match self.state.has_acl_service {
                 _ if removed.is_empty() => continue,
                 true => Action::DeleteAcls(removed),
-                false => Action::Withdraw(user.name.clone(), right.clone()),
+                false => Action::Revoke(user.name.clone(), right.clone()),
             };
-            self.steps.push(Step::for_user(Change::Remove, &user.name, may_text([right]), act));
+            self.steps.push(Step::for_user(Change::Remove, &user.name, may_text([right]), action));
         }
     }
 
@@ -181,24 +186,25 @@ impl<'a> Planner<'a> {
     fn remove_user(&mut self, user: &User) {
         let principal = principal_of(&user.name);
         let prunes_denials = self.prunes_rules_of(&principal);
-        let unnamed = self.unnamed.remove(principal.as_str()).unwrap_or_default();
+        let undeclared = self.undeclared.remove(principal.as_str()).unwrap_or_default();
         let (removed, denials): (Vec<&Acl>, Vec<&Acl>) =
-            unnamed.into_iter().partition(|acl| !acl.is_deny || prunes_denials);
+            undeclared.into_iter().partition(|acl| !acl.is_deny || prunes_denials);
         let mut kept: Vec<Acl> = denials.into_iter().cloned().collect();
-        if self.wanted_principals.contains(&principal) {
-            kept.extend(self.wanted.iter().filter(|acl| acl.principal == principal).cloned());
+        if self.desired_principals.contains(&principal) {
+            kept.extend(self.desired.iter().filter(|acl| acl.principal == principal).cloned());
         }
         let has_credentials = user.has_password || !user.keys.is_empty();
         if !kept.is_empty() && !has_credentials {
             return self.steps.extend(removed.into_iter().map(Step::remove_rule));
         }
-        let as_rights: Vec<Acl> = user.rights.iter().flat_map(|it| it.acls(&user.name)).collect();
+        let as_rights: Vec<Acl> =
+            user.rights.iter().flat_map(|right| right.acls(&user.name)).collect();
         let mut how = vec![may_text(&user.rights)];
         how.extend(
             removed.iter().filter(|acl| !as_rights.contains(acl)).map(|acl| acl::describe(acl)),
         );
         how.extend(kept.iter().map(|acl| format!("keeps: {}", acl::describe(acl))));
-        let act = match self.state.has_acl_service || user.other_rights.is_empty() {
+        let action = match self.state.has_acl_service || user.other_rights.is_empty() {
             true => {
                 let drops_denials = removed.iter().any(|acl| acl.is_deny);
                 Action::RemoveUser { name: user.name.clone(), kept, drops_denials }
@@ -206,11 +212,11 @@ impl<'a> Planner<'a> {
             // The rules that this broker cannot list may be denials.
             false => Action::Unsupported,
         };
-        self.steps.push(Step::for_user(Change::Remove, &user.name, how.join("; "), act));
+        self.steps.push(Step::for_user(Change::Remove, &user.name, how.join("; "), action));
     }
 
     fn prune_rules(&mut self) {
-        for (principal, acls) in std::mem::take(&mut self.unnamed) {
+        for (principal, acls) in std::mem::take(&mut self.undeclared) {
             if self.prunes_rules_of(principal) {
                 self.steps.extend(acls.into_iter().map(Step::remove_rule));
             }
@@ -218,7 +224,9 @@ impl<'a> Planner<'a> {
     }
 
     fn prunes_rules_of(&self, principal: &str) -> bool {
-        [principal, user_of(principal)].iter().any(|name| covers(&self.manifest.prune.acls, name))
+        [principal, user_of(principal)]
+            .iter()
+            .any(|name| matches_any(&self.manifest.prune.acls, name))
     }
 }
 

@@ -49,7 +49,7 @@ const PERMISSIONS: [&str; 11] = [
 ];
 
 fn socket(cluster: &Cluster) -> String {
-    format!("unix:{}", cluster.folder.path().join("data/admin.sock").display())
+    format!("unix:{}", cluster.dir.path().join("data/admin.sock").display())
 }
 
 fn admin(cluster: &Cluster) -> Admin {
@@ -60,18 +60,18 @@ fn admin(cluster: &Cluster) -> Admin {
 fn run_ok(cluster: &Cluster, arguments: &[&str]) -> String {
     let server = socket(cluster);
     let arguments = [&["--server", &server, "--timeout", "30s"], arguments].concat();
-    let output = cli(cluster.folder.path(), &arguments);
+    let output = cli(cluster.dir.path(), &arguments);
     assert!(output.status.success(), "{arguments:?}: {}", stderr(&output));
     stdout(&output)
 }
 
 fn file(cluster: &Cluster, text: &str) -> String {
-    let path = cluster.folder.path().join("cluster.yaml");
+    let path = cluster.dir.path().join("cluster.yaml");
     fs::write(&path, text).unwrap();
     path.to_str().unwrap().to_owned()
 }
 
-fn words(line: &str) -> Vec<&str> {
+fn split_args(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
@@ -96,7 +96,7 @@ async fn fill(admin: &Admin, random: &mut SmallRng) {
     admin.add_user("idle", None, &[]).await.unwrap();
     for user in USERS {
         let count = random.random_range(0..4);
-        let may = PERMISSIONS.choose_multiple(random, count).map(|it| it.parse().unwrap());
+        let may = PERMISSIONS.choose_multiple(random, count).map(|text| text.parse().unwrap());
         admin.add_user(user, None, &may.collect::<Vec<Right>>()).await.unwrap();
     }
     let mut acls: Vec<Acl> = (0..random.random_range(0..150)).map(|_| random_acl(random)).collect();
@@ -182,7 +182,7 @@ fn pruning_users_keeps_deny_rules_until_acls_are_pruned_too() {
         "acl add --principal gone --deny read --topic salaries",
         "acl add --principal User:* --deny write --allow describe --topic salaries",
     ] {
-        cluster.run_ok(&words(command));
+        cluster.run_ok(&split_args(command));
     }
     // A file written for a release that could not express deny rules.
     let released = "users: {named: {may: [consume topic *]}}\nprune: {users: ['*']}\n";
@@ -199,13 +199,13 @@ fn pruning_users_keeps_deny_rules_until_acls_are_pruned_too() {
     User:named  allow       read       topic     *         literal  *
     User:named  deny        read       topic     salaries  literal  *
     ");
-    assert_eq!(cluster.json(&words("user key list gone -o json")), json!([]));
+    assert_eq!(cluster.json(&split_args("user key list gone -o json")), json!([]));
     assert_eq!(cluster.run_ok(&["apply", "--plan", "--prune", &path]), "");
 
     let path = file(&cluster, &released.replace("prune: {", "prune: {acls: [gone], "));
     let pruned = cluster.run_ok(&["apply", "--prune", "--yes", &path]);
     assert!(pruned.contains("deny read on topic salaries") && pruned.lines().count() == 1);
-    assert_eq!(cluster.json(&words("acl list --principal gone -o json")), json!([]));
+    assert_eq!(cluster.json(&split_args("acl list --principal gone -o json")), json!([]));
 }
 
 #[test]
@@ -227,12 +227,13 @@ fn rules_are_added_explained_and_removed() {
         "principal": "User:CN=app,OU=x", "permission": "deny", "operation": "describe-configs",
         "resource": "topic", "name": "hr.", "pattern": "prefixed", "host": "::1",
     }]);
-    assert_eq!(cluster.json(&words(&format!("acl add {rule} -o json"))), expected);
-    cluster.run_ok(&words("acl add --principal User:* --allow all --topic *"));
-    cluster.run_ok(&words("acl add --principal ops --allow alter,describe --cluster"));
-    assert_eq!(cluster.json(&words("acl list --topic hr. -o json")), expected);
+    assert_eq!(cluster.json(&split_args(&format!("acl add {rule} -o json"))), expected);
+    cluster.run_ok(&split_args("acl add --principal User:* --allow all --topic *"));
+    cluster.run_ok(&split_args("acl add --principal ops --allow alter,describe --cluster"));
+    assert_eq!(cluster.json(&split_args("acl list --topic hr. -o json")), expected);
 
-    let explain = |rest: &str| cluster.run_ok(&words(&format!("auth explain CN=app,OU=x {rest}")));
+    let explain =
+        |rest: &str| cluster.run_ok(&split_args(&format!("auth explain CN=app,OU=x {rest}")));
     assert!(explain("describe-configs topic hr.pay").starts_with("yes"));
     assert!(explain("consume topic hr.pay --host ::1").starts_with("yes"));
     assert_eq!(
@@ -241,7 +242,7 @@ fn rules_are_added_explained_and_removed() {
     );
 
     let remove = format!("acl remove {rule}");
-    cluster.run_ok(&words(&remove));
+    cluster.run_ok(&split_args(&remove));
     for (command, exit_code) in [
         (remove.as_str(), 3),
         ("acl add --principal a --topic t", 2),
@@ -250,8 +251,8 @@ fn rules_are_added_explained_and_removed() {
         ("acl add --principal a --allow raed --topic t", 2),
         ("acl add --principal a --allow read --topic=", 2),
     ] {
-        let failed = cluster.cli(&words(command));
+        let failed = cluster.cli(&split_args(command));
         assert_eq!(failed.status.code(), Some(exit_code), "{command}: {}", stderr(&failed));
     }
-    assert_eq!(cluster.json(&words("acl list -o json")).as_array().unwrap().len(), 3);
+    assert_eq!(cluster.json(&split_args("acl list -o json")).as_array().unwrap().len(), 3);
 }

@@ -8,25 +8,25 @@ use highwater_client::{Record, Start};
 use highwater_testing::{soon, until};
 
 use crate::cluster::produce;
-use crate::secured::Secured;
+use crate::secured::SecuredCluster;
 use crate::{cli, stderr, stdout};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_reach_partitions_and_groups_on_other_nodes() {
-    let secured = Secured::start().await;
+    let secured = SecuredCluster::start().await;
     secured.run_ok(1, &["auth", "on"]);
     // With one replica each, a node cannot serve the other two partitions itself.
     secured.run_ok(1, &["topic", "create", "orders", "-p", "3", "-r", "1"]);
-    let answer = |_: Payload| async { Ok(Payload::from("250 cents")) };
+    let handler = |_: Payload| async { Ok(Payload::from("250 cents")) };
     let service = secured.client(3).await;
-    let _pricing = service.service("pricing").answer_raw(answer).await.unwrap();
+    let _pricing = service.service("pricing").answer_raw(handler).await.unwrap();
 
     for node in 1..=3 {
         let socket = secured.socket(node);
         for partition in ["0", "1", "2"] {
             let arguments = ["--server", &socket, "--timeout", "30s", "produce", "orders", "-p"];
             let arguments = [&arguments[..], &[partition]].concat();
-            let produced = produce(secured.folder.path(), &arguments, b"x\n");
+            let produced = produce(secured.dir.path(), &arguments, b"x\n");
             assert!(produced.status.success(), "{}", stderr(&produced));
         }
         let expected = "x\n".repeat(3 * usize::try_from(node).unwrap());
@@ -54,10 +54,10 @@ async fn commands_reach_partitions_and_groups_on_other_nodes() {
     secured.run_ok(1, &["group", "delete", "billing", "--wait"]);
 
     // Moving the socket simulates a mount, where the client's path differs from the broker's.
-    let folder = secured.folder.path();
+    let dir = secured.dir.path();
     let original = secured.data_dir(2).join("admin.sock");
-    std::fs::rename(original, folder.join("mounted.sock")).unwrap();
-    symlink(secured.data_dir(3), folder.join("link")).unwrap();
+    std::fs::rename(original, dir.join("mounted.sock")).unwrap();
+    symlink(secured.data_dir(3), dir.join("link")).unwrap();
     for server in ["unix:mounted.sock", "unix:link/admin.sock"] {
         let consumed = secured.cli(server, &["consume", "orders"]);
         assert_eq!(stdout(&consumed), "x\n".repeat(9), "{server}: {}", stderr(&consumed));
@@ -65,13 +65,13 @@ async fn commands_reach_partitions_and_groups_on_other_nodes() {
     let created =
         secured.cli("unix:mounted.sock", &["profile", "create", "p", "unix:mounted.sock"]);
     assert!(created.status.success(), "{}", stderr(&created));
-    let elsewhere = cli(folder, &["--profile", "p", "--timeout", "30s", "consume", "orders"]);
+    let elsewhere = cli(dir, &["--profile", "p", "--timeout", "30s", "consume", "orders"]);
     assert_eq!(stdout(&elsewhere), "x\n".repeat(9), "{}", stderr(&elsewhere));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn forwarded_streams_survive_the_loss_of_the_leader() {
-    let secured = Secured::start().await;
+    let secured = SecuredCluster::start().await;
     secured.run_ok(1, &["topic", "create", "orders", "-p", "1", "-r", "3"]);
     secured.run_ok(1, &["auth", "on"]);
     let admin = secured.client(1).await.admin();

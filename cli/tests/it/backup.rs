@@ -27,8 +27,8 @@ fn contents(cluster: &Cluster, topic: &str) -> Vec<String> {
 }
 
 /// Returns the path of a backup directory that does not exist yet.
-fn folder_of(cluster: &Cluster) -> String {
-    cluster.folder.path().join("backup").to_str().expect("a UTF-8 path").to_owned()
+fn backup_path(cluster: &Cluster) -> String {
+    cluster.dir.path().join("backup").to_str().expect("a UTF-8 path").to_owned()
 }
 
 /// Returns every file below a directory, with its contents.
@@ -85,8 +85,8 @@ fn admin(cluster: &Cluster) -> Admin {
 #[test]
 fn backup_restores_topics_and_committed_offsets() {
     let cluster = Cluster::start();
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("nightly");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("nightly");
     let path = path.to_str().unwrap();
     cluster.run_ok(&["topic", "create", "orders", "-p", "2", "-c", "cleanup.policy=compact"]);
     let keyed = ["produce", "orders", "--key-separator", ":", "-H", "a=b"];
@@ -101,33 +101,33 @@ fn backup_restores_topics_and_committed_offsets() {
     let second = cluster.cli(&["backup", "create", path]);
     assert!(stderr(&second).contains("1 new; 5 records"), "{}", stderr(&second));
 
-    let taken = cluster.cli(&["backup", "restore", path]);
-    assert_eq!(taken.status.code(), Some(1), "{}", stderr(&taken));
-    assert!(stderr(&taken).contains("--as"), "{}", stderr(&taken));
+    let conflict = cluster.cli(&["backup", "restore", path]);
+    assert_eq!(conflict.status.code(), Some(1), "{}", stderr(&conflict));
+    assert!(stderr(&conflict).contains("--as"), "{}", stderr(&conflict));
     cluster.run_ok(&["backup", "restore", path, "--as", "old-{topic}"]);
     assert_eq!(contents(&cluster, "old-orders"), contents(&cluster, "orders"));
     let policy = &cluster.json(&["topic", "describe", "old-orders", "-o", "json"])["config"];
     assert_eq!(policy["cleanup.policy"], "compact");
     // The group has the same lag in the restored topic as in the original.
     let lag = cluster.json(&["group", "lag", "billing", "-o", "json"]);
-    let of = |topic: &str| {
+    let lags = |topic: &str| {
         let partitions = lag["partitions"].as_array().unwrap().iter();
-        let mut of: Vec<String> = partitions
-            .filter(|it| it["topic"] == topic)
-            .map(|it| format!("{} {}", it["partition"], it["lag"]))
+        let mut lags: Vec<String> = partitions
+            .filter(|partition| partition["topic"] == topic)
+            .map(|partition| format!("{} {}", partition["partition"], partition["lag"]))
             .collect();
-        of.sort();
-        of
+        lags.sort();
+        lags
     };
-    assert!(!of("orders").is_empty());
-    assert_eq!(of("old-orders"), of("orders"));
+    assert!(!lags("orders").is_empty());
+    assert_eq!(lags("old-orders"), lags("orders"));
 }
 
 #[test]
 fn offsets_are_preserved_for_trimmed_and_empty_partitions() {
     let cluster = Cluster::start();
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().to_str().unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().to_str().unwrap();
     for (topic, to) in [("some", "2"), ("none", "3")] {
         cluster.run_ok(&["topic", "create", topic]);
         assert!(cluster.produce(&["produce", topic], b"one\ntwo\nthree\n").status.success());

@@ -13,7 +13,7 @@ use crate::{cli, stderr, stdout};
 pub(crate) struct Cluster {
     pub(crate) broker: Option<Broker>,
     pub(crate) runtime: tokio::runtime::Runtime,
-    pub(crate) folder: tempfile::TempDir,
+    pub(crate) dir: tempfile::TempDir,
     pub(crate) server: String,
 }
 
@@ -24,9 +24,9 @@ impl Cluster {
 
     pub(crate) fn start_with(change: impl FnOnce(&mut Config)) -> Self {
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-        let folder = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("a directory");
         let broker = runtime.block_on(async {
-            let mut config = Config::in_process(folder.path().join("data"));
+            let mut config = Config::in_process(dir.path().join("data"));
             change(&mut config);
             let broker = Broker::start(config).await;
             let broker = broker.expect("the broker starts");
@@ -34,7 +34,7 @@ impl Cluster {
             broker
         });
         let server = broker.client_addr().to_string();
-        Self { broker: Some(broker), runtime, folder, server }
+        Self { broker: Some(broker), runtime, dir, server }
     }
 
     pub(crate) fn with_server<'a>(&'a self, arguments: &[&'a str]) -> Vec<&'a str> {
@@ -42,7 +42,7 @@ impl Cluster {
     }
 
     pub(crate) fn cli(&self, arguments: &[&str]) -> Output {
-        cli(self.folder.path(), &self.with_server(arguments))
+        cli(self.dir.path(), &self.with_server(arguments))
     }
 
     /// Runs a command, asserts success, and returns its standard output.
@@ -58,7 +58,7 @@ impl Cluster {
 
     /// Runs a command with `lines` as its standard input.
     pub(crate) fn produce(&self, arguments: &[&str], lines: &[u8]) -> Output {
-        produce(self.folder.path(), &self.with_server(arguments), lines)
+        produce(self.dir.path(), &self.with_server(arguments), lines)
     }
 }
 
@@ -70,10 +70,10 @@ impl Drop for Cluster {
     }
 }
 
-pub(crate) fn produce(folder: &Path, arguments: &[&str], lines: &[u8]) -> Output {
+pub(crate) fn produce(dir: &Path, arguments: &[&str], lines: &[u8]) -> Output {
     let mut child = Command::new(env!("CARGO_BIN_EXE_broker-cli"))
         .args(arguments)
-        .env("HIGHWATER_CLI_CONFIG", folder.join("cli.toml"))
+        .env("HIGHWATER_CLI_CONFIG", dir.join("cli.toml"))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

@@ -21,7 +21,7 @@ fn keyed_lines(count: usize, value: &str) -> String {
 
 /// Writes a file that gives `orders` this configuration, and returns its path.
 fn manifest(cluster: &Cluster, config: &str) -> String {
-    let file = cluster.folder.path().join("shop.yaml");
+    let file = cluster.dir.path().join("shop.yaml");
     fs::write(&file, format!("topics: {{orders: {{config: {{{config}}}}}}}")).unwrap();
     file.to_str().unwrap().to_owned()
 }
@@ -103,7 +103,7 @@ fn on_terminal(cluster: &Cluster, arguments: &[&str], reply: &str) -> String {
         .args(["--quiet", "--command", &command, "/dev/null"])
         .env("SHELL", "/bin/sh")
         .env("CLI", env!("CARGO_BIN_EXE_broker-cli"))
-        .env("HIGHWATER_CLI_CONFIG", cluster.folder.path().join("cli.toml"))
+        .env("HIGHWATER_CLI_CONFIG", cluster.dir.path().join("cli.toml"))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()

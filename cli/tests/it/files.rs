@@ -18,8 +18,8 @@ prune: {topics: [orders, bills*], users: [billing]}
 #[test]
 fn apply_makes_the_cluster_match_the_file_and_is_idempotent() {
     let cluster = Cluster::start();
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("shop.yaml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("shop.yaml");
     let path = file.to_str().unwrap();
     fs::write(&file, SHOP).unwrap();
 
@@ -38,7 +38,7 @@ fn apply_makes_the_cluster_match_the_file_and_is_idempotent() {
     assert_eq!(cluster.run_ok(&["apply", path]), "");
 
     // The output of `export` is valid input for `apply`.
-    let export = folder.path().join("export.yaml");
+    let export = dir.path().join("export.yaml");
     fs::write(&export, cluster.run_ok(&["export"])).unwrap();
     assert_eq!(cluster.run_ok(&["apply", "--plan", export.to_str().unwrap()]), "");
 
@@ -57,9 +57,14 @@ fn apply_makes_the_cluster_match_the_file_and_is_idempotent() {
     - topic bills-old  2 records     only with --prune
     ");
     cluster.run_ok(&["apply", path]);
-    let left = cluster.cli(&["apply", "--plan", path]);
-    assert_eq!(left.status.code(), Some(0), "only --prune removals remain: {}", stdout(&left));
-    assert_eq!(stdout(&left).lines().count(), 2);
+    let remaining = cluster.cli(&["apply", "--plan", path]);
+    assert_eq!(
+        remaining.status.code(),
+        Some(0),
+        "only --prune removals remain: {}",
+        stdout(&remaining)
+    );
+    assert_eq!(stdout(&remaining).lines().count(), 2);
 
     let unconfirmed = cluster.cli(&["apply", "--prune", path]);
     assert_eq!(unconfirmed.status.code(), Some(2), "{}", stderr(&unconfirmed));
@@ -71,10 +76,10 @@ fn apply_makes_the_cluster_match_the_file_and_is_idempotent() {
 
 #[test]
 fn error_for_an_oversized_or_too_deep_file_states_the_limit() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("shop.yaml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("shop.yaml");
     let server = crate::unused_address();
-    let apply = |path: &str| crate::cli(folder.path(), &["--server", &server, "apply", path]);
+    let apply = |path: &str| crate::cli(dir.path(), &["--server", &server, "apply", path]);
     fs::write(&file, format!("topics: {}{}", "[".repeat(200_000), "]".repeat(200_000))).unwrap();
     for (path, limit) in
         [(file.to_str().unwrap(), "nesting depth limit"), ("/dev/zero", "file size limit")]
@@ -88,8 +93,8 @@ fn error_for_an_oversized_or_too_deep_file_states_the_limit() {
 #[test]
 fn invalid_changes_are_rejected_before_any_step_runs() {
     let cluster = Cluster::start();
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("shop.yaml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("shop.yaml");
     cluster.run_ok(&["topic", "create", "orders", "-p", "3"]);
     for (entry, why) in [
         ("orders: {partitions: 2}", "cannot be reduced"),

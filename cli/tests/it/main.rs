@@ -23,12 +23,12 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 /// Runs `broker-cli`, isolated from the user's profiles and server variables.
-fn cli(folder: &Path, arguments: &[&str]) -> Output {
+fn cli(dir: &Path, arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_broker-cli"))
         .args(arguments)
         .env_remove("HIGHWATER_SERVERS")
         .env_remove("HIGHWATER_PROFILE")
-        .env("HIGHWATER_CLI_CONFIG", folder.join("cli.toml"))
+        .env("HIGHWATER_CLI_CONFIG", dir.join("cli.toml"))
         .stdin(Stdio::null())
         .output()
         .expect("broker-cli starts")

@@ -4,7 +4,7 @@ use crate::{cli, stderr, stdout, unused_address};
 
 #[test]
 fn invalid_command_line_exits_with_2() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for wrong in [
         &["topic", "creat"][..],
         &["topic", "create"],
@@ -16,7 +16,7 @@ fn invalid_command_line_exits_with_2() {
         &["topic", "trim", "t", "--partition", "0", "--to", "yesterday", "--yes"],
         &["--timeout", "5", "topic", "list"],
     ] {
-        let output = cli(folder.path(), wrong);
+        let output = cli(dir.path(), wrong);
         assert_eq!(output.status.code(), Some(2), "{wrong:?}: {}", stderr(&output));
         assert_eq!(stdout(&output), "", "{wrong:?}");
     }
@@ -24,9 +24,9 @@ fn invalid_command_line_exits_with_2() {
 
 #[test]
 fn unreachable_broker_exits_with_5_and_a_hint() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let server = unused_address();
-    let output = cli(folder.path(), &["--server", &server, "--timeout", "300ms", "topic", "list"]);
+    let output = cli(dir.path(), &["--server", &server, "--timeout", "300ms", "topic", "list"]);
     assert_eq!(output.status.code(), Some(5), "{}", stderr(&output));
     assert!(stderr(&output).starts_with("error: "), "{}", stderr(&output));
     assert!(stderr(&output).contains(&server), "{}", stderr(&output));
@@ -36,20 +36,20 @@ fn unreachable_broker_exits_with_5_and_a_hint() {
 
 #[test]
 fn stopped_node_is_not_ready() {
-    let folder = tempfile::tempdir().unwrap();
-    let output = cli(folder.path(), &["cluster", "health", "--readyz", &unused_address()]);
+    let dir = tempfile::tempdir().unwrap();
+    let output = cli(dir.path(), &["cluster", "health", "--readyz", &unused_address()]);
     assert_eq!(output.status.code(), Some(10), "{}", stderr(&output));
 }
 
 #[test]
 fn deletion_requires_yes_without_a_terminal() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for destructive in [
         &["topic", "delete", "t"][..],
         &["topic", "trim", "t", "-p", "0", "--to", "end"],
         &["group", "delete", "g"],
     ] {
-        let output = cli(folder.path(), destructive);
+        let output = cli(dir.path(), destructive);
         assert_eq!(output.status.code(), Some(2), "{destructive:?}");
         assert!(stderr(&output).contains("--yes"), "{destructive:?}: {}", stderr(&output));
     }
@@ -57,64 +57,65 @@ fn deletion_requires_yes_without_a_terminal() {
 
 #[test]
 fn version_and_completion_need_no_cluster() {
-    let folder = tempfile::tempdir().unwrap();
-    let version = cli(folder.path(), &["version"]);
+    let dir = tempfile::tempdir().unwrap();
+    let version = cli(dir.path(), &["version"]);
     assert_eq!(stdout(&version), format!("broker-cli {}\n", env!("CARGO_PKG_VERSION")));
-    let json = cli(folder.path(), &["version", "-o", "json"]);
+    let json = cli(dir.path(), &["version", "-o", "json"]);
     assert_eq!(
         stdout(&json).split_whitespace().collect::<String>(),
         format!("{{\"version\":\"{}\"}}", env!("CARGO_PKG_VERSION"))
     );
     for shell in ["bash", "zsh", "fish"] {
-        let script = cli(folder.path(), &["completion", shell]);
+        let script = cli(dir.path(), &["completion", shell]);
         assert!(stdout(&script).contains("transfer-leader"), "{shell}");
     }
 }
 
 /// Returns the bash completions for a partial command line.
-fn completed(folder: &std::path::Path, words: &str) -> String {
-    let script = folder.join("completion.bash");
-    std::fs::write(&script, stdout(&cli(folder, &["completion", "bash"]))).expect("a script");
+fn completions(dir: &std::path::Path, command_line: &str) -> String {
+    let script = dir.join("completion.bash");
+    std::fs::write(&script, stdout(&cli(dir, &["completion", "bash"]))).expect("a script");
     let driver = r#"source "$0"; COMP_WORDS=($1); COMP_CWORD=$((${#COMP_WORDS[@]} - 1))
         $(complete -p broker-cli | grep -o '_broker[^ ]*') broker-cli "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"
         echo "${COMPREPLY[*]}""#;
     let mut bash = std::process::Command::new("bash");
-    let output = bash.arg("-c").arg(driver).arg(&script).arg(words).output().expect("bash starts");
+    let output =
+        bash.arg("-c").arg(driver).arg(&script).arg(command_line).output().expect("bash starts");
     stdout(&output).trim().to_owned()
 }
 
 #[test]
 fn bash_completes_nested_subcommands_and_flags() {
-    let folder = tempfile::tempdir().unwrap();
-    for (words, expected) in [
+    let dir = tempfile::tempdir().unwrap();
+    for (command_line, expected) in [
         ("broker-cli top", "topic"),
         ("broker-cli topic des", "describe"),
         ("broker-cli cluster add-n", "add-node"),
         ("broker-cli cluster add-node --tim", "--timeout"),
     ] {
-        assert_eq!(completed(folder.path(), words), expected, "{words}");
+        assert_eq!(completions(dir.path(), command_line), expected, "{command_line}");
     }
 }
 
 #[test]
 fn common_mistakes_get_specific_errors() {
-    let folder = tempfile::tempdir().unwrap();
-    let output = cli(folder.path(), &["produce", "orders", "hello"]);
+    let dir = tempfile::tempdir().unwrap();
+    let output = cli(dir.path(), &["produce", "orders", "hello"]);
     assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
     assert!(stderr(&output).contains("standard input"), "{}", stderr(&output));
     assert!(stderr(&output).contains("| broker-cli produce orders"), "{}", stderr(&output));
-    let output = cli(folder.path(), &["topic", "trim", "t", "-p", "0", "--to", "@1", "--yes"]);
+    let output = cli(dir.path(), &["topic", "trim", "t", "-p", "0", "--to", "@1", "--yes"]);
     assert!(stderr(&output).contains("1970"), "{}", stderr(&output));
     let output =
-        cli(folder.path(), &["topic", "trim", "t", "-p", "0", "--to", "@2999-01-01", "--yes"]);
+        cli(dir.path(), &["topic", "trim", "t", "-p", "0", "--to", "@2999-01-01", "--yes"]);
     assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
     assert!(stderr(&output).contains("is in the future"), "{}", stderr(&output));
 }
 
 #[test]
 fn profiles_are_created_used_listed_and_deleted() {
-    let folder = tempfile::tempdir().unwrap();
-    let run = |arguments: &[&str]| cli(folder.path(), arguments);
+    let dir = tempfile::tempdir().unwrap();
+    let run = |arguments: &[&str]| cli(dir.path(), arguments);
     assert!(run(&["profile", "create", "a", "a:1"]).status.success());
     assert!(run(&["profile", "create", "b", "b:1,b:2"]).status.success());
     assert_eq!(run(&["profile", "create", "b", "b:1"]).status.code(), Some(1));
@@ -130,10 +131,10 @@ fn profiles_are_created_used_listed_and_deleted() {
 
 #[test]
 fn default_profile_selects_the_cluster() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let server = unused_address();
-    assert!(cli(folder.path(), &["profile", "create", "gone", &server]).status.success());
-    let output = cli(folder.path(), &["--timeout", "200ms", "cluster", "info"]);
+    assert!(cli(dir.path(), &["profile", "create", "gone", &server]).status.success());
+    let output = cli(dir.path(), &["--timeout", "200ms", "cluster", "info"]);
     assert_eq!(output.status.code(), Some(5));
     assert!(stderr(&output).contains(&server), "{}", stderr(&output));
 }

@@ -104,16 +104,16 @@ fn rejected_record_fails_produce_with_its_line_number() {
 #[test]
 fn health_exits_with_10_and_lists_problems_as_nodes_fail() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let folder = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("a directory");
     runtime.block_on(async {
         let cluster = highwater_testing::Cluster::start(3).await;
         cluster.create_topic("orders", 1).await;
         let servers = cluster.servers();
-        let health = || cli(folder.path(), &["--server", &servers, "cluster", "health"]);
-        let wait_for_exit = async |code: i32, words: &str| {
-            highwater_testing::until(words, || async {
+        let health = || cli(dir.path(), &["--server", &servers, "cluster", "health"]);
+        let wait_for_exit = async |code: i32, expected_text: &str| {
+            highwater_testing::until(expected_text, || async {
                 let output = health();
-                output.status.code() == Some(code) && stdout(&output).contains(words)
+                output.status.code() == Some(code) && stdout(&output).contains(expected_text)
             })
             .await;
         };
@@ -241,7 +241,7 @@ fn empty_and_quoted_environment_variables_are_accepted() {
     let cluster = Cluster::start();
     let with = |variables: &[(&str, &str)]| {
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_broker-cli"));
-        command.env("XDG_CONFIG_HOME", cluster.folder.path()).env("HIGHWATER_CLI_CONFIG", "");
+        command.env("XDG_CONFIG_HOME", cluster.dir.path()).env("HIGHWATER_CLI_CONFIG", "");
         command.envs(variables.iter().copied()).args(["--timeout", "30s", "cluster", "info"]);
         let output = command.output().expect("broker-cli starts");
         assert!(output.status.success(), "{variables:?}: {}", stderr(&output));
@@ -257,9 +257,9 @@ fn empty_and_quoted_environment_variables_are_accepted() {
 
 #[test]
 fn misspelled_servers_variable_prints_a_warning() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_broker-cli"));
-    command.env("HIGHWATER_CLI_CONFIG", folder.path().join("cli.toml"));
+    command.env("HIGHWATER_CLI_CONFIG", dir.path().join("cli.toml"));
     command.env_remove("HIGHWATER_SERVERS").env("HIGHWATER_SERVER", "prod:7420");
     let output =
         command.args(["--server", &crate::unused_address(), "--timeout", "1ms", "cluster", "info"]);
@@ -270,9 +270,9 @@ fn misspelled_servers_variable_prints_a_warning() {
 #[test]
 fn cluster_can_be_secured_through_the_admin_socket() {
     let cluster = Cluster::start();
-    let socket = format!("unix:{}", cluster.folder.path().join("data/admin.sock").display());
+    let socket = format!("unix:{}", cluster.dir.path().join("data/admin.sock").display());
     let run_ok = |arguments: &[&str]| {
-        let output = cli(cluster.folder.path(), &[&["--server", &socket], arguments].concat());
+        let output = cli(cluster.dir.path(), &[&["--server", &socket], arguments].concat());
         assert!(output.status.success(), "{arguments:?}: {} {}", stdout(&output), stderr(&output));
         stdout(&output)
     };
@@ -283,7 +283,7 @@ fn cluster_can_be_secured_through_the_admin_socket() {
     let quotas = run_ok(&["quota", "list"]);
     assert!(quotas.contains("10.0 MiB") && quotas.contains("20"), "{quotas}");
     run_ok(&["auth", "on"]);
-    let key = cluster.folder.path().join("key");
+    let key = cluster.dir.path().join("key");
     std::fs::write(&key, run_ok(&["user", "key", "add", "shop"])).expect("the key is written");
     let unauthenticated = cluster.cli(&["topic", "list"]);
     assert_eq!(unauthenticated.status.code(), Some(4), "{}", stderr(&unauthenticated));

@@ -75,7 +75,7 @@ fn reset_can_wait_for_a_killed_members_session_to_expire() {
     let cluster = with_old_and_new_record();
     let member = Command::new(env!("CARGO_BIN_EXE_broker-cli"))
         .args(["--server", &cluster.server, "consume", "orders", "-g", "billing"])
-        .env("HIGHWATER_CLI_CONFIG", cluster.folder.path().join("cli.toml"))
+        .env("HIGHWATER_CLI_CONFIG", cluster.dir.path().join("cli.toml"))
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()

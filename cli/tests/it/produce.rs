@@ -45,9 +45,9 @@ fn oversized_line_does_not_fail_earlier_lines() {
 fn encodings_and_line_endings_produce_the_same_records() {
     let cluster = Cluster::start();
     let text = "customer-7:{\"order\": 1}\r\ncustomer-7:{\"order\": 2}\r\n";
-    let marked = format!("\u{feff}{text}");
-    let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let files = [text.as_bytes(), marked.as_bytes(), &utf16, format!("{text}\r\n\n").as_bytes()]
+    let with_bom = format!("\u{feff}{text}");
+    let utf16: Vec<u8> = with_bom.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let files = [text.as_bytes(), with_bom.as_bytes(), &utf16, format!("{text}\r\n\n").as_bytes()]
         .map(<[u8]>::to_vec);
     for (number, file) in files.iter().enumerate() {
         let topic = format!("t{number}");
@@ -96,9 +96,9 @@ fn unreachable_advertised_address_is_reported_with_its_setting() {
     let dead = unused_address();
     let cluster = Cluster::start_with(|config| config.listen.advertise = Some(dead.clone()));
     let arguments = ["--server", &cluster.server, "--timeout", "5s"];
-    crate::cli(cluster.folder.path(), &[&arguments[..], &["topic", "create", "orders"]].concat());
+    crate::cli(cluster.dir.path(), &[&arguments[..], &["topic", "create", "orders"]].concat());
     let produce = [&arguments[..], &["produce", "orders"]].concat();
-    let output = crate::cluster::produce(cluster.folder.path(), &produce, b"hello\n");
+    let output = crate::cluster::produce(cluster.dir.path(), &produce, b"hello\n");
     let message = stderr(&output);
     assert_eq!(output.status.code(), Some(5), "{message}");
     assert!(message.contains("published 0 records"), "{message}");
@@ -109,10 +109,10 @@ fn unreachable_advertised_address_is_reported_with_its_setting() {
 fn topic_beyond_a_limit_fails_immediately_and_reports_the_limit() {
     let cluster = Cluster::start_with(|config| config.limits.partitions = 50);
     // If the CLI retried until the timeout, this test would hang.
-    let patient = ["--server", &cluster.server, "--timeout", "1h"];
+    let long_timeout = ["--server", &cluster.server, "--timeout", "1h"];
     let create = |partitions| {
         let create = ["topic", "create", "wide", "-p", partitions];
-        crate::cli(cluster.folder.path(), &[&patient[..], &create].concat())
+        crate::cli(cluster.dir.path(), &[&long_timeout[..], &create].concat())
     };
     let output = create("1000000");
     assert_eq!(output.status.code(), Some(1), "{}", stderr(&output));

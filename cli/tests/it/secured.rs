@@ -10,12 +10,12 @@ use highwater_testing::Cluster;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::certs::{self, Authority};
+use crate::certs::{self, TestCa};
 use crate::{stderr, stdout};
 
-pub(crate) struct Secured {
+pub(crate) struct SecuredCluster {
     pub(crate) cluster: Cluster,
-    pub(crate) folder: TempDir,
+    pub(crate) dir: TempDir,
 }
 
 /// Returns a path that is too long for a Unix socket address.
@@ -23,28 +23,28 @@ fn data_dir(node: u64) -> PathBuf {
     PathBuf::from("d".repeat(120)).join(node.to_string())
 }
 
-impl Secured {
+impl SecuredCluster {
     /// Starts the cluster with the administrator `ada`. Node IDs start at 1.
     pub(crate) async fn start() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let root = folder.path().to_owned();
-        let (authority, next) = (Authority::new(&root, "authority"), AtomicU64::new(1));
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().to_owned();
+        let (ca, next) = (TestCa::new(&root, "authority"), AtomicU64::new(1));
         let cluster = Cluster::builder().configure(move |config| {
             let node = next.fetch_add(1, Ordering::Relaxed);
-            let issued = authority.issue(&root, &format!("node-{node}"), &certs::node(node));
+            let issued = ca.issue(&root, &format!("node-{node}"), &certs::node(node));
             config.internal_tls.cert_file = Some(issued.certificate);
             config.internal_tls.key_file = Some(issued.key);
-            config.internal_tls.ca_file = Some(authority.file.clone());
+            config.internal_tls.ca_file = Some(ca.file.clone());
             config.node.data_dir = root.join(data_dir(node));
             config.groups.offsets_partitions = 3;
         });
-        let secured = Self { cluster: cluster.start().await, folder };
+        let secured = Self { cluster: cluster.start().await, dir };
         secured.run_ok(1, &["user", "add", "ada", "--may", "admin cluster"]);
         secured
     }
 
     pub(crate) fn data_dir(&self, node: u64) -> PathBuf {
-        self.folder.path().join(data_dir(node))
+        self.dir.path().join(data_dir(node))
     }
 
     pub(crate) fn socket(&self, node: u64) -> String {
@@ -58,7 +58,7 @@ impl Secured {
     /// Runs `broker-cli` in the test's directory.
     pub(crate) fn cli(&self, server: &str, arguments: &[&str]) -> Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_broker-cli"));
-        command.current_dir(self.folder.path()).env("HIGHWATER_CLI_CONFIG", "cli.toml");
+        command.current_dir(self.dir.path()).env("HIGHWATER_CLI_CONFIG", "cli.toml");
         command.args(["--server", server, "--timeout", "30s", "--yes"]).args(arguments);
         tokio::task::block_in_place(|| command.output().unwrap())
     }

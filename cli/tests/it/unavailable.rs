@@ -33,16 +33,16 @@ async fn a_lost_node_makes_results_incomplete_instead_of_zero() {
     assert_eq!(groups.len(), 20);
     let partitions = admin.get_complete_topic("orders").await.unwrap().partitions;
     let lost = partitions[0].leader.unwrap();
-    let surviving: Vec<_> = groups.iter().filter(|it| it.coordinator != lost).collect();
+    let surviving: Vec<_> = groups.iter().filter(|group| group.coordinator != lost).collect();
     assert!((1..20).contains(&surviving.len()), "{groups:?}");
     let group = surviving[0].group.as_str();
     cluster.kill(cluster.leader_of("orders", 0).await).await;
 
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let servers = cluster.servers();
     let run = |arguments: &[&str]| {
         let arguments = [&["--server", &servers, "--timeout", "3s"], arguments].concat();
-        tokio::task::block_in_place(|| cli(folder.path(), &arguments))
+        tokio::task::block_in_place(|| cli(dir.path(), &arguments))
     };
     let first_partition = |arguments: &[&str]| {
         let output = run(arguments);
@@ -56,7 +56,7 @@ async fn a_lost_node_makes_results_incomplete_instead_of_zero() {
     let partition = first_partition(&["group", "describe", group, "-o", "json"]);
     assert_eq!(partition.get("lag"), Some(&Value::Null), "{partition}");
 
-    let file = folder.path().join("prune.yaml");
+    let file = dir.path().join("prune.yaml");
     fs::write(&file, "prune: {topics: [orders]}").unwrap();
     for (arguments, named) in [
         (&["group", "list", "-o", "json"][..], format!("node {lost}")),
@@ -76,8 +76,8 @@ async fn a_lost_node_makes_results_incomplete_instead_of_zero() {
     let plan = stdout(&run(&["apply", "--plan", "-o", "json", file.to_str().unwrap()]));
     let step = &serde_json::from_str::<Value>(&plan).unwrap()[0];
     assert_eq!(step.get("records_deleted"), Some(&Value::Null), "{step}");
-    let surviving_records = partitions.iter().filter(|it| it.leader != Some(lost));
-    let records: i64 = surviving_records.map(|it| it.high_watermark).sum();
+    let surviving_records = partitions.iter().filter(|partition| partition.leader != Some(lost));
+    let records: i64 = surviving_records.map(|partition| partition.high_watermark).sum();
     assert!(plan.contains(&format!("{records} of {records} records, plus an unknown")), "{plan}");
 
     let table = run(&["group", "list"]);

@@ -24,30 +24,33 @@ struct Options {
 }
 
 impl Options {
-    fn read(input: &DeriveInput) -> Result<Self> {
+    fn parse(input: &DeriveInput) -> Result<Self> {
         let mut options = Self::default();
         for attribute in input.attrs.iter().filter(|attribute| attribute.path().is_ident("event")) {
-            attribute.parse_nested_meta(|meta| options.take(&meta))?;
+            attribute.parse_nested_meta(|meta| options.parse_option(&meta))?;
         }
         Ok(options)
     }
 
-    fn take(&mut self, meta: &ParseNestedMeta<'_>) -> Result<()> {
+    fn parse_option(&mut self, meta: &ParseNestedMeta<'_>) -> Result<()> {
         if meta.path.is_ident("name") {
-            once(&mut self.name, meta)
+            set_once(&mut self.name, meta)
         } else if meta.path.is_ident("version") {
-            once(&mut self.version, meta)
+            set_once(&mut self.version, meta)
         } else if meta.path.is_ident("key") {
-            once(&mut self.key, meta)
+            set_once(&mut self.key, meta)
         } else if meta.path.is_ident("format") {
-            once(&mut self.format, meta)
+            set_once(&mut self.format, meta)
         } else {
             Err(meta.error("unknown option: expected name, version, key or format"))
         }
     }
 }
 
-fn once<T: syn::parse::Parse>(option: &mut Option<T>, meta: &ParseNestedMeta<'_>) -> Result<()> {
+fn set_once<T: syn::parse::Parse>(
+    option: &mut Option<T>,
+    meta: &ParseNestedMeta<'_>,
+) -> Result<()> {
     if option.is_some() {
         return Err(meta.error("duplicate option"));
     }
@@ -56,7 +59,7 @@ fn once<T: syn::parse::Parse>(option: &mut Option<T>, meta: &ParseNestedMeta<'_>
 }
 
 fn expand(input: &DeriveInput) -> Result<TokenStream> {
-    let options = Options::read(input)?;
+    let options = Options::parse(input)?;
     let Some(name) = &options.name else {
         let text = "an event needs a name: #[event(name = \"order.placed\", key = \"order_id\")]";
         return Err(Error::new(input.ident.span(), text));
@@ -80,7 +83,7 @@ fn expand(input: &DeriveInput) -> Result<TokenStream> {
         }
     };
     let key = match &options.key {
-        Some(key) => key_of(input, key)?,
+        Some(key) => key_expression(input, key)?,
         None => quote!(::core::option::Option::None),
     };
     let ident = &input.ident;
@@ -110,7 +113,7 @@ fn check_name(name: &LitStr) -> Result<()> {
     Err(Error::new(name.span(), text))
 }
 
-fn key_of(input: &DeriveInput, key: &LitStr) -> Result<TokenStream> {
+fn key_expression(input: &DeriveInput, key: &LitStr) -> Result<TokenStream> {
     let Data::Struct(data) = &input.data else {
         let text = "`key` requires a struct; implement Event manually for this type";
         return Err(Error::new(key.span(), text));

@@ -8,7 +8,7 @@ use highwater_proto::v1;
 use tonic::Streaming;
 use v1::ask_all_response::Message;
 
-use super::{AskError, Payload, Service, payload};
+use super::{AskError, Payload, Service, into_payload};
 use crate::error::Refusal;
 
 /// The responses to [`Service::ask_all`], in order of arrival. The stream ends when every instance
@@ -16,24 +16,24 @@ use crate::error::Refusal;
 #[derive(Debug)]
 pub struct Answers<A> {
     service: Service,
-    read: fn(&Service, Payload) -> Result<A, AskError>,
+    decode: fn(&Service, Payload) -> Result<A, AskError>,
     /// `None` once the stream has ended.
     stream: Option<Streaming<v1::AskAllResponse>>,
-    silent: Vec<String>,
+    silent_ids: Vec<String>,
 }
 
 impl<A> Answers<A> {
     pub(super) fn new(
         service: Service,
         stream: Streaming<v1::AskAllResponse>,
-        read: fn(&Service, Payload) -> Result<A, AskError>,
+        decode: fn(&Service, Payload) -> Result<A, AskError>,
     ) -> Self {
-        Self { service, read, stream: Some(stream), silent: Vec::new() }
+        Self { service, decode, stream: Some(stream), silent_ids: Vec::new() }
     }
 
     /// Returns the ids of the instances that did not respond. Empty until the stream has ended.
     pub fn silent(&self) -> &[String] {
-        &self.silent
+        &self.silent_ids
     }
 }
 
@@ -47,12 +47,13 @@ impl<A> Stream for Answers<A> {
             let refusal = match message {
                 Some(Ok(v1::AskAllResponse { message })) => match message {
                     Some(Message::Answer(response)) => {
-                        let answer = payload(response);
-                        let answer = answer.and_then(|it| (self.read)(&self.service, it));
-                        return Poll::Ready(Some(answer));
+                        let result = into_payload(response);
+                        let result =
+                            result.and_then(|payload| (self.decode)(&self.service, payload));
+                        return Poll::Ready(Some(result));
                     }
                     Some(Message::End(end)) => {
-                        (self.stream, self.silent) = (None, end.silent_ids);
+                        (self.stream, self.silent_ids) = (None, end.silent_ids);
                         return Poll::Ready(None);
                     }
                     // A message type from a later version.

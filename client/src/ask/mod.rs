@@ -20,7 +20,7 @@
 //! struct Price { cents: u64 }
 //!
 //! // The service:
-//! let answering = client
+//! let responder = client
 //!     .service("pricing")
 //!     .answer(|item: Item| async move {
 //!         match item.name.as_str() {
@@ -33,7 +33,7 @@
 //! // The caller:
 //! let price: Price = client.service("pricing").ask(&Item { name: "tea".into() }).await?;
 //! assert_eq!(price, Price { cents: 250 });
-//! # answering.close().await?;
+//! # responder.close().await?;
 //! # broker.stop().await;
 //! # Ok(()) }
 //! ```
@@ -62,7 +62,7 @@ use tonic::Request;
 use crate::client::Client;
 use crate::config::Backoff;
 use crate::connections::{BrokerWait, GuardedChannel, ask_service};
-use crate::env::bounded;
+use crate::env::clamp_duration;
 use crate::error::{Refusal, reason};
 use crate::event::trace_headers;
 use crate::metadata::{NodeOrder, with_timeout};
@@ -73,13 +73,13 @@ pub use error::{AskError, ServiceError};
 pub use responder::Responder;
 
 /// The default timeout of a request.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 /// The longest timeout that a broker accepts.
 const TIMEOUT_MAX: Duration = Duration::from_secs(300);
 /// The extra time after a request's timeout that the client waits for the broker's timeout error.
 const GRACE: Duration = Duration::from_secs(1);
 /// The default number of requests that an instance handles concurrently.
-const CONCURRENCY: u32 = 16;
+const CONCURRENCY_DEFAULT: u32 = 16;
 
 /// A raw request or response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -119,9 +119,9 @@ impl Client {
         Service {
             client: self.clone(),
             name: name.into(),
-            timeout: TIMEOUT,
+            timeout: TIMEOUT_DEFAULT,
             is_idempotent: false,
-            concurrency: CONCURRENCY,
+            concurrency: CONCURRENCY_DEFAULT,
         }
     }
 }
@@ -129,7 +129,7 @@ impl Client {
 impl Service {
     /// Sets how long to wait for a response, at most 5 minutes. Default: 5 s.
     pub fn timeout(mut self, time: Duration) -> Self {
-        self.timeout = bounded(time).min(TIMEOUT_MAX);
+        self.timeout = clamp_duration(time).min(TIMEOUT_MAX);
         self
     }
 
@@ -141,82 +141,82 @@ impl Service {
     }
 
     /// Sets how many requests this process handles concurrently, from 1 to 1,000. Default: 16.
-    pub fn concurrency(mut self, questions: u32) -> Self {
-        self.concurrency = questions.max(1);
+    pub fn concurrency(mut self, requests: u32) -> Self {
+        self.concurrency = requests.max(1);
         self
     }
 
     /// Sends a JSON request to one instance and returns its response.
     pub async fn ask<A: DeserializeOwned>(
         &self,
-        question: &(impl Serialize + ?Sized),
+        request: &(impl Serialize + ?Sized),
     ) -> Result<A, AskError> {
-        let question = Payload::json(question).map_err(AskError::not_encoded)?;
-        self.read(&self.ask_raw(question).await?)
+        let request = Payload::json(request).map_err(AskError::not_encoded)?;
+        self.decode(&self.ask_raw(request).await?)
     }
 
     /// Sends a raw request to one instance and returns its response.
-    pub async fn ask_raw(&self, question: impl Into<Payload>) -> Result<Payload, AskError> {
-        let question = question.into();
-        let answer = self
-            .call(|channel, left| {
-                let mut request = Request::new(self.request(question.clone(), left));
-                request.set_timeout(left + GRACE);
-                request.extensions_mut().insert(BrokerWait(left));
+    pub async fn ask_raw(&self, payload: impl Into<Payload>) -> Result<Payload, AskError> {
+        let payload = payload.into();
+        let response = self
+            .call(|channel, remaining| {
+                let mut request = Request::new(self.build_request(payload.clone(), remaining));
+                request.set_timeout(remaining + GRACE);
+                request.extensions_mut().insert(BrokerWait(remaining));
                 async move { ask_service(channel).ask(request).await }
             })
             .await?;
-        payload(answer)
+        into_payload(response)
     }
 
     /// Sends a JSON request to every current instance and streams the responses. Instances that do
     /// not respond in time are left out.
     pub async fn ask_all<A: DeserializeOwned>(
         &self,
-        question: &(impl Serialize + ?Sized),
+        request: &(impl Serialize + ?Sized),
     ) -> Result<Answers<A>, AskError> {
-        let question = Payload::json(question).map_err(AskError::not_encoded)?;
-        self.all(question, |service, answer| service.read(&answer)).await
+        let request = Payload::json(request).map_err(AskError::not_encoded)?;
+        self.broadcast(request, |service, response| service.decode(&response)).await
     }
 
     /// Sends a raw request to every current instance and streams the responses.
     pub async fn ask_all_raw(
         &self,
-        question: impl Into<Payload>,
+        payload: impl Into<Payload>,
     ) -> Result<Answers<Payload>, AskError> {
-        self.all(question.into(), |_, answer| Ok(answer)).await
+        self.broadcast(payload.into(), |_, response| Ok(response)).await
     }
 
-    async fn all<A>(
+    async fn broadcast<A>(
         &self,
-        question: Payload,
-        read: fn(&Self, Payload) -> Result<A, AskError>,
+        payload: Payload,
+        decode: fn(&Self, Payload) -> Result<A, AskError>,
     ) -> Result<Answers<A>, AskError> {
         let stream = self
-            .call(|channel, left| {
-                let question = Some(self.request(question.clone(), left));
+            .call(|channel, remaining| {
+                let question = Some(self.build_request(payload.clone(), remaining));
                 let mut request = Request::new(v1::AskAllRequest { question, answers_max: 0 });
-                request.set_timeout(left + GRACE);
+                request.set_timeout(remaining + GRACE);
                 async move { ask_service(channel).ask_all(request).await }
             })
             .await?;
-        Ok(Answers::new(self.clone(), stream, read))
+        Ok(Answers::new(self.clone(), stream, decode))
     }
 
-    fn request(&self, question: Payload, left: Duration) -> v1::AskRequest {
-        let headers = question.headers.into_iter().chain(trace_headers());
+    fn build_request(&self, payload: Payload, remaining: Duration) -> v1::AskRequest {
+        let headers = payload.headers.into_iter().chain(trace_headers());
         v1::AskRequest {
             service: self.name.clone(),
-            value: question.value,
+            value: payload.value,
             headers: headers.map(Into::into).collect(),
             // 0 would mean the default.
-            timeout_ms: u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1),
+            timeout_ms: u32::try_from(remaining.as_millis()).unwrap_or(u32::MAX).max(1),
             idempotent: self.is_idempotent,
         }
     }
 
-    fn read<A: DeserializeOwned>(&self, answer: &Payload) -> Result<A, AskError> {
-        serde_json::from_slice(&answer.value).map_err(|error| AskError::NotDecoded {
+    fn decode<A: DeserializeOwned>(&self, response: &Payload) -> Result<A, AskError> {
+        serde_json::from_slice(&response.value).map_err(|error| AskError::NotDecoded {
             service: self.name.clone(),
             why: error.to_string(),
         })
@@ -235,14 +235,16 @@ impl Service {
         let deadline = shared.env.now() + self.timeout;
         let mut backoff = Backoff::default();
         loop {
-            let mut last = Refusal::connection("no broker address is known").nothing_sent();
+            let mut last_error =
+                Refusal::connection("no broker address is known").into_not_written();
             for address in shared.metadata.candidates(NodeOrder::Sticky) {
-                let left = deadline.saturating_duration_since(shared.env.now());
+                let remaining = deadline.saturating_duration_since(shared.env.now());
                 let channel = shared.connections.channel(&address).map_err(AskError::Refused)?;
-                let refusal = match with_timeout(left + GRACE, call(channel, left)).await {
-                    Ok(answer) => {
+                let refusal = match with_timeout(remaining + GRACE, call(channel, remaining)).await
+                {
+                    Ok(response) => {
                         shared.metadata.record_reachability(&address, true);
-                        return Ok(answer);
+                        return Ok(response);
                     }
                     Err(refusal) => refusal,
                 };
@@ -250,11 +252,11 @@ impl Service {
                 if !self.may_fail_over(&refusal) || shared.env.now() >= deadline {
                     return Err(AskError::Refused(refusal));
                 }
-                last = refusal;
+                last_error = refusal;
             }
-            let next = backoff.failed(&shared.config.retry, &shared.env);
+            let next = backoff.record_failure(&shared.config.retry, &shared.env);
             if next >= deadline {
-                return Err(AskError::Refused(last));
+                return Err(AskError::Refused(last_error));
             }
             tokio::time::sleep_until(next).await;
         }
@@ -268,7 +270,7 @@ impl Service {
 }
 
 /// Converts an instance's response into its payload or error.
-fn payload(response: v1::AskResponse) -> Result<Payload, AskError> {
+fn into_payload(response: v1::AskResponse) -> Result<Payload, AskError> {
     match response.answer.and_then(|answer| answer.outcome) {
         Some(v1::answer::Outcome::Reply(v1::Reply { value, headers })) => {
             Ok(Payload { value, headers: headers.into_iter().map(Into::into).collect() })

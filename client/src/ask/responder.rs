@@ -25,13 +25,13 @@ use crate::client::Client;
 use crate::config::Backoff;
 use crate::connections::{StreamSlot, Traffic, ask_service};
 use crate::error::{AdminError, Refusal};
-use crate::event::{trace_of, within_trace};
-use crate::opening::{open_in_time, open_once};
+use crate::event::{trace_from_headers, within_trace};
+use crate::opening::{open_on_any_node, open_with_retries};
 use crate::record::Header;
 use crate::tasks::Task;
 
 /// The action named in errors: "ADDRESS did not ...".
-const REGISTER: &str = "register the instance";
+const REGISTER_ACTION: &str = "register the instance";
 
 /// A type-erased request handler.
 type Handler =
@@ -47,9 +47,9 @@ type CloseReply = oneshot::Sender<()>;
 #[derive(Debug)]
 pub struct Responder {
     id: String,
-    is_answering: Arc<AtomicBool>,
+    is_connected: Arc<AtomicBool>,
     /// Sending on this channel, or dropping it, stops the background task.
-    closing: oneshot::Sender<CloseReply>,
+    close_tx: oneshot::Sender<CloseReply>,
 }
 
 impl Responder {
@@ -60,13 +60,13 @@ impl Responder {
 
     /// Returns whether requests can reach this instance. False while it is reconnecting.
     pub fn is_answering(&self) -> bool {
-        self.is_answering.load(Ordering::Relaxed)
+        self.is_connected.load(Ordering::Relaxed)
     }
 
     /// Stops accepting requests and waits until those in progress have finished.
     pub async fn close(self) -> Result<(), AdminError> {
         let (reply, done) = oneshot::channel();
-        _ = self.closing.send(reply);
+        _ = self.close_tx.send(reply);
         // This fails only if the task has already died, usually with its runtime.
         done.await.map_err(|_| AdminError::Refused(Refusal::stopped("the responder")))
     }
@@ -75,16 +75,16 @@ impl Responder {
 impl Service {
     /// Registers this process as an instance of the service, and serves JSON requests with
     /// `handler`. Returns once the cluster has registered the instance.
-    pub async fn answer<Q, A, E, F, Fut>(&self, handler: F) -> Result<Responder, AdminError>
+    pub async fn answer<Req, Resp, E, F, Fut>(&self, handler: F) -> Result<Responder, AdminError>
     where
-        Q: DeserializeOwned + Send + 'static,
-        A: Serialize + Send + 'static,
+        Req: DeserializeOwned + Send + 'static,
+        Resp: Serialize + Send + 'static,
         E: Into<ServiceError>,
-        F: Fn(Q) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<A, E>> + Send + 'static,
+        F: Fn(Req) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<Resp, E>> + Send + 'static,
     {
         let handler = Arc::new(handler);
-        self.answer_raw(move |question| {
+        self.answer_raw(move |request| {
             let handler = Arc::clone(&handler);
             async move {
                 let invalid = |error: serde_json::Error| {
@@ -93,9 +93,9 @@ impl Service {
                         format!("cannot decode the request: {error}"),
                     )
                 };
-                let question = serde_json::from_slice(&question.value).map_err(invalid)?;
-                let answer = handler(question).await.map_err(Into::into)?;
-                Payload::json(&answer).map_err(|error| {
+                let request = serde_json::from_slice(&request.value).map_err(invalid)?;
+                let response = handler(request).await.map_err(Into::into)?;
+                Payload::json(&response).map_err(|error| {
                     ServiceError::new(
                         "FAILED",
                         format!("cannot serialize the response as JSON: {error}"),
@@ -114,7 +114,7 @@ impl Service {
     {
         let shared = &self.client.shared;
         let id = format!("{:032x}", shared.env.random_id());
-        let is_answering = Arc::new(AtomicBool::new(true));
+        let is_connected = Arc::new(AtomicBool::new(true));
         let task = ResponderTask {
             client: self.client.clone(),
             instance: v1::ServiceInstance {
@@ -122,15 +122,15 @@ impl Service {
                 id: id.clone(),
                 ..Default::default()
             },
-            questions_max: self.concurrency,
-            handler: Arc::new(move |question| Box::pin(handler(question))),
-            is_answering: Arc::clone(&is_answering),
+            requests_max: self.concurrency,
+            handler: Arc::new(move |request| Box::pin(handler(request))),
+            is_connected: Arc::clone(&is_connected),
         };
-        let opening = open_in_time(shared, REGISTER, |address| task.open_at(address));
+        let opening = open_with_retries(shared, REGISTER_ACTION, |address| task.open_at(address));
         let stream = opening.await.map_err(AdminError::Refused)?;
-        let (closing, closed) = oneshot::channel();
-        shared.env.spawn(Task::Responder, task.run(stream, closed));
-        Ok(Responder { id, is_answering, closing })
+        let (close_tx, close_rx) = oneshot::channel();
+        shared.env.spawn(Task::Responder, task.run(stream, close_rx));
+        Ok(Responder { id, is_connected, close_tx })
     }
 }
 
@@ -138,9 +138,9 @@ impl Service {
 struct ResponderTask {
     client: Client,
     instance: v1::ServiceInstance,
-    questions_max: u32,
+    requests_max: u32,
     handler: Handler,
-    is_answering: Arc<AtomicBool>,
+    is_connected: Arc<AtomicBool>,
 }
 
 /// A stream on which a node delivers requests.
@@ -168,14 +168,14 @@ impl Drop for RunningHandlers {
 /// Sends a response when dropped, even if the handler panicked or was aborted. Otherwise the
 /// request would occupy one of the instance's concurrency slots forever.
 struct ResponseGuard {
-    question_id: u64,
+    request_id: u64,
     outgoing: mpsc::WeakUnboundedSender<v1::ServeRequest>,
-    answer: Option<Outcome>,
+    outcome: Option<Outcome>,
 }
 
 impl ResponseGuard {
-    fn respond(mut self, answer: Outcome) {
-        self.answer = Some(answer);
+    fn respond(mut self, outcome: Outcome) {
+        self.outcome = Some(outcome);
     }
 }
 
@@ -187,10 +187,10 @@ impl Drop for ResponseGuard {
             let why = "the handler panicked or was cancelled";
             Outcome::Error(ServiceError::new("FAILED", why).into())
         };
-        let outcome = Some(self.answer.take().unwrap_or_else(stopped));
+        let outcome = Some(self.outcome.take().unwrap_or_else(stopped));
         let answer = Some(v1::Answer { outcome });
         _ = outgoing.send(serve_request(Outgoing::Answer(v1::ServeAnswer {
-            question_id: self.question_id,
+            question_id: self.request_id,
             answer,
         })));
     }
@@ -201,31 +201,31 @@ fn serve_request(message: Outgoing) -> v1::ServeRequest {
 }
 
 impl ResponderTask {
-    async fn run(self, mut stream: ServeStream, mut closed: oneshot::Receiver<CloseReply>) {
+    async fn run(self, mut stream: ServeStream, mut close_rx: oneshot::Receiver<CloseReply>) {
         let shared = &self.client.shared;
         loop {
-            let lost = tokio::select! {
-                lost = self.serve_stream(&mut stream) => lost,
-                waiting = &mut closed => {
-                    if let Ok(waiting) = waiting {
+            let error = tokio::select! {
+                error = self.serve_stream(&mut stream) => error,
+                reply = &mut close_rx => {
+                    if let Ok(reply) = reply {
                         // Drain. If the stream breaks meanwhile, do not reconnect.
                         _ = stream.outgoing.send(serve_request(Outgoing::Leave(v1::ServeLeave {})));
                         self.serve_stream(&mut stream).await;
-                        _ = waiting.send(());
+                        _ = reply.send(());
                     }
                     return;
                 }
             };
-            self.is_answering.store(false, Ordering::Relaxed);
+            self.is_connected.store(false, Ordering::Relaxed);
             drop(stream);
             let service = &self.instance.service;
-            tracing::info!(service, %lost, "request stream lost; reconnecting");
+            tracing::info!(service, %error, "request stream lost; reconnecting");
             let mut backoff = Backoff::default();
             stream = loop {
                 let opened = tokio::select! {
                     opened = self.open() => opened,
-                    waiting = &mut closed => {
-                        _ = waiting.map(|waiting| waiting.send(()));
+                    reply = &mut close_rx => {
+                        _ = reply.map(|reply| reply.send(()));
                         return;
                     }
                 };
@@ -235,12 +235,12 @@ impl ResponderTask {
                         if backoff.failures() == 0 {
                             tracing::warn!(service, %refusal, "cannot register the responder on any node; retrying");
                         }
-                        let next = backoff.failed(&shared.config.retry, &shared.env);
+                        let next = backoff.record_failure(&shared.config.retry, &shared.env);
                         tokio::time::sleep_until(next).await;
                     }
                 }
             };
-            self.is_answering.store(true, Ordering::Relaxed);
+            self.is_connected.store(true, Ordering::Relaxed);
         }
     }
 
@@ -264,23 +264,23 @@ impl ResponderTask {
         }
     }
 
-    fn spawn_handler(&self, stream: &mut ServeStream, question: v1::Question) {
-        let v1::Question { id, value, headers, timeout_ms } = question;
+    fn spawn_handler(&self, stream: &mut ServeStream, request: v1::Question) {
+        let v1::Question { id, value, headers, timeout_ms } = request;
         let guard =
-            ResponseGuard { question_id: id, outgoing: stream.outgoing.downgrade(), answer: None };
+            ResponseGuard { request_id: id, outgoing: stream.outgoing.downgrade(), outcome: None };
         let headers: Vec<Header> = headers.into_iter().map(Into::into).collect();
-        let trace = trace_of(&headers);
+        let trace = trace_from_headers(&headers);
         let handling = (self.handler)(Payload { value, headers });
-        let time = Duration::from_millis(timeout_ms.into());
+        let timeout = Duration::from_millis(timeout_ms.into());
         let task = async move {
-            let answer = tokio::time::timeout(time, within_trace(trace, handling)).await;
-            guard.respond(match answer {
+            let result = tokio::time::timeout(timeout, within_trace(trace, handling)).await;
+            guard.respond(match result {
                 Ok(Ok(Payload { value, headers })) => {
                     let headers = headers.into_iter().map(Into::into).collect();
                     Outcome::Reply(v1::Reply { value, headers })
                 }
                 Ok(Err(error)) => Outcome::Error(error.into()),
-                Err(_late) => {
+                Err(_elapsed) => {
                     let why = "the handler did not finish before the request timed out";
                     Outcome::Error(ServiceError::new("TOO_LATE", why).into())
                 }
@@ -288,7 +288,7 @@ impl ResponderTask {
         };
         let task = self.client.shared.env.spawn(Task::RequestHandler, task);
         let handlers = &mut stream.handlers.0;
-        if handlers.len() >= usize::try_from(self.questions_max).unwrap_or(usize::MAX) {
+        if handlers.len() >= usize::try_from(self.requests_max).unwrap_or(usize::MAX) {
             handlers.retain(|_, handler| !handler.is_finished());
         }
         handlers.insert(id, task.abort_handle());
@@ -296,7 +296,8 @@ impl ResponderTask {
 
     /// Opens a stream to the first node that registers the instance.
     async fn open(&self) -> Result<ServeStream, Refusal> {
-        open_once(&self.client.shared, REGISTER, |address| self.open_at(address)).await
+        open_on_any_node(&self.client.shared, REGISTER_ACTION, |address| self.open_at(address))
+            .await
     }
 
     async fn open_at(&self, address: Arc<str>) -> Result<ServeStream, Refusal> {
@@ -306,12 +307,12 @@ impl ResponderTask {
         let init = v1::ServeInit {
             client: Some(connections.client_info()),
             instance: Some(self.instance.clone()),
-            questions_max: self.questions_max,
+            questions_max: self.requests_max,
         };
         _ = outgoing.send(serve_request(Outgoing::Init(init)));
         let requests = UnboundedReceiverStream::new(receiver);
-        let answer = ask_service(slot.channel.clone()).serve(requests).await;
-        let mut incoming = answer.map_err(|status| Refusal::from_status(&status))?.into_inner();
+        let response = ask_service(slot.channel.clone()).serve(requests).await;
+        let mut incoming = response.map_err(|status| Refusal::from_status(&status))?.into_inner();
         match incoming.message().await.map_err(|status| Refusal::from_status(&status))? {
             Some(v1::ServeResponse { message: Some(Incoming::Serving(_)) }) => {}
             _ => {

@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 
 use highwater_transport::socket_path::SocketPath;
 
-use crate::config::{ClientConfig, SOCKET};
+use crate::config::{ClientConfig, SOCKET_PREFIX};
 use crate::error::Refusal;
 
 /// The socket's configured path, and the path to connect to, which is resolved on first use.
@@ -21,8 +21,8 @@ pub(super) struct AdminSocket {
 
 impl AdminSocket {
     /// Returns the configured socket, or `None` if the client connects over the network.
-    pub(super) fn of(config: &ClientConfig) -> Option<Self> {
-        let path = config.bootstrap.first()?.strip_prefix(SOCKET)?;
+    pub(super) fn from_config(config: &ClientConfig) -> Option<Self> {
+        let path = config.bootstrap.first()?.strip_prefix(SOCKET_PREFIX)?;
         Some(Self { configured: path.into(), resolved: OnceLock::new() })
     }
 
@@ -33,11 +33,11 @@ impl AdminSocket {
             None => {
                 let resolved = SocketPath::new(&self.configured).map_err(|error| {
                     let path = self.configured.display();
-                    Refusal::connection(format!("cannot open {path}: {error}")).nothing_sent()
+                    Refusal::connection(format!("cannot open {path}: {error}")).into_not_written()
                 })?;
                 self.resolved.get_or_init(|| resolved)
             }
         };
-        Ok(format!("{SOCKET}{}", resolved.as_path().display()))
+        Ok(format!("{SOCKET_PREFIX}{}", resolved.as_path().display()))
     }
 }

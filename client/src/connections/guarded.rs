@@ -39,7 +39,7 @@ pub(crate) struct GuardedChannel {
     /// The node that the admin socket forwards each call to. `None` on network connections.
     target_node: Option<u64>,
     /// Set when the channel's background task has ended, after which every call fails.
-    has_ended: Arc<AtomicBool>,
+    is_closed: Arc<AtomicBool>,
 }
 
 /// A call in flight. If it is cancelled, it counts as a failure only if it was already slow.
@@ -57,8 +57,8 @@ impl GuardedChannel {
         breaker: Arc<CircuitBreaker>,
         env: Env,
     ) -> Self {
-        let (address, has_ended) = (Arc::clone(address), Arc::default());
-        Self { address, channel, breaker, env, authorization: None, target_node: None, has_ended }
+        let (address, is_closed) = (Arc::clone(address), Arc::default());
+        Self { address, channel, breaker, env, authorization: None, target_node: None, is_closed }
     }
 
     /// Sets the credentials sent with each call.
@@ -75,12 +75,12 @@ impl GuardedChannel {
         self.breaker.state()
     }
 
-    pub(crate) fn has_ended(&self) -> bool {
-        self.has_ended.load(Ordering::Acquire)
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
     }
 
     /// Builds the error for a call that the breaker blocks.
-    fn refusal(&self) -> tonic::Status {
+    fn circuit_open_status(&self) -> tonic::Status {
         let text = format!(
             "calls to {} are suspended after repeated failures: its circuit breaker is {}",
             self.address,
@@ -137,7 +137,7 @@ fn is_transport_failure(headers: &http::HeaderMap) -> bool {
 fn from_proxy(address: &str, response: &http::Response<Body>) -> Option<tonic::Status> {
     let (status, headers) = (response.status(), response.headers());
     let content_type = headers.get(http::header::CONTENT_TYPE).map(http::HeaderValue::as_bytes);
-    let is_grpc = content_type.is_some_and(|it| it.starts_with(b"application/grpc"));
+    let is_grpc = content_type.is_some_and(|value| value.starts_with(b"application/grpc"));
     if headers.contains_key("grpc-status") || (status == http::StatusCode::OK && is_grpc) {
         return None;
     }
@@ -165,7 +165,7 @@ impl Service<http::Request<Body>> for GuardedChannel {
         // An error here means that the task has ended. Connection failures surface in calls
         // instead.
         let ended = |error: tonic::transport::Error| {
-            self.has_ended.store(true, Ordering::Release);
+            self.is_closed.store(true, Ordering::Release);
             error.into()
         };
         self.channel.poll_ready(context).map_err(ended)
@@ -174,8 +174,8 @@ impl Service<http::Request<Body>> for GuardedChannel {
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let started = self.env.now();
         let Ok(permit) = self.breaker.try_permit(started) else {
-            let refusal = self.refusal();
-            return Box::pin(async move { Err(refusal.into()) });
+            let status = self.circuit_open_status();
+            return Box::pin(async move { Err(status.into()) });
         };
         let wait = request.extensions().get().map_or(Duration::ZERO, |BrokerWait(wait)| *wait);
         let mut call = Call { permit: Some(permit), guarded: self.clone(), started, wait };
@@ -198,9 +198,12 @@ impl Service<http::Request<Body>> for GuardedChannel {
         }
         Box::pin(async move {
             let response = response.await;
-            let proxy = response.as_ref().ok().and_then(|it| from_proxy(&call.guarded.address, it));
+            let proxy = response
+                .as_ref()
+                .ok()
+                .and_then(|response| from_proxy(&call.guarded.address, response));
             let is_transport_failure =
-                |it: &http::Response<Body>| is_transport_failure(it.headers());
+                |response: &http::Response<Body>| is_transport_failure(response.headers());
             call.finish(proxy.is_some() || response.as_ref().map_or(true, is_transport_failure));
             match proxy {
                 Some(status) => Err(status.into()),
@@ -235,7 +238,7 @@ mod tests {
         let response = guarded.call(http::Request::new(Body::empty()));
         let response = tokio::time::timeout(Duration::from_secs(10), response).await;
         assert!(response.expect("the call must not hang").is_err());
-        assert!(guarded.has_ended());
+        assert!(guarded.is_closed());
     }
 
     #[test]

@@ -31,11 +31,11 @@ pub(crate) struct Cursor {
     pub(crate) stream: Option<u64>,
     /// The number of `Assigned` messages still expected. Data that arrives before them belongs to
     /// an earlier seek.
-    pub(crate) awaiting: u32,
+    pub(crate) pending_assignments: u32,
     /// Whether the partition has stopped until the next seek.
-    pub(crate) ended: bool,
+    pub(crate) has_ended: bool,
     /// The time since which no broker has served the partition; `None` while one does.
-    pub(crate) silent_since: Option<Instant>,
+    pub(crate) unserved_since: Option<Instant>,
     pub(crate) last_error: Option<Refusal>,
     pub(crate) backoff: Backoff,
     pub(crate) retry_at: Option<Instant>,
@@ -53,9 +53,9 @@ impl Cursor {
             validation: None,
             generation: 0,
             stream: None,
-            awaiting: 0,
-            ended: false,
-            silent_since: Some(now),
+            pending_assignments: 0,
+            has_ended: false,
+            unserved_since: Some(now),
             last_error: None,
             backoff: Backoff::default(),
             retry_at: None,
@@ -76,7 +76,7 @@ impl Cursor {
 
     /// Returns whether the partition may be added to a stream.
     pub(crate) fn is_readable(&self) -> bool {
-        !self.ended && self.validation.is_none()
+        !self.has_ended && self.validation.is_none()
     }
 
     /// Returns the leader epoch of the message's first batch, if it is so far above the cursor's
@@ -88,14 +88,14 @@ impl Cursor {
 
     /// Returns whether the start position is resolved, or the partition has ended.
     pub(crate) fn is_resolved(&self) -> bool {
-        matches!(self.next, Start::Offset(_)) && self.silent_since.is_none() || self.ended
+        matches!(self.next, Start::Offset(_)) && self.unserved_since.is_none() || self.has_ended
     }
 
     /// Detaches the partition from its stream, and records the error if there is one.
     pub(crate) fn detach(&mut self, now: Instant, last_error: Option<Refusal>) {
         self.stream = None;
-        self.awaiting = 0;
-        self.silent_since.get_or_insert(now);
+        self.pending_assignments = 0;
+        self.unserved_since.get_or_insert(now);
         if last_error.is_some() {
             self.last_error = last_error;
         }
@@ -105,8 +105,8 @@ impl Cursor {
     /// Returns true if it resolves the position, and an error if that offset is past the requested
     /// one.
     pub(crate) fn on_assigned(&mut self, assigned: &v1::Assigned) -> Result<bool, Gap> {
-        self.awaiting = self.awaiting.saturating_sub(1);
-        if self.awaiting > 0 {
+        self.pending_assignments = self.pending_assignments.saturating_sub(1);
+        if self.pending_assignments > 0 {
             return Ok(false);
         }
         match self.next {
@@ -120,30 +120,30 @@ impl Cursor {
                 self.next = Start::Offset(assigned.offset);
             }
         }
-        self.silent_since = None;
+        self.unserved_since = None;
         self.last_error = None;
-        self.backoff.succeeded();
+        self.backoff.reset();
         Ok(true)
     }
 
     /// Checks that the batches continue at the position, and advances it past them. Returns the
     /// previous position.
     pub(crate) fn on_batches(&mut self, message: &v1::FetchedBatch) -> Result<i64, Gap> {
-        let Start::Offset(from) = self.next else {
+        let Start::Offset(start) = self.next else {
             return Err(Gap { expected: 0, found: message.next_offset });
         };
-        let (mut end, mut leader_epoch) = (from, self.leader_epoch);
+        let (mut end, mut leader_epoch) = (start, self.leader_epoch);
         for batch in &message.batches {
             let unreadable = |_| Gap { expected: end, found: -1 };
             let header = BatchHeader::read(batch).map_err(unreadable)?;
             // Only the first batch may start early, since it may contain the position. Compaction
             // leaves gaps.
-            let follows = header.base_offset == end
-                || (end == from && header.base_offset < from)
+            let is_contiguous = header.base_offset == end
+                || (end == start && header.base_offset < start)
                 || (message.has_gaps && header.base_offset > end);
             let last = header.base_offset.checked_add(i64::from(header.offset_span()));
             match last {
-                Some(last) if follows => end = last.max(end),
+                Some(last) if is_contiguous => end = last.max(end),
                 _ => return Err(Gap { expected: end, found: header.base_offset }),
             }
             leader_epoch = leader_epoch.max(epoch_of(&header));
@@ -152,7 +152,7 @@ impl Cursor {
             return Err(Gap { expected: end, found: message.next_offset });
         }
         (self.next, self.leader_epoch) = (Start::Offset(message.next_offset), leader_epoch);
-        Ok(from)
+        Ok(start)
     }
 }
 
@@ -246,7 +246,7 @@ mod tests {
     fn assignment_past_the_position_is_a_gap_unless_it_belongs_to_an_earlier_seek() {
         let assigned = |offset| v1::Assigned { offset, ..Default::default() };
         let mut cursor = cursor_at(10);
-        cursor.awaiting = 2;
+        cursor.pending_assignments = 2;
         assert_eq!(cursor.on_assigned(&assigned(99)), Ok(false));
         assert_eq!(cursor.on_assigned(&assigned(12)), Err(Gap { expected: 10, found: 12 }));
         cursor.next = Start::Latest;

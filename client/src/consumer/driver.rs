@@ -46,18 +46,18 @@ const OVERDRAFT_BYTES_MAX: i64 = 8 << 20;
 const EVENTS_PER_TICK_MAX: usize = 64;
 /// How long a stream may be silent (more than two broker heartbeats) before metadata is refreshed
 /// to check for a new leader.
-const SUSPECT_AFTER: Duration = Duration::from_millis(2_500);
+const SILENCE_REFRESH_AFTER: Duration = Duration::from_millis(2_500);
 /// The interval between further refreshes while the silence lasts.
-const SUSPECT_INTERVAL: Duration = Duration::from_millis(500);
+const SILENCE_REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A stream to one broker, and its state.
 struct BrokerStream {
     stream: Stream,
     address: Arc<str>,
-    opened: bool,
+    is_open: bool,
     last_received: Instant,
     /// When the silence last triggered a metadata refresh.
-    suspected: Option<Instant>,
+    last_refresh_at: Option<Instant>,
     /// The bytes that the broker may still send. Negative after a message that exceeded the credit.
     credit: i64,
 }
@@ -71,7 +71,7 @@ impl BrokerStream {
 }
 
 /// Returns the address to read a partition from: its rack-local replica, or else its leader.
-fn source<'a>(
+fn source_address<'a>(
     leaders: &'a [Option<Leader>],
     number: u32,
     cursor: &'a Cursor,
@@ -112,17 +112,17 @@ pub(crate) struct Driver {
     topic_id: String,
     /// Ended partitions that a seek has restarted, until metadata shows whether the topic was
     /// re-created.
-    revived: BTreeSet<u32>,
+    restarted: BTreeSet<u32>,
     cursors: BTreeMap<u32, Cursor>,
     leaders: Vec<Option<Leader>>,
     streams: HashMap<u64, BrokerStream>,
     by_address: HashMap<Arc<str>, u64>,
     next_stream: u64,
     /// The backoff and next retry time of each address whose stream failed.
-    avoided: HashMap<Arc<str>, (Backoff, Instant)>,
+    address_backoffs: HashMap<Arc<str>, (Backoff, Instant)>,
     refresher: Refresher,
     validations: Validations,
-    account: Arc<ByteBudget>,
+    budget: Arc<ByteBudget>,
     read_states: ReadStates,
     items: mpsc::UnboundedSender<Item>,
     commands: mpsc::UnboundedReceiver<Command>,
@@ -138,7 +138,7 @@ const AUTH_FAILURES_MAX: u32 = 6;
 
 /// The driver's side of a subscription's channels and shared state.
 pub(crate) struct DriverChannels {
-    pub(crate) account: Arc<ByteBudget>,
+    pub(crate) budget: Arc<ByteBudget>,
     pub(crate) read_states: ReadStates,
     pub(crate) items: mpsc::UnboundedSender<Item>,
     pub(crate) commands: mpsc::UnboundedReceiver<Command>,
@@ -151,7 +151,7 @@ impl Driver {
         client: Client,
         settings: Settings,
         view: &TopicView,
-        ends: DriverChannels,
+        channels: DriverChannels,
     ) -> Self {
         let now = client.shared.env.now();
         let refresher = Refresher::new(client.clone(), settings.topic.clone());
@@ -165,20 +165,20 @@ impl Driver {
             numbers.into_iter().map(|number| (number, Cursor::new(start(number), now))).collect();
         let mut driver = Self {
             topic_id: view.id.clone(),
-            revived: BTreeSet::new(),
+            restarted: BTreeSet::new(),
             cursors,
             leaders: Vec::new(),
             streams: HashMap::new(),
             by_address: HashMap::new(),
             next_stream: 0,
-            avoided: HashMap::new(),
+            address_backoffs: HashMap::new(),
             refresher,
             validations: Validations::default(),
-            account: ends.account,
-            read_states: ends.read_states,
-            items: ends.items,
-            commands: ends.commands,
-            resolved: Some(ends.resolved),
+            budget: channels.budget,
+            read_states: channels.read_states,
+            items: channels.items,
+            commands: channels.commands,
+            resolved: Some(channels.resolved),
             inbound_tx,
             inbound,
             client,
@@ -194,7 +194,7 @@ impl Driver {
         let mut alarm = Alarm::default();
         loop {
             let wake = self.tick();
-            let account = self.account.clone();
+            let budget = self.budget.clone();
             tokio::select! {
                 _count = self.inbound.recv_many(&mut events, EVENTS_PER_TICK_MAX) => {
                     for (stream, event) in events.drain(..) {
@@ -209,7 +209,7 @@ impl Driver {
                 },
                 result = self.refresher.next_result() => self.on_metadata(result),
                 Some(validated) = self.validations.in_flight.next() => self.on_validated(validated),
-                () = account.wake.notified() => {}
+                () = budget.wake.notified() => {}
                 () = alarm.until(wake) => {}
             }
         }
@@ -219,11 +219,11 @@ impl Driver {
     /// deadline.
     fn tick(&mut self) -> Option<Instant> {
         let now = self.client.shared.env.now();
-        let mut wake = self.drop_silent_streams(now);
+        let mut wake = self.drop_unresponsive_streams(now);
         wake = earliest(wake, self.retry_rack_replicas(now));
         wake = earliest(wake, self.attach(now));
         wake = earliest(wake, self.report_stalled(now));
-        self.give_credit();
+        self.grant_credit();
         if self.resolved.is_some()
             && self.cursors.values().all(Cursor::is_resolved)
             && let Some(resolved) = self.resolved.take()
@@ -235,35 +235,35 @@ impl Driver {
     }
 
     /// Drops streams that have been silent for too long. Returns the next deadline.
-    fn drop_silent_streams(&mut self, now: Instant) -> Option<Instant> {
+    fn drop_unresponsive_streams(&mut self, now: Instant) -> Option<Instant> {
         let heartbeat_timeout = self.settings.heartbeat_timeout;
-        let suspect_after = SUSPECT_AFTER.min(heartbeat_timeout / 2);
+        let suspect_after = SILENCE_REFRESH_AFTER.min(heartbeat_timeout / 2);
         let mut wake = None;
-        let (mut silent, mut suspect) = (Vec::new(), Vec::new());
+        let (mut timed_out, mut suspected) = (Vec::new(), Vec::new());
         // A stream that is still opening has its own timeout.
-        for (id, broker) in self.streams.iter_mut().filter(|(_, broker)| broker.opened) {
+        for (id, broker) in self.streams.iter_mut().filter(|(_, broker)| broker.is_open) {
             let until = broker.last_received + heartbeat_timeout;
             if until <= now {
-                silent.push(*id);
+                timed_out.push(*id);
                 continue;
             }
-            let mut check_at = match broker.suspected {
-                Some(before) => before + SUSPECT_INTERVAL,
+            let mut check_at = match broker.last_refresh_at {
+                Some(before) => before + SILENCE_REFRESH_INTERVAL,
                 None => broker.last_received + suspect_after,
             };
             if check_at <= now {
                 // The node may be down or unreachable, with a new leader elected.
                 self.refresher.request_refresh();
-                suspect.push(*id);
-                broker.suspected = Some(now);
-                check_at = now + SUSPECT_INTERVAL;
+                suspected.push(*id);
+                broker.last_refresh_at = Some(now);
+                check_at = now + SILENCE_REFRESH_INTERVAL;
             }
             wake = earliest(wake, Some(until.min(check_at)));
         }
-        for id in suspect {
-            self.leave_replicas_of(id, now);
+        for id in suspected {
+            self.fall_back_to_leaders(id, now);
         }
-        for id in silent {
+        for id in timed_out {
             self.drop_stream(
                 id,
                 &Refusal::connection(format!(
@@ -276,7 +276,7 @@ impl Driver {
 
     /// Falls back to the leaders for the partitions that a silent stream reads from rack-local
     /// replicas.
-    fn leave_replicas_of(&mut self, stream: u64, now: Instant) {
+    fn fall_back_to_leaders(&mut self, stream: u64, now: Instant) {
         let until = now + self.client.shared.config.metadata_age_max;
         let Some(broker) = self.streams.get(&stream) else { return };
         for (number, cursor) in &mut self.cursors {
@@ -301,7 +301,7 @@ impl Driver {
             cursor.rack_retry_at = None;
             if let Some(broker) = cursor.stream.and_then(|stream| self.streams.get(&stream)) {
                 // Seek to the same position, this time with the rack.
-                cursor.awaiting += 1;
+                cursor.pending_assignments += 1;
                 let partition_request =
                     partition_request(&self.settings, &self.topic_id, *number, cursor);
                 broker.stream.send(Request::Seek(partition_request));
@@ -323,14 +323,14 @@ impl Driver {
                 wake = earliest(wake, Some(retry_at));
                 continue;
             }
-            let Some(address) = source(&self.leaders, *number, cursor) else {
+            let Some(address) = source_address(&self.leaders, *number, cursor) else {
                 self.refresher.request_refresh();
                 continue;
             };
-            match self.avoided.get(address) {
-                Some((_, again_at)) if *again_at > now => {
+            match self.address_backoffs.get(address) {
+                Some((_, retry_at)) if *retry_at > now => {
                     self.refresher.request_refresh();
-                    wake = earliest(wake, Some(*again_at));
+                    wake = earliest(wake, Some(*retry_at));
                 }
                 _ => _ = to_open.insert(address.clone()),
             }
@@ -338,7 +338,7 @@ impl Driver {
         // Count the streams about to open, so that the first does not take all the credit.
         let reopened =
             to_open.iter().filter(|address| self.by_address.contains_key(*address)).count();
-        let share = self.share(self.streams.len() + to_open.len() - reopened);
+        let share = self.credit_share(self.streams.len() + to_open.len() - reopened);
         for address in to_open {
             self.open(address, share, now);
         }
@@ -353,14 +353,15 @@ impl Driver {
         let id = self.next_stream;
         let mut partitions = Vec::new();
         for (number, cursor) in &mut self.cursors {
-            let is_there = source(&self.leaders, *number, cursor) == Some(&address);
-            let free = cursor.stream.is_none_or(|stream| !self.streams.contains_key(&stream));
-            let waits = cursor.retry_at.is_some_and(|at| at > now);
-            if !cursor.is_readable() || !is_there || !free || waits {
+            let is_source = source_address(&self.leaders, *number, cursor) == Some(&address);
+            let is_unattached =
+                cursor.stream.is_none_or(|stream| !self.streams.contains_key(&stream));
+            let is_backing_off = cursor.retry_at.is_some_and(|at| at > now);
+            if !cursor.is_readable() || !is_source || !is_unattached || is_backing_off {
                 continue;
             }
             cursor.stream = Some(id);
-            cursor.awaiting = 1;
+            cursor.pending_assignments = 1;
             cursor.retry_at = None;
             partitions.push(partition_request(&self.settings, &self.topic_id, *number, cursor));
         }
@@ -380,42 +381,42 @@ impl Driver {
             BrokerStream {
                 stream,
                 address,
-                opened: false,
+                is_open: false,
                 last_received: now,
-                suspected: None,
+                last_refresh_at: None,
                 credit,
             },
         );
     }
 
     /// Returns one stream's share of the byte budget.
-    fn share(&self, streams: usize) -> u64 {
+    fn credit_share(&self, streams: usize) -> u64 {
         (self.settings.credit_bytes as u64 / streams.max(1) as u64).max(1)
     }
 
     /// Returns the part of the budget that is neither buffered nor granted, given each stream's
     /// share.
     fn free_credit(&self, share: u64) -> u64 {
-        let held = self.account.poll_buffered((share / 4).max(1));
+        let buffered = self.budget.poll_buffered((share / 4).max(1));
         // Credit granted when there were fewer streams is counted only up to the current share, so
         // that an idle stream cannot starve the others.
-        let given: u64 = self
+        let granted: u64 = self
             .streams
             .values()
             .map(|broker| u64::try_from(broker.credit).unwrap_or(0).min(share))
             .sum();
-        (self.settings.credit_bytes as u64).saturating_sub(held).saturating_sub(given)
+        (self.settings.credit_bytes as u64).saturating_sub(buffered).saturating_sub(granted)
     }
 
     /// Tops up the credit of streams that are running low.
-    fn give_credit(&mut self) {
-        let share = self.share(self.streams.len());
+    fn grant_credit(&mut self) {
+        let share = self.credit_share(self.streams.len());
         let mut free = self.free_credit(share);
         for broker in self.streams.values_mut() {
-            let lacking = i64::try_from(share).unwrap_or(i64::MAX).saturating_sub(broker.credit);
+            let shortfall = i64::try_from(share).unwrap_or(i64::MAX).saturating_sub(broker.credit);
             // If the broker exceeded its credit, its own counter is negative too. Grant enough to
             // cover the deficit, as far as the budget allows.
-            let bytes = u64::try_from(lacking).unwrap_or(0).min(free);
+            let bytes = u64::try_from(shortfall).unwrap_or(0).min(free);
             if bytes == 0 || (broker.credit > 0 && bytes < share / 4) {
                 continue;
             }
@@ -431,12 +432,12 @@ impl Driver {
         let timeout = self.settings.stall_timeout;
         let mut wake = None;
         for (number, cursor) in &mut self.cursors {
-            let Some(since) = cursor.silent_since.filter(|_| !cursor.ended) else { continue };
+            let Some(since) = cursor.unserved_since.filter(|_| !cursor.has_ended) else { continue };
             if since + timeout > now {
                 wake = earliest(wake, Some(since + timeout));
                 continue;
             }
-            cursor.silent_since = Some(now);
+            cursor.unserved_since = Some(now);
             wake = earliest(wake, Some(now + timeout));
             let last = cursor.last_error.clone();
             let error = ConsumeError::Stalled {
@@ -446,7 +447,7 @@ impl Driver {
                 last: last.unwrap_or_else(|| Refusal::connection("no leader is known")),
             };
             let generation = cursor.generation;
-            let item = Item::Error { partition: *number, generation, ends: false, error };
+            let item = Item::Error { partition: *number, generation, is_final: false, error };
             _ = self.items.send(item);
         }
         wake
@@ -457,9 +458,9 @@ impl Driver {
         // Ignore events from a dropped stream: its partitions are read elsewhere.
         let Some(broker) = self.streams.get_mut(&stream) else { return };
         broker.last_received = now;
-        broker.suspected = None;
+        broker.last_refresh_at = None;
         match event {
-            StreamEvent::Opened => broker.opened = true,
+            StreamEvent::Opened => broker.is_open = true,
             StreamEvent::Message(Response::Assigned(assigned)) => {
                 self.on_assigned(stream, &assigned)
             }
@@ -468,7 +469,7 @@ impl Driver {
                 self.on_revoked(stream, revoked, now)
             }
             StreamEvent::Message(Response::Heartbeat(_)) => {
-                _ = self.avoided.remove(&broker.address)
+                _ = self.address_backoffs.remove(&broker.address)
             }
             StreamEvent::Message(Response::Redirect(redirect)) => {
                 self.on_redirect(stream, redirect, now)
@@ -507,7 +508,7 @@ impl Driver {
                     gap.expected, gap.found
                 );
                 let refusal = Refusal::local(reason::OFFSET_OUT_OF_RANGE, Code::OutOfRange, text);
-                self.end(number, refusal);
+                self.end_partition(number, refusal);
             }
         }
     }
@@ -515,7 +516,7 @@ impl Driver {
     fn on_batch(&mut self, stream: u64, batch: v1::FetchedBatch) {
         let number = batch.partition;
         let bytes: u64 = batch.batches.iter().map(|batch| batch.len() as u64).sum();
-        let held = self.account.hold(bytes);
+        let buffered = self.budget.charge(bytes);
         let Some(broker) = self.streams.get_mut(&stream) else { return };
         broker.credit = broker.credit.saturating_sub_unsigned(bytes);
         if broker.credit < -OVERDRAFT_BYTES_MAX {
@@ -526,7 +527,7 @@ impl Driver {
             return;
         }
         let Some(cursor) = self.cursor(stream, number) else { return };
-        if cursor.awaiting > 0 {
+        if cursor.pending_assignments > 0 {
             return;
         }
         if let Some(epoch) = cursor.suspect_epoch(&batch) {
@@ -537,7 +538,7 @@ impl Driver {
         match cursor.on_batches(&batch) {
             Ok(from) => {
                 if let Some(broker) = self.streams.get(&stream) {
-                    self.avoided.remove(&broker.address);
+                    self.address_backoffs.remove(&broker.address);
                 }
                 let high_watermark = batch.high_watermark;
                 self.update_read_state(number, generation, |read_state| {
@@ -549,7 +550,7 @@ impl Driver {
                 let next_offset = batch.next_offset;
                 let batches = batch.batches;
                 let partition = number;
-                let chunk = Chunk { partition, generation, from, next_offset, batches, held };
+                let chunk = Chunk { partition, generation, from, next_offset, batches, buffered };
                 // The application may have dropped the subscription.
                 _ = self.items.send(Item::Chunk(chunk));
             }
@@ -577,7 +578,7 @@ impl Driver {
         // An error from a follower is not final: retry on the leader.
         let should_retry =
             cursor.fall_back_to_leader(now + shared.config.metadata_age_max) || should_retry;
-        if cursor.awaiting > 1 {
+        if cursor.pending_assignments > 1 {
             // The error refers to the position before a pending seek. The broker may have ignored
             // that seek, so resubscribe.
             cursor.detach(now, None);
@@ -586,7 +587,8 @@ impl Driver {
         if should_retry {
             let hint = refusal.leader_hint();
             cursor.detach(now, Some(refusal));
-            cursor.retry_at = Some(cursor.backoff.failed(&shared.config.retry, &shared.env));
+            cursor.retry_at =
+                Some(cursor.backoff.record_failure(&shared.config.retry, &shared.env));
             if let Some(hint) = hint {
                 self.apply_leader_hint(number, hint.node_id, hint.address);
             }
@@ -594,7 +596,7 @@ impl Driver {
         } else if is_beyond_end(cursor.next, &refusal) {
             self.validate(number, Trigger::BeyondEnd(refusal));
         } else {
-            self.end(number, refusal);
+            self.end_partition(number, refusal);
         }
     }
 
@@ -614,16 +616,16 @@ impl Driver {
         cursor.fall_back_to_leader(now + shared.config.metadata_age_max);
         let text = "the partition has a new leader";
         cursor.detach(now, Some(Refusal::local(reason::NOT_LEADER, Code::Unavailable, text)));
-        let first = cursor.backoff.failures() == 0;
-        let retry_at = cursor.backoff.failed(&shared.config.retry, &shared.env);
-        let known = redirect.leader_node_id != 0
+        let is_first_hint = cursor.backoff.failures() == 0;
+        let retry_at = cursor.backoff.record_failure(&shared.config.retry, &shared.env);
+        let is_hint_applied = redirect.leader_node_id != 0
             && self.apply_leader_hint(number, redirect.leader_node_id, redirect.leader_address);
         if let Some(cursor) = self.cursors.get_mut(&number) {
             // Follow the first hint immediately. Back off for later ones, which may be a redirect
             // loop.
-            cursor.retry_at = (!(first && known)).then_some(retry_at);
+            cursor.retry_at = (!(is_first_hint && is_hint_applied)).then_some(retry_at);
         }
-        if !(first && known) {
+        if !(is_first_hint && is_hint_applied) {
             self.refresher.request_refresh();
         }
     }
@@ -632,7 +634,7 @@ impl Driver {
     fn switch_to_rack_replica(&mut self, number: u32, node_id: u64, address: String, now: Instant) {
         let address = self.address_of(node_id, address);
         let is_avoided = |address: &Arc<str>| {
-            self.avoided.get(address).is_some_and(|(_, again_at)| *again_at > now)
+            self.address_backoffs.get(address).is_some_and(|(_, retry_at)| *retry_at > now)
         };
         let rack_replica = address.filter(|address| !is_avoided(address));
         let Some(cursor) = self.cursors.get_mut(&number) else { return };
@@ -645,7 +647,7 @@ impl Driver {
         cursor.rack_replica = Some(rack_replica);
         if let Some((stream, broker)) = stream.and_then(|id| Some((id, self.streams.get(&id)?))) {
             cursor.stream = Some(stream);
-            cursor.awaiting = 1;
+            cursor.pending_assignments = 1;
             let partition_request =
                 partition_request(&self.settings, &self.topic_id, number, cursor);
             broker.stream.send(Request::Seek(partition_request));
@@ -672,15 +674,15 @@ impl Driver {
     }
 
     /// Stops a partition until the next seek, and reports the error.
-    fn end(&mut self, number: u32, refusal: Refusal) {
+    fn end_partition(&mut self, number: u32, refusal: Refusal) {
         let Some(cursor) = self.cursors.get_mut(&number) else { return };
-        cursor.ended = true;
+        cursor.has_ended = true;
         cursor.validation = None;
         cursor.stream = None;
         let generation = cursor.generation;
         let topic = self.settings.topic.clone();
         let error = ConsumeError::PartitionEnded { topic, partition: number, refusal };
-        _ = self.items.send(Item::Error { partition: number, generation, ends: true, error });
+        _ = self.items.send(Item::Error { partition: number, generation, is_final: true, error });
     }
 
     /// Drops a stream. Its partitions resume from their positions on another.
@@ -700,12 +702,12 @@ impl Driver {
                 detached.push(*number);
             }
         }
-        let entry = self.avoided.entry(broker.address.clone());
-        let (backoff, again_at) = entry.or_insert_with(|| (Backoff::default(), now));
-        *again_at = backoff.failed(&shared.config.retry, &shared.env);
+        let entry = self.address_backoffs.entry(broker.address.clone());
+        let (backoff, retry_at) = entry.or_insert_with(|| (Backoff::default(), now));
+        *retry_at = backoff.record_failure(&shared.config.retry, &shared.env);
         // Retried a few times first: a new key or permission may not have reached the node yet.
         if refusal.is_auth_error() && backoff.failures() >= AUTH_FAILURES_MAX {
-            detached.into_iter().for_each(|number| self.end(number, refusal.clone()));
+            detached.into_iter().for_each(|number| self.end_partition(number, refusal.clone()));
         }
         self.refresher.request_refresh();
     }
@@ -719,7 +721,7 @@ impl Driver {
     }
 
     /// Adds a partition for a group member, on the existing stream to its leader if there is one.
-    fn begin(&mut self, partition: u32, now: Instant) {
+    fn add_partition(&mut self, partition: u32, now: Instant) {
         let mut cursor = Cursor::new(Start::Earliest, now);
         let leader = self.leaders.get(partition as usize).and_then(Option::as_ref);
         cursor.stream = leader.and_then(|leader| self.by_address.get(&leader.address).copied());
@@ -747,17 +749,17 @@ impl Driver {
             self.change_topic(topic_id);
         }
         if self.settings.group.is_some() && !self.cursors.contains_key(&seek.partition) {
-            self.begin(seek.partition, now);
+            self.add_partition(seek.partition, now);
         }
         let Some(cursor) = self.cursors.get_mut(&seek.partition) else { return };
         cursor.generation = seek.generation;
         (cursor.next, cursor.leader_epoch, cursor.validation) = (seek.to, None, None);
-        if std::mem::take(&mut cursor.ended) {
+        if std::mem::take(&mut cursor.has_ended) {
             cursor.detach(now, None);
             if self.settings.group.is_none() {
                 // The partition may have ended because the topic was deleted, so wait for fresh
                 // metadata before reading.
-                self.revived.insert(seek.partition);
+                self.restarted.insert(seek.partition);
                 self.leaders.clear();
                 self.refresher.request_refresh();
             }
@@ -771,7 +773,7 @@ impl Driver {
         let broker = cursor.stream.and_then(|stream| self.streams.get(&stream));
         match broker {
             Some(broker) => {
-                cursor.awaiting += 1;
+                cursor.pending_assignments += 1;
                 let partition_request =
                     partition_request(&self.settings, &self.topic_id, seek.partition, cursor);
                 broker.stream.send(Request::Seek(partition_request));

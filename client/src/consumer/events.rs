@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use crate::consumer::queue::{BufferedBytes, Chunk, Command, Item, ReadState, ReadStates, Seek};
 use crate::error::{ConsumeError, Refusal};
 use crate::record::Event;
-use crate::spans::received;
+use crate::spans::record_receive;
 use crate::types::Start;
 
 /// A subscription's stream of events. Each event is delivered once, in order within its partition,
@@ -42,7 +42,7 @@ pub struct Events {
     items: mpsc::UnboundedReceiver<Item>,
     commands: mpsc::UnboundedSender<Command>,
     read_states: ReadStates,
-    current: Option<Current>,
+    current: Option<ChunkDecoder>,
     /// An error to return after the events that preceded it.
     pending_error: Option<ConsumeError>,
     /// Whether the driver has died and that has been reported.
@@ -51,7 +51,7 @@ pub struct Events {
 
 /// The chunk being decoded.
 #[derive(Debug)]
-struct Current {
+struct ChunkDecoder {
     partition: u32,
     generation: u64,
     /// The next offset to yield.
@@ -59,14 +59,22 @@ struct Current {
     next_offset: i64,
     batches: std::vec::IntoIter<Bytes>,
     records: Option<Records>,
-    held: BufferedBytes,
+    buffered: BufferedBytes,
 }
 
-impl Current {
+impl ChunkDecoder {
     fn new(chunk: Chunk) -> Self {
-        let Chunk { partition, generation, from, next_offset, batches, held } = chunk;
+        let Chunk { partition, generation, from, next_offset, batches, buffered } = chunk;
         let batches = batches.into_iter();
-        Self { partition, generation, position: from, next_offset, batches, records: None, held }
+        Self {
+            partition,
+            generation,
+            position: from,
+            next_offset,
+            batches,
+            records: None,
+            buffered,
+        }
     }
 
     /// Decodes the next record at or after the position.
@@ -130,16 +138,16 @@ impl Events {
                 }
             };
             let (partition, generation) = (current.partition, current.generation);
-            let encoded_bytes = usize::try_from(current.held.bytes).unwrap_or(usize::MAX);
+            let encoded_bytes = usize::try_from(current.buffered.bytes).unwrap_or(usize::MAX);
             let mut events = Vec::new();
-            while let Some(next) = self.next_of_current() {
+            while let Some(next) = self.next_event_in_chunk() {
                 match next {
                     Ok(event) => events.push(event),
                     Err(error) => self.pending_error = Some(error),
                 }
             }
             if !events.is_empty() {
-                received(&self.topic, partition, &events);
+                record_receive(&self.topic, partition, &events);
                 return Poll::Ready(Some(Ok(EventBatch {
                     partition,
                     generation,
@@ -152,7 +160,7 @@ impl Events {
 
     /// Returns the next event of the current chunk. Releases the chunk and returns `None` if it is
     /// exhausted.
-    fn next_of_current(&mut self) -> Option<Result<Event, ConsumeError>> {
+    fn next_event_in_chunk(&mut self) -> Option<Result<Event, ConsumeError>> {
         let current = self.current.as_mut()?;
         let partition = current.partition;
         match current.next() {
@@ -167,7 +175,7 @@ impl Events {
                 self.release_chunk(|read_state| {
                     read_state.position = Some(offset);
                     // Yielding anything after the corrupt batch would leave a gap.
-                    read_state.ended = true;
+                    read_state.has_ended = true;
                 });
                 let (topic, source) = (self.topic.to_string(), Arc::new(source));
                 Some(Err(ConsumeError::Damaged { topic, partition, offset, source }))
@@ -202,7 +210,7 @@ impl Events {
                 Poll::Ready(None) => return Poll::Ready(None),
                 Poll::Pending => {
                     let all_ended =
-                        self.read_states.lock().values().all(|read_state| read_state.ended);
+                        self.read_states.lock().values().all(|read_state| read_state.has_ended);
                     return if all_ended { Poll::Ready(None) } else { Poll::Pending };
                 }
             };
@@ -211,18 +219,20 @@ impl Events {
                 Item::Chunk(chunk) => {
                     let read_state = read_states.get(&chunk.partition);
                     // Discard chunks that were requested before a seek.
-                    if read_state.is_some_and(|it| it.generation == chunk.generation && !it.ended) {
+                    if read_state.is_some_and(|read_state| {
+                        read_state.generation == chunk.generation && !read_state.has_ended
+                    }) {
                         drop(read_states);
-                        self.current = Some(Current::new(chunk));
+                        self.current = Some(ChunkDecoder::new(chunk));
                         return Poll::Ready(Some(Ok(())));
                     }
                 }
-                Item::Error { partition, generation, ends, error } => {
+                Item::Error { partition, generation, is_final, error } => {
                     let read_state = read_states.get_mut(&partition);
-                    if let Some(read_state) =
-                        read_state.filter(|it| it.generation == generation && !it.ended)
-                    {
-                        read_state.ended = ends;
+                    if let Some(read_state) = read_state.filter(|read_state| {
+                        read_state.generation == generation && !read_state.has_ended
+                    }) {
+                        read_state.has_ended = is_final;
                         if let ConsumeError::Truncated { truncated_to, .. } = error {
                             read_state.position = Some(truncated_to);
                         }
@@ -237,19 +247,19 @@ impl Events {
     /// the partition is not part of the subscription.
     pub fn position(&self, partition: u32) -> Option<i64> {
         let read_state = self.read_states.lock().get(&partition).copied()?;
-        self.with_current(partition, &read_state)
+        self.effective_position(partition, &read_state)
     }
 
     /// Returns all known positions, by partition.
     pub fn positions(&self) -> BTreeMap<u32, i64> {
         let read_states = self.read_states.lock();
         let known = read_states.iter().filter_map(|(partition, read_state)| {
-            Some((*partition, self.with_current(*partition, read_state)?))
+            Some((*partition, self.effective_position(*partition, read_state)?))
         });
         known.collect()
     }
 
-    fn with_current(&self, partition: u32, read_state: &ReadState) -> Option<i64> {
+    fn effective_position(&self, partition: u32, read_state: &ReadState) -> Option<i64> {
         let current = self.current.as_ref();
         let current = current.filter(|current| current.partition == partition);
         current.map_or(read_state.position, |current| Some(current.position))
@@ -267,7 +277,7 @@ impl Events {
         let read_states = self.read_states.lock();
         read_states
             .iter()
-            .filter(|(_, read_state)| read_state.ended)
+            .filter(|(_, read_state)| read_state.has_ended)
             .map(|(partition, _)| *partition)
             .collect()
     }
@@ -281,7 +291,7 @@ impl Events {
             return Err(ConsumeError::NoSuchPartition { topic, partition });
         };
         read_state.generation += 1;
-        read_state.ended = false;
+        read_state.has_ended = false;
         read_state.position = match to {
             Start::Offset(offset) => Some(offset),
             Start::Earliest | Start::Latest | Start::Timestamp(_) => None,
@@ -301,11 +311,12 @@ impl Events {
 
     /// Returns the next event of the current chunk, if the chunk has this partition and generation.
     pub(crate) fn next_buffered(&mut self, partition: u32, generation: u64) -> Option<Event> {
-        let is_it = |it: &&Current| (it.partition, it.generation) == (partition, generation);
-        if self.pending_error.is_some() || self.current.as_ref().filter(is_it).is_none() {
+        let is_match =
+            |chunk: &&ChunkDecoder| (chunk.partition, chunk.generation) == (partition, generation);
+        if self.pending_error.is_some() || self.current.as_ref().filter(is_match).is_none() {
             return None;
         }
-        match self.next_of_current()? {
+        match self.next_event_in_chunk()? {
             Ok(event) => Some(event),
             Err(error) => {
                 self.pending_error = Some(error);
@@ -334,7 +345,7 @@ impl Stream for Events {
             return Poll::Ready(Some(Err(pending_error)));
         }
         loop {
-            if let Some(event) = this.next_of_current() {
+            if let Some(event) = this.next_event_in_chunk() {
                 return Poll::Ready(Some(event));
             }
             match this.poll_item(context) {

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tonic::Code;
 
 use crate::client::Client;
-use crate::env::bounded;
+use crate::env::clamp_duration;
 use crate::error::{ConsumeError, Refusal, reason};
 use crate::metadata::TopicView;
 use crate::tasks::Task;
@@ -107,7 +107,7 @@ impl ConsumerBuilder {
     /// [`ConsumeError::Stalled`]. The error repeats at this interval while the consumer keeps
     /// retrying. Default: 30 s.
     pub fn stall_timeout(mut self, timeout: Duration) -> Self {
-        self.settings.stall_timeout = bounded(timeout).max(TIMEOUT_MIN);
+        self.settings.stall_timeout = clamp_duration(timeout).max(TIMEOUT_MIN);
         self
     }
 
@@ -116,7 +116,7 @@ impl ConsumerBuilder {
     /// Brokers send data or a heartbeat at least every two seconds. After 2.5 s of silence, or half
     /// of this timeout if that is less, the consumer checks for a new leader.
     pub fn heartbeat_timeout(mut self, silence: Duration) -> Self {
-        self.settings.heartbeat_timeout = bounded(silence).max(TIMEOUT_MIN);
+        self.settings.heartbeat_timeout = clamp_duration(silence).max(TIMEOUT_MIN);
         self
     }
 
@@ -139,17 +139,21 @@ impl ConsumerBuilder {
     /// Sets how long `subscribe` waits for the topic to be created before it fails with
     /// `UNKNOWN_TOPIC`. Default: 500 ms, the time that a new topic needs to reach every node.
     pub fn topic_wait(mut self, time: Duration) -> Self {
-        self.settings.topic_wait = bounded(time);
+        self.settings.topic_wait = clamp_duration(time);
         self
     }
 
     /// Starts a subscription without partitions. A group member adds them as they are assigned.
-    pub(crate) async fn subscribe_to_nothing(mut self) -> Result<Reading, ConsumeError> {
+    pub(crate) async fn subscribe_without_partitions(
+        mut self,
+    ) -> Result<Subscription, ConsumeError> {
         self.settings.partitions = Some(Vec::new());
-        let view =
-            self.fetch_metadata(self.deadline()).await.map_err(|refusal| self.refused(refusal))?;
+        let view = self
+            .fetch_metadata(self.deadline())
+            .await
+            .map_err(|refusal| self.subscribe_error(refusal))?;
         let (resolved, _) = oneshot::channel();
-        Ok(self.begin(&view, resolved))
+        Ok(self.spawn_driver(&view, resolved))
     }
 
     /// Starts the subscription.
@@ -157,17 +161,20 @@ impl ConsumerBuilder {
     /// On success the topic exists, and [`Start::Latest`] and [`Start::Timestamp`] have been
     /// resolved to offsets in every partition, so any event published afterwards is delivered.
     pub async fn subscribe(self) -> Result<Events, ConsumeError> {
-        let view =
-            self.fetch_metadata(self.deadline()).await.map_err(|refusal| self.refused(refusal))?;
-        check_partitions(&self.settings, &view).map_err(|refusal| self.refused(refusal))?;
+        let view = self
+            .fetch_metadata(self.deadline())
+            .await
+            .map_err(|refusal| self.subscribe_error(refusal))?;
+        check_partitions(&self.settings, &view).map_err(|refusal| self.subscribe_error(refusal))?;
         let must_resolve_start = self.settings.must_resolve_start();
         let text = "not every partition could be reached in time";
-        let late = self.refused(Refusal::local(reason::TIMEOUT, Code::DeadlineExceeded, text));
+        let timeout_error =
+            self.subscribe_error(Refusal::local(reason::TIMEOUT, Code::DeadlineExceeded, text));
         let deadline = self.deadline();
         let (resolved_tx, resolved) = oneshot::channel();
-        let Reading { events, .. } = self.begin(&view, resolved_tx);
+        let Subscription { events, .. } = self.spawn_driver(&view, resolved_tx);
         if must_resolve_start && tokio::time::timeout_at(deadline, resolved).await.is_err() {
-            return Err(late);
+            return Err(timeout_error);
         }
         Ok(events)
     }
@@ -177,45 +184,45 @@ impl ConsumerBuilder {
         shared.env.now() + shared.config.request_timeout
     }
 
-    fn refused(&self, refusal: Refusal) -> ConsumeError {
+    fn subscribe_error(&self, refusal: Refusal) -> ConsumeError {
         ConsumeError::CannotSubscribe { topic: self.settings.topic.clone(), refusal }
     }
 
     async fn fetch_metadata(&self, deadline: Instant) -> Result<Arc<TopicView>, Refusal> {
         let topic_wait = self.settings.topic_wait;
         let found = topic::find(&self.client, &self.settings.topic, topic_wait, deadline).await;
-        found.map_err(Refusal::nothing_sent)
+        found.map_err(Refusal::into_not_written)
     }
 
     /// Spawns the driver. `resolved` is notified when every start position is resolved.
-    fn begin(self, view: &TopicView, resolved: oneshot::Sender<()>) -> Reading {
+    fn spawn_driver(self, view: &TopicView, resolved: oneshot::Sender<()>) -> Subscription {
         let Self { client, settings } = self;
         let topic = Arc::from(settings.topic.as_str());
         let shared = client.shared.clone();
         let (items_tx, items) = mpsc::unbounded_channel();
         let (commands_tx, commands) = mpsc::unbounded_channel();
-        let account = Arc::new(ByteBudget::new());
+        let budget = Arc::new(ByteBudget::new());
         let read_states = queue::ReadStates::default();
-        let (account_for_driver, read_states_for_driver) = (account.clone(), read_states.clone());
-        let ends = DriverChannels {
-            account: account_for_driver,
+        let (budget_for_driver, read_states_for_driver) = (budget.clone(), read_states.clone());
+        let channels = DriverChannels {
+            budget: budget_for_driver,
             read_states: read_states_for_driver,
             items: items_tx,
             commands,
             resolved,
         };
-        shared.env.spawn(Task::Consumer, Driver::new(client, settings, view, ends).run());
+        shared.env.spawn(Task::Consumer, Driver::new(client, settings, view, channels).run());
         let events = Events::new(topic, items, commands_tx.clone(), read_states.clone());
-        Reading { events, commands: commands_tx, read_states, account }
+        Subscription { events, commands: commands_tx, read_states, budget }
     }
 }
 
 /// A subscription together with the handles that a group member uses to add and remove partitions.
-pub(crate) struct Reading {
+pub(crate) struct Subscription {
     pub(crate) events: Events,
     pub(crate) commands: mpsc::UnboundedSender<Command>,
     pub(crate) read_states: queue::ReadStates,
-    pub(crate) account: Arc<ByteBudget>,
+    pub(crate) budget: Arc<ByteBudget>,
 }
 
 impl Settings {

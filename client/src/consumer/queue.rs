@@ -16,11 +16,11 @@ use crate::types::Start;
 #[derive(Debug)]
 pub(crate) enum Item {
     Chunk(Chunk),
-    /// An error in a partition. If `ends` is set, nothing follows until a seek.
+    /// An error in a partition. If `is_final` is set, nothing follows until a seek.
     Error {
         partition: u32,
         generation: u64,
-        ends: bool,
+        is_final: bool,
         error: ConsumeError,
     },
 }
@@ -36,26 +36,26 @@ pub(crate) struct Chunk {
     /// The offset after the last record.
     pub(crate) next_offset: i64,
     pub(crate) batches: Vec<Bytes>,
-    pub(crate) held: BufferedBytes,
+    pub(crate) buffered: BufferedBytes,
 }
 
 /// Buffered bytes, which return to the budget on drop.
 #[derive(Debug)]
 pub(crate) struct BufferedBytes {
     pub(crate) bytes: u64,
-    account: Arc<ByteBudget>,
+    budget: Arc<ByteBudget>,
 }
 
 impl Drop for BufferedBytes {
     fn drop(&mut self) {
-        self.account.release(self.bytes);
+        self.budget.release(self.bytes);
     }
 }
 
 /// Tracks the buffered bytes, and the bytes released since the driver last checked.
 #[derive(Debug)]
 pub(crate) struct ByteBudget {
-    held: AtomicU64,
+    buffered: AtomicU64,
     released: AtomicU64,
     /// The number of released bytes at which the driver is woken.
     wake_at: AtomicU64,
@@ -65,7 +65,7 @@ pub(crate) struct ByteBudget {
 impl ByteBudget {
     pub(crate) fn new() -> Self {
         Self {
-            held: AtomicU64::new(0),
+            buffered: AtomicU64::new(0),
             released: AtomicU64::new(0),
             wake_at: AtomicU64::new(1),
             wake: Notify::new(),
@@ -73,18 +73,18 @@ impl ByteBudget {
     }
 
     /// Charges received bytes to the budget.
-    pub(crate) fn hold(self: &Arc<Self>, bytes: u64) -> BufferedBytes {
-        self.held.fetch_add(bytes, Ordering::AcqRel);
-        BufferedBytes { bytes, account: self.clone() }
+    pub(crate) fn charge(self: &Arc<Self>, bytes: u64) -> BufferedBytes {
+        self.buffered.fetch_add(bytes, Ordering::AcqRel);
+        BufferedBytes { bytes, budget: self.clone() }
     }
 
     /// Returns whether any bytes are buffered.
-    pub(crate) fn is_holding(&self) -> bool {
-        self.held.load(Ordering::Acquire) > 0
+    pub(crate) fn has_buffered_bytes(&self) -> bool {
+        self.buffered.load(Ordering::Acquire) > 0
     }
 
     fn release(&self, bytes: u64) {
-        self.held.fetch_sub(bytes, Ordering::AcqRel);
+        self.buffered.fetch_sub(bytes, Ordering::AcqRel);
         let released = self.released.fetch_add(bytes, Ordering::AcqRel) + bytes;
         if released >= self.wake_at.load(Ordering::Acquire) {
             self.wake.notify_one();
@@ -96,7 +96,7 @@ impl ByteBudget {
     pub(crate) fn poll_buffered(&self, wake_at: u64) -> u64 {
         self.wake_at.store(wake_at.max(1), Ordering::Release);
         self.released.store(0, Ordering::Release);
-        self.held.load(Ordering::Acquire)
+        self.buffered.load(Ordering::Acquire)
     }
 }
 
@@ -109,7 +109,7 @@ pub(crate) struct ReadState {
     /// Incremented by each seek.
     pub(crate) generation: u64,
     /// Whether the partition's final error has been delivered.
-    pub(crate) ended: bool,
+    pub(crate) has_ended: bool,
 }
 
 /// The read states, by partition.
@@ -140,16 +140,16 @@ mod tests {
 
     #[test]
     fn driver_is_woken_only_when_enough_bytes_are_released() {
-        let account = Arc::new(ByteBudget::new());
-        let (one, two) = (account.hold(60), account.hold(60));
-        assert_eq!(account.poll_buffered(100), 120);
+        let budget = Arc::new(ByteBudget::new());
+        let (one, two) = (budget.charge(60), budget.charge(60));
+        assert_eq!(budget.poll_buffered(100), 120);
         drop(one);
-        assert_eq!(account.released.load(Ordering::Acquire), 60);
-        let mut woken = Box::pin(account.wake.notified());
+        assert_eq!(budget.released.load(Ordering::Acquire), 60);
+        let mut woken = Box::pin(budget.wake.notified());
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
         assert!(woken.as_mut().poll(&mut context).is_pending());
         drop(two);
         assert!(woken.as_mut().poll(&mut context).is_ready());
-        assert_eq!(account.poll_buffered(1), 0);
+        assert_eq!(budget.poll_buffered(1), 0);
     }
 }

@@ -94,7 +94,7 @@ async fn forward_responses(
     let mut responses: Streaming<v1::SubscribeResponse> = match opened {
         Ok(Ok(responses)) => responses,
         Ok(Err(refusal)) => return refusal,
-        Err(_late) => {
+        Err(_elapsed) => {
             return Refusal::connection(format!(
                 "{address} did not open the stream within {timeout:?}"
             ));

@@ -78,7 +78,7 @@ use structured::Mode;
 #[cfg(feature = "opentelemetry")]
 pub(crate) use trace::current as current_trace;
 pub(crate) use trace::{
-    Current as CurrentTrace, headers as trace_headers, of as trace_of, trace_context_of,
+    CurrentTrace, headers as trace_headers, trace_context_of, trace_from_headers,
     within as within_trace,
 };
 pub use trace::{InvalidTrace, TraceContext};
@@ -273,16 +273,16 @@ impl crate::Event {
     /// Returns the publisher's trace context.
     pub fn trace(&self) -> Option<TraceContext> {
         // Also accept the CloudEvents spelling of the header.
-        self.traced(TRACEPARENT, "ce_traceparent")?.parse().ok()
+        self.trace_header(TRACEPARENT, "ce_traceparent")?.parse().ok()
     }
 
     /// Returns the publisher's trace context together with its `tracestate`.
     pub(crate) fn trace_context(&self) -> Option<CurrentTrace> {
-        let state = self.traced(TRACESTATE, "ce_tracestate").map(Arc::from);
+        let state = self.trace_header(TRACESTATE, "ce_tracestate").map(Arc::from);
         self.trace().map(|trace| CurrentTrace { trace, state })
     }
 
-    fn traced(&self, name: &str, attribute: &str) -> Option<Cow<'_, str>> {
+    fn trace_header(&self, name: &str, attribute: &str) -> Option<Cow<'_, str>> {
         self.header_str(name).map(Cow::Borrowed).or_else(|| self.attribute(attribute))
     }
 

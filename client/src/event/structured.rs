@@ -30,13 +30,14 @@ pub(super) enum Mode<'a> {
 /// Determines an event's mode from its content type.
 pub(super) fn mode(event: &crate::Event) -> Mode<'_> {
     let Some(content_type) = event.header_str(CONTENT_TYPE) else { return Mode::Binary };
-    let named = content_type.split(';').next().unwrap_or_default().trim();
-    let begins =
-        |with: &str| named.get(..with.len()).is_some_and(|it| it.eq_ignore_ascii_case(with));
-    match begins(STRUCTURED) {
+    let media_type = content_type.split(';').next().unwrap_or_default().trim();
+    let has_prefix = |prefix: &str| {
+        media_type.get(..prefix.len()).is_some_and(|head| head.eq_ignore_ascii_case(prefix))
+    };
+    match has_prefix(STRUCTURED) {
         false => Mode::Binary,
-        true if named.eq_ignore_ascii_case(JSON) => Mode::Json,
-        true => Mode::Other(named),
+        true if media_type.eq_ignore_ascii_case(JSON) => Mode::Json,
+        true => Mode::Other(media_type),
     }
 }
 
@@ -44,22 +45,22 @@ pub(super) fn mode(event: &crate::Event) -> Mode<'_> {
 fn members(object: &[u8]) -> Result<Vec<(String, &[u8])>, String> {
     let invalid = |error: serde_json::Error| format!("its envelope is not valid JSON: {error}");
     serde_json::from_slice::<IgnoredAny>(object).map_err(invalid)?;
-    let skip = |mut rest: &'_ [u8], what: u8| -> Option<usize> {
+    let skip = |mut rest: &'_ [u8], expected: u8| -> Option<usize> {
         let before = rest.len();
         while let [b' ' | b'\n' | b'\r' | b'\t', tail @ ..] = rest {
             rest = tail;
         }
-        (rest.first() == Some(&what)).then(|| before - rest.len() + 1)
+        (rest.first() == Some(&expected)).then(|| before - rest.len() + 1)
     };
     let mut at = skip(object, b'{').ok_or("its envelope is not a JSON object")?;
     let mut found = Vec::new();
     // The JSON is known to be valid, so each member is followed by a comma or the closing brace.
     while skip(&object[at..], b'}').is_none() {
         at += skip(&object[at..], b',').unwrap_or(0);
-        let (key, bytes) = next::<String>(&object[at..]).map_err(invalid)?;
+        let (key, bytes) = parse_next::<String>(&object[at..]).map_err(invalid)?;
         at += bytes;
         at += skip(&object[at..], b':').unwrap_or(0);
-        let (_, bytes) = next::<IgnoredAny>(&object[at..]).map_err(invalid)?;
+        let (_, bytes) = parse_next::<IgnoredAny>(&object[at..]).map_err(invalid)?;
         found.push((key, object[at..at + bytes].trim_ascii()));
         at += bytes;
     }
@@ -67,7 +68,7 @@ fn members(object: &[u8]) -> Result<Vec<(String, &[u8])>, String> {
 }
 
 /// Parses the first value in `text`, and returns it with the number of bytes consumed.
-fn next<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<(T, usize), serde_json::Error> {
+fn parse_next<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<(T, usize), serde_json::Error> {
     let mut values = serde_json::Deserializer::from_slice(text).into_iter::<T>();
     let value = values.next().transpose()?;
     let missing = || <serde_json::Error as serde::de::Error>::custom("a value is missing");
@@ -97,7 +98,9 @@ pub(super) fn data(envelope: &Bytes) -> Result<Option<Bytes>, String> {
         return decoded.map(Some).ok_or_else(|| "its data_base64 is not valid base64".to_owned());
     }
     let Some(data) = find("data").filter(|data| *data != b"null") else { return Ok(None) };
-    let is_json = find("datacontenttype").and_then(text).is_none_or(|it| it.contains("json"));
+    let is_json = find("datacontenttype")
+        .and_then(text)
+        .is_none_or(|content_type| content_type.contains("json"));
     // JSON data is embedded as is. Other text is embedded as a JSON string.
     match text(data).filter(|_| !is_json) {
         Some(text) => Ok(Some(Bytes::from(text.into_owned()))),
@@ -129,20 +132,20 @@ mod tests {
 
     #[test]
     fn text_and_base64_data_are_decoded() {
-        let of = |text: &'static str| data(&Bytes::from_static(text.as_bytes()));
-        let xml = of(r#"{"datacontenttype":"text/xml","data":"<much wow=\"xml\"/>"}"#);
+        let data_of = |text: &'static str| data(&Bytes::from_static(text.as_bytes()));
+        let xml = data_of(r#"{"datacontenttype":"text/xml","data":"<much wow=\"xml\"/>"}"#);
         assert_eq!(xml.unwrap().unwrap(), &b"<much wow=\"xml\"/>"[..]);
-        assert_eq!(of(r#"{"data":"text"}"#).unwrap().unwrap(), &b"\"text\""[..]);
+        assert_eq!(data_of(r#"{"data":"text"}"#).unwrap().unwrap(), &b"\"text\""[..]);
         for (text, bytes) in
             [("", ""), ("Zg==", "f"), ("Zh=", "f"), ("Zm8", "fo"), ("Zm9vYmE=", "fooba")]
         {
             let envelope = format!(r#"{{"data_base64":"{text}"}}"#);
             assert_eq!(data(&envelope.into()).unwrap().unwrap(), bytes.as_bytes());
         }
-        assert_eq!(of(r#"{"data":null}"#).unwrap(), None);
-        assert_eq!(of("{}").unwrap(), None);
+        assert_eq!(data_of(r#"{"data":null}"#).unwrap(), None);
+        assert_eq!(data_of("{}").unwrap(), None);
         for invalid in [r#"{"data_base64":"Z"}"#, r#"{"data_base64":"Zm 8"}"#, "{", "[]", "1"] {
-            assert!(of(invalid).is_err(), "{invalid}");
+            assert!(data_of(invalid).is_err(), "{invalid}");
         }
     }
 }

@@ -11,24 +11,24 @@ use crate::record::Header;
 
 tokio::task_local! {
     /// The trace of the event that this task handles.
-    static CURRENT: Option<Current>;
+    static CURRENT: Option<CurrentTrace>;
 }
 
 /// A trace context with its `tracestate`, which is propagated without being parsed.
 #[derive(Clone, Debug)]
-pub(crate) struct Current {
+pub(crate) struct CurrentTrace {
     pub(crate) trace: TraceContext,
     pub(crate) state: Option<Arc<str>>,
 }
 
 /// Runs a future with `current` as its trace context, which the events that it publishes inherit.
-pub(crate) async fn within<F: Future>(current: Option<Current>, future: F) -> F::Output {
+pub(crate) async fn within<F: Future>(current: Option<CurrentTrace>, future: F) -> F::Output {
     CURRENT.scope(current, future).await
 }
 
 /// Returns this task's trace context.
 #[cfg(feature = "opentelemetry")]
-pub(crate) fn current() -> Option<Current> {
+pub(crate) fn current() -> Option<CurrentTrace> {
     CURRENT.try_with(Clone::clone).ok().flatten()
 }
 
@@ -40,18 +40,18 @@ pub(crate) fn headers() -> Vec<Header> {
 }
 
 /// Extracts the trace context from headers.
-pub(crate) fn of(headers: &[Header]) -> Option<Current> {
+pub(crate) fn trace_from_headers(headers: &[Header]) -> Option<CurrentTrace> {
     let text = |name| {
         let found = headers.iter().find(|header| header.key == name)?;
         std::str::from_utf8(found.value.as_ref()?).ok()
     };
     let trace = text(TRACEPARENT)?.parse().ok()?;
-    Some(Current { trace, state: text(TRACESTATE).map(Arc::from) })
+    Some(CurrentTrace { trace, state: text(TRACESTATE).map(Arc::from) })
 }
 
 /// Pairs `trace` with this task's `tracestate`, if both belong to the same trace.
-pub(crate) fn trace_context_of(trace: TraceContext) -> Current {
-    Current { trace, state: state_of(&trace) }
+pub(crate) fn trace_context_of(trace: TraceContext) -> CurrentTrace {
+    CurrentTrace { trace, state: state_of(&trace) }
 }
 
 /// Returns this task's `tracestate`, if the task is in the same trace as `trace`.
@@ -115,8 +115,14 @@ impl TraceContext {
     }
 
     /// Returns the same trace with another parent span, or `None` if `parent_id` is zero.
-    pub fn after(&self, parent_id: u64) -> Option<Self> {
+    pub fn with_parent(&self, parent_id: u64) -> Option<Self> {
         (parent_id != 0).then_some(Self { parent_id, ..*self })
+    }
+
+    /// The former name of [`with_parent`](Self::with_parent).
+    #[deprecated(note = "renamed to `with_parent`")]
+    pub fn after(&self, parent_id: u64) -> Option<Self> {
+        self.with_parent(parent_id)
     }
 }
 

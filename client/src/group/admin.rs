@@ -39,11 +39,15 @@ impl Admin {
                 Err(error) if error.reason() == reason::UNKNOWN_TOPIC => continue,
                 Err(error) => return Err(error),
             };
-            for it in found.partitions {
-                logs.extend(it.offsets().map(|offsets| ((topic.clone(), it.partition), offsets)));
+            for partition in found.partitions {
+                logs.extend(
+                    partition
+                        .offsets()
+                        .map(|offsets| ((topic.clone(), partition.partition), offsets)),
+                );
             }
         }
-        let away: BTreeSet<&str> = described
+        let disconnected: BTreeSet<&str> = described
             .members
             .iter()
             .filter(|member| !member.is_connected)
@@ -52,13 +56,13 @@ impl Admin {
         let partitions: Vec<GroupPartition> = described
             .partitions
             .iter()
-            .map(|it| {
-                let log = logs.get(&(it.topic.clone(), it.partition)).cloned();
-                types::partition(it.clone(), log, |member| away.contains(member))
+            .map(|partition| {
+                let log = logs.get(&(partition.topic.clone(), partition.partition)).cloned();
+                types::partition(partition.clone(), log, |member| disconnected.contains(member))
             })
             .collect();
         let partitions = futures::stream::iter(partitions)
-            .map(|partition| self.with_age(partition))
+            .map(|partition| self.with_time_lag(partition))
             .buffered(CONCURRENT_FETCHES_MAX)
             .try_collect()
             .await?;
@@ -73,7 +77,10 @@ impl Admin {
     }
 
     /// Fills in `lag_ms` from the timestamp of the first unconsumed record.
-    async fn with_age(&self, mut partition: GroupPartition) -> Result<GroupPartition, AdminError> {
+    async fn with_time_lag(
+        &self,
+        mut partition: GroupPartition,
+    ) -> Result<GroupPartition, AdminError> {
         let has_leader = partition.flow != types::PartitionFlow::LeaderMissing;
         if partition.lag > 0 && has_leader {
             let from = partition.committed_offset.unwrap_or(partition.log_start_offset);

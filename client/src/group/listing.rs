@@ -19,7 +19,7 @@ use crate::admin::Admin;
 use crate::connections::group_service;
 use crate::error::{AdminError, Refusal, reason};
 use crate::metadata::with_timeout;
-use crate::types::{ClusterInfo, NodeDescription, numbered};
+use crate::types::{ClusterInfo, NodeDescription, format_numbers};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
@@ -48,7 +48,7 @@ impl GroupList {
             return Ok(self.groups);
         }
         let partitions = (!self.missing_partitions.is_empty()).then(|| {
-            let partitions = numbered("partition", &self.missing_partitions);
+            let partitions = format_numbers("partition", &self.missing_partitions);
             format!("no coordinator responded for {partitions} of {OFFSETS_TOPIC}")
         });
         let nodes = self.unavailable_nodes.iter().map(|(id, why)| format!("node {id}: {why}"));
@@ -74,7 +74,7 @@ impl Admin {
     /// Lists consumer groups like [`Admin::list_groups`], but returns an incomplete list, marked as
     /// such, if a coordinator is still unavailable after the request timeout.
     pub async fn list_available_groups(&self) -> Result<GroupList, AdminError> {
-        self.until_complete(|| self.list_groups_once(), GroupList::is_complete).await
+        self.retry_until_complete(|| self.list_groups_once(), GroupList::is_complete).await
     }
 
     async fn list_groups_once(&self) -> Result<GroupList, AdminError> {
@@ -91,7 +91,9 @@ impl Admin {
         while let Some((node, response)) = responses.next().await {
             match response {
                 Ok((listings, covered)) => {
-                    groups.extend(listings.into_iter().map(|it| (it.group.clone(), it.into())));
+                    groups.extend(
+                        listings.into_iter().map(|listing| (listing.group.clone(), listing.into())),
+                    );
                     match covered {
                         Some(covered) => coverage.merge(&covered),
                         None => _ = older_nodes.insert(node),
@@ -170,6 +172,10 @@ impl Admin {
             Err(error) => return Err(error),
         };
         let partitions = topics.iter().flat_map(|topic| &topic.partitions);
-        Ok(Some(partitions.map(|it| it.leader.is_some_and(|id| nodes.contains(&id))).collect()))
+        Ok(Some(
+            partitions
+                .map(|partition| partition.leader.is_some_and(|id| nodes.contains(&id)))
+                .collect(),
+        ))
     }
 }

@@ -50,14 +50,14 @@ impl Ownership {
 
 #[derive(Debug, Default)]
 struct State {
-    held: BTreeMap<u32, Ownership>,
+    owned: BTreeMap<u32, Ownership>,
     /// The epoch at which each partition was released. Assignments up to that epoch are stale.
     /// Cleared when the cluster changes, because epochs restart.
     released: BTreeMap<u32, u64>,
     /// Released partitions that the coordinator still assigns to this member. The release may have
     /// been lost with the previous coordinator.
     unconfirmed_releases: BTreeMap<u32, u64>,
-    generations: u64,
+    last_generation: u64,
     /// The total number of events in all trackers.
     unacked: usize,
     /// Increases whenever the application receives or finishes an event.
@@ -66,7 +66,7 @@ struct State {
     run: Option<DeliveryId>,
     extend_ms: u32,
     /// Whether the application has disabled the progress timeout.
-    is_never_stuck: bool,
+    is_progress_timeout_disabled: bool,
     errors: VecDeque<ConsumeError>,
     has_ended: bool,
     waker: Option<Waker>,
@@ -75,20 +75,23 @@ struct State {
 impl State {
     /// Removes a partition.
     fn remove_partition(&mut self, partition: u32) {
-        if let Some(held) = self.held.remove(&partition) {
-            self.unacked -= held.tracker.unacked();
+        if let Some(ownership) = self.owned.remove(&partition) {
+            self.unacked -= ownership.tracker.unacked();
         }
     }
 
-    /// Updates a partition's tracker, if the ownership that delivered `it` is still current.
+    /// Updates a partition's tracker, if the delivery's ownership is still current.
     /// Returns true if the partition can now be released.
-    fn track(&mut self, it: DeliveryId, update: impl FnOnce(&mut Tracker)) -> bool {
-        let held = self.held.get_mut(&it.partition).filter(|held| held.id == it.held);
-        let Some(held) = held else { return false };
-        self.unacked -= held.tracker.unacked();
-        update(&mut held.tracker);
-        self.unacked += held.tracker.unacked();
-        held.is_idle()
+    fn track(&mut self, delivery: DeliveryId, update: impl FnOnce(&mut Tracker)) -> bool {
+        let ownership = self
+            .owned
+            .get_mut(&delivery.partition)
+            .filter(|ownership| ownership.id == delivery.ownership_id);
+        let Some(ownership) = ownership else { return false };
+        self.unacked -= ownership.tracker.unacked();
+        update(&mut ownership.tracker);
+        self.unacked += ownership.tracker.unacked();
+        ownership.is_idle()
     }
 
     /// Decides what the stream yields next, and registers the waker for changes.
@@ -102,7 +105,7 @@ impl State {
         if !self.waker.as_ref().is_some_and(|known| known.will_wake(waker)) {
             self.waker = Some(waker.clone());
         }
-        if self.unacked < unacked_events_max { Next::Event } else { Next::Later }
+        if self.unacked < unacked_events_max { Next::Event } else { Next::Wait }
     }
 
     fn wake(&mut self) {
@@ -122,17 +125,17 @@ struct Run {
     /// The offset of the last event delivered. All earlier ones are done.
     last: AtomicI64,
     /// An offset that the application marked as done before requesting the next event.
-    settled: AtomicI64,
+    marked_done: AtomicI64,
     /// Set if there is no current run, or if the state has changed and must be checked under the
     /// lock before the next delivery.
-    is_over: AtomicBool,
+    is_interrupted: AtomicBool,
 }
 
 impl Run {
     /// Returns the offset after the last event that is done.
-    fn done_to(&self) -> i64 {
+    fn committable_offset(&self) -> i64 {
         let last = self.last.load(SeqCst);
-        if self.settled.load(SeqCst) == last { last + 1 } else { last }
+        if self.marked_done.load(SeqCst) == last { last + 1 } else { last }
     }
 }
 
@@ -155,7 +158,7 @@ pub(crate) struct Membership {
     is_session_notified: AtomicBool,
     commands: mpsc::UnboundedSender<Command>,
     read_states: ReadStates,
-    account: Arc<ByteBudget>,
+    budget: Arc<ByteBudget>,
     /// The partitions are reported as paused while this breaker is not closed.
     breaker: OnceLock<watch::Receiver<BreakerState>>,
     /// Notifies the session of offsets to commit or partitions to release.
@@ -170,14 +173,14 @@ pub(super) enum Next {
     /// Yield this error.
     Error(ConsumeError),
     /// Wait, because `unacked_events_max` is reached.
-    Later,
+    Wait,
     /// End the stream.
     End,
 }
 
 /// One event, or a batch of events, received for a partition.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Arrived {
+pub(super) struct ReceivedRange {
     pub(super) partition: u32,
     /// The seek generation in which they were requested.
     pub(super) generation: u64,
@@ -192,7 +195,7 @@ pub(super) struct Arrived {
 pub(super) struct DeliveryId {
     pub(super) partition: u32,
     /// The id of the partition's [`Ownership`] at the time of delivery.
-    pub(super) held: u64,
+    pub(super) ownership_id: u64,
     pub(super) first: i64,
 }
 
@@ -206,13 +209,13 @@ impl Membership {
         unacked_events_max: usize,
         commands: mpsc::UnboundedSender<Command>,
         read_states: ReadStates,
-        account: Arc<ByteBudget>,
+        budget: Arc<ByteBudget>,
     ) -> Self {
         let (state, is_session_notified, breaker, changed) = Default::default();
         let run = Run {
             last: AtomicI64::new(0),
-            settled: AtomicI64::new(-1),
-            is_over: AtomicBool::new(true),
+            marked_done: AtomicI64::new(-1),
+            is_interrupted: AtomicBool::new(true),
         };
         Self {
             topic,
@@ -223,66 +226,72 @@ impl Membership {
             is_session_notified,
             commands,
             read_states,
-            account,
+            budget,
             breaker,
             changed,
         }
     }
 
     /// Applies an assignment from the coordinator.
-    pub(super) fn assigned(&self, assigned: &[v1::AssignedPartition]) {
-        let ours = assigned.iter().filter(|it| it.topic == *self.topic);
-        let now: BTreeMap<u32, &v1::AssignedPartition> =
-            ours.map(|it| (it.partition, it)).collect();
+    pub(super) fn apply_assignment(&self, assigned: &[v1::AssignedPartition]) {
+        let for_topic = assigned.iter().filter(|assignment| assignment.topic == *self.topic);
+        let assignments: BTreeMap<u32, &v1::AssignedPartition> =
+            for_topic.map(|assignment| (assignment.partition, assignment)).collect();
         let mut state = self.state.lock();
-        self.run.is_over.store(true, SeqCst);
+        self.run.is_interrupted.store(true, SeqCst);
         let run = state.run;
         state.unconfirmed_releases.clear();
         // A different topic id means a different partition, whatever the epoch.
-        let is_lost = |partition: &u32, held: &Ownership| {
-            now.get(partition).is_none_or(|it| {
-                it.epoch != held.epoch
-                    || (!it.topic_id.is_empty()
-                        && held.topic_id.as_deref().is_some_and(|id| id != it.topic_id))
+        let is_lost = |partition: &u32, ownership: &Ownership| {
+            assignments.get(partition).is_none_or(|assignment| {
+                assignment.epoch != ownership.epoch
+                    || (!assignment.topic_id.is_empty()
+                        && ownership
+                            .topic_id
+                            .as_deref()
+                            .is_some_and(|id| id != assignment.topic_id))
             })
         };
-        let lost = state.held.iter().filter(|(partition, held)| is_lost(partition, held));
+        let lost =
+            state.owned.iter().filter(|(partition, ownership)| is_lost(partition, ownership));
         let lost: Vec<u32> = lost.map(|(partition, _)| *partition).collect();
         for partition in lost {
             state.remove_partition(partition);
-            self.stop(partition);
+            self.stop_reading(partition);
         }
-        for (partition, it) in now {
-            if state.released.get(&partition).is_some_and(|epoch| *epoch >= it.epoch) {
+        for (partition, assignment) in assignments {
+            if state.released.get(&partition).is_some_and(|epoch| *epoch >= assignment.epoch) {
                 // Release it again. Usually the first release is still in flight and this is
                 // harmless, but if it was lost, the partition would go unread for as long as this
                 // member lives.
-                state.unconfirmed_releases.insert(partition, it.epoch);
+                state.unconfirmed_releases.insert(partition, assignment.epoch);
                 continue;
             }
-            state.generations += 1;
-            let generation = state.generations;
-            let held = state.held.entry(partition).or_insert_with(|| Ownership {
+            state.last_generation += 1;
+            let generation = state.last_generation;
+            let ownership = state.owned.entry(partition).or_insert_with(|| Ownership {
                 id: generation,
-                epoch: it.epoch,
-                topic_id: (!it.topic_id.is_empty()).then(|| Arc::from(&*it.topic_id)),
+                epoch: assignment.epoch,
+                topic_id: (!assignment.topic_id.is_empty())
+                    .then(|| Arc::from(&*assignment.topic_id)),
                 generation,
                 is_open: false,
-                start: it.committed_offset.map_or(self.start, Start::Offset),
+                start: assignment.committed_offset.map_or(self.start, Start::Offset),
                 tracker: Tracker::default(),
-                sent: it.committed_offset,
+                sent: assignment.committed_offset,
             });
-            if held.is_open && it.is_wanted_back {
-                held.is_open = false;
-                self.stop(partition);
-            } else if !held.is_open && !it.is_wanted_back {
-                held.is_open = true;
-                held.generation = generation;
-                let run = run.filter(|run| (run.partition, run.held) == (partition, held.id));
+            if ownership.is_open && assignment.is_wanted_back {
+                ownership.is_open = false;
+                self.stop_reading(partition);
+            } else if !ownership.is_open && !assignment.is_wanted_back {
+                ownership.is_open = true;
+                ownership.generation = generation;
+                let run = run
+                    .filter(|run| (run.partition, run.ownership_id) == (partition, ownership.id));
                 let after_run = run.map(|_| self.run.last.load(SeqCst) + 1);
-                let position = after_run.or(held.tracker.position());
-                let start = position.map_or(held.start, Start::Offset);
-                self.begin(partition, held.topic_id.clone(), start, generation);
+                let position = after_run.or(ownership.tracker.position());
+                let start = position.map_or(ownership.start, Start::Offset);
+                self.start_reading(partition, ownership.topic_id.clone(), start, generation);
             }
         }
         // Removing partitions may have brought `unacked` below the limit.
@@ -292,17 +301,23 @@ impl Membership {
     }
 
     /// Drops every partition, because the membership has ended.
-    pub(super) fn lost(&self) {
-        self.assigned(&[]);
+    pub(super) fn drop_all_partitions(&self) {
+        self.apply_assignment(&[]);
     }
 
     /// Forgets all partition state, because the coordinator belongs to another cluster.
     pub(super) fn reset_for_new_cluster(&self) {
-        self.lost();
+        self.drop_all_partitions();
         self.state.lock().released.clear();
     }
 
-    fn begin(&self, partition: u32, topic_id: Option<Arc<str>>, to: Start, generation: u64) {
+    fn start_reading(
+        &self,
+        partition: u32,
+        topic_id: Option<Arc<str>>,
+        to: Start,
+        generation: u64,
+    ) {
         let position = match to {
             Start::Offset(offset) => Some(offset),
             Start::Earliest | Start::Latest | Start::Timestamp(_) => None,
@@ -313,7 +328,7 @@ impl Membership {
         _ = self.commands.send(Command::Seek(Seek { partition, to, generation, topic_id }));
     }
 
-    fn stop(&self, partition: u32) {
+    fn stop_reading(&self, partition: u32) {
         self.read_states.lock().remove(&partition);
         _ = self.commands.send(Command::Stop(partition));
     }
@@ -326,62 +341,65 @@ impl Membership {
 
     /// Restarts a truncated partition at `truncated_to`, or at an earlier event that is not done.
     pub(super) fn rewind(&self, partition: u32, truncated_to: i64) {
-        self.restart(partition, |held| {
-            Start::Offset(held.tracker.committable().unwrap_or(i64::MAX).min(truncated_to))
+        self.restart(partition, |ownership| {
+            Start::Offset(ownership.tracker.committable().unwrap_or(i64::MAX).min(truncated_to))
         });
     }
 
     fn restart(&self, partition: u32, start: impl FnOnce(&Ownership) -> Start) {
         let mut state = self.state.lock();
-        state.generations += 1;
-        let generation = state.generations;
-        let Some(held) = state.held.get_mut(&partition).filter(|held| held.is_open) else { return };
-        let start = start(held);
+        state.last_generation += 1;
+        let generation = state.last_generation;
+        let Some(ownership) = state.owned.get_mut(&partition).filter(|ownership| ownership.is_open)
+        else {
+            return;
+        };
+        let start = start(ownership);
         // Offsets may be delivered again, so use a new id: acknowledgements from before the restart
         // must not apply to the new deliveries.
-        (held.id, held.generation, held.start) = (generation, generation, start);
-        let forgotten = std::mem::take(&mut held.tracker).unacked();
-        let topic_id = held.topic_id.clone();
+        (ownership.id, ownership.generation, ownership.start) = (generation, generation, start);
+        let forgotten = std::mem::take(&mut ownership.tracker).unacked();
+        let topic_id = ownership.topic_id.clone();
         state.unacked -= forgotten;
-        self.stop(partition);
-        self.begin(partition, topic_id, start, generation);
+        self.stop_reading(partition);
+        self.start_reading(partition, topic_id, start, generation);
     }
 
     /// Marks the previous delivery `done`, decides what the stream yields next, and registers the
     /// waker for changes.
     pub(super) fn next(&self, done: Option<DeliveryId>, waker: &Waker) -> Next {
         let mut state = self.state.lock();
-        let must_notify = done.is_some_and(|done| self.note_done(&mut state, done));
+        let must_notify = done.is_some_and(|done| self.record_done(&mut state, done));
         let next = state.next(self.unacked_events_max, waker);
         drop(state);
         self.notify_session(must_notify);
         next
     }
 
-    /// Records the delivery of `arrived`, optionally as the start of a run. Returns `None` if it
+    /// Records the delivery of `range`, optionally as the start of a run. Returns `None` if it
     /// must be discarded.
-    pub(super) fn deliver(&self, arrived: Arrived, begins_run: bool) -> Option<DeliveryId> {
-        let Arrived { partition, generation, first, last, events } = arrived;
+    pub(super) fn deliver(&self, range: ReceivedRange, begins_run: bool) -> Option<DeliveryId> {
+        let ReceivedRange { partition, generation, first, last, events } = range;
         let mut state = self.state.lock();
-        let held = state.held.get_mut(&partition)?;
-        if !held.is_open || held.generation != generation {
+        let ownership = state.owned.get_mut(&partition)?;
+        if !ownership.is_open || ownership.generation != generation {
             return None;
         }
-        let it = DeliveryId { partition, held: held.id, first };
-        state.track(it, |tracker| tracker.delivered(first, last, events));
+        let delivery = DeliveryId { partition, ownership_id: ownership.id, first };
+        state.track(delivery, |tracker| tracker.delivered(first, last, events));
         state.progress += 1;
         if begins_run {
-            state.run = Some(it);
-            self.run.settled.store(-1, SeqCst);
+            state.run = Some(delivery);
+            self.run.marked_done.store(-1, SeqCst);
             self.run.last.store(last, SeqCst);
-            self.run.is_over.store(false, SeqCst);
+            self.run.is_interrupted.store(false, SeqCst);
         }
-        Some(it)
+        Some(delivery)
     }
 
     /// Returns whether the run's next event may be delivered without taking the lock.
-    pub(super) fn run_continues(&self) -> bool {
-        !self.run.is_over.load(SeqCst)
+    pub(super) fn can_extend_run(&self) -> bool {
+        !self.run.is_interrupted.load(SeqCst)
     }
 
     /// Extends the run to the event at `offset`.
@@ -393,10 +411,10 @@ impl Membership {
     }
 
     /// Marks a delivery as done.
-    pub(super) fn done(&self, it: DeliveryId) {
+    pub(super) fn done(&self, delivery: DeliveryId) {
         let mut state = self.state.lock();
         let was_full = state.unacked >= self.unacked_events_max;
-        let must_notify = self.note_done(&mut state, it);
+        let must_notify = self.record_done(&mut state, delivery);
         if was_full && state.unacked < self.unacked_events_max {
             state.wake();
         }
@@ -405,52 +423,61 @@ impl Membership {
     }
 
     /// Marks the latest delivery as done before the application requests the next.
-    pub(super) fn settle(&self, it: DeliveryId) {
+    pub(super) fn mark_last_done(&self, delivery: DeliveryId) {
         let state = self.state.lock();
-        if state.run == Some(it) {
-            self.run.settled.store(self.run.last.load(SeqCst), SeqCst);
+        if state.run == Some(delivery) {
+            self.run.marked_done.store(self.run.last.load(SeqCst), SeqCst);
             return;
         }
         drop(state);
-        self.done(it);
+        self.done(delivery);
     }
 
     /// Returns the topic id of a delivery, if the coordinator sent it and the partition is still
     /// owned.
-    pub(super) fn topic_id(&self, it: DeliveryId) -> Option<Arc<str>> {
+    pub(super) fn topic_id(&self, delivery: DeliveryId) -> Option<Arc<str>> {
         let state = self.state.lock();
-        state.held.get(&it.partition).filter(|held| held.id == it.held)?.topic_id.clone()
+        state
+            .owned
+            .get(&delivery.partition)
+            .filter(|ownership| ownership.id == delivery.ownership_id)?
+            .topic_id
+            .clone()
     }
 
-    /// Returns whether the ownership that delivered `it` is still current.
-    pub(super) fn is_held(&self, it: DeliveryId) -> bool {
-        self.state.lock().held.get(&it.partition).is_some_and(|held| held.id == it.held)
+    /// Returns whether the delivery's ownership is still current.
+    pub(super) fn is_owned(&self, delivery: DeliveryId) -> bool {
+        self.state
+            .lock()
+            .owned
+            .get(&delivery.partition)
+            .is_some_and(|ownership| ownership.id == delivery.ownership_id)
     }
 
     /// Records that a delivery was dropped without an acknowledgement.
-    pub(super) fn dropped(&self, it: DeliveryId) {
+    pub(super) fn dropped(&self, delivery: DeliveryId) {
         let mut state = self.state.lock();
-        let is_free = state.track(it, |tracker| tracker.dropped(it.first));
-        let must_notify = is_free | self.is_first_change();
+        let is_releasable = state.track(delivery, |tracker| tracker.dropped(delivery.first));
+        let must_notify = is_releasable | self.is_first_change();
         drop(state);
         self.notify_session(must_notify);
     }
 
     /// Marks a delivery, or a whole run, as done. Returns true if the session must be notified.
-    fn note_done(&self, state: &mut State, it: DeliveryId) -> bool {
-        let run = state.run.take_if(|run| *run == it);
+    fn record_done(&self, state: &mut State, delivery: DeliveryId) -> bool {
+        let run = state.run.take_if(|run| *run == delivery);
         let last = run.map(|_| self.run.last.load(SeqCst));
         if last.is_some() {
-            self.run.is_over.store(true, SeqCst);
+            self.run.is_interrupted.store(true, SeqCst);
         }
-        state.progress += 1 + last.map_or(0, |last| last.abs_diff(it.first));
-        let is_free = state.track(it, |tracker| {
+        state.progress += 1 + last.map_or(0, |last| last.abs_diff(delivery.first));
+        let is_releasable = state.track(delivery, |tracker| {
             if let Some(last) = last {
-                tracker.extend(it.first, last);
+                tracker.extend(delivery.first, last);
             }
-            tracker.done(it.first);
+            tracker.done(delivery.first);
         });
-        is_free | self.is_first_change()
+        is_releasable | self.is_first_change()
     }
 
     /// Returns true for the first change since the session last collected offsets.
@@ -472,26 +499,30 @@ impl Membership {
         // Cleared before the run is read, so that a later delivery notifies the session again.
         self.is_session_notified.store(false, SeqCst);
         let mut offsets = Vec::new();
-        let State { held, run, .. } = &mut *state;
-        for (partition, held) in held {
-            let Some(offset) = held.tracker.committable() else { continue };
-            let is_run =
-                *run == Some(DeliveryId { partition: *partition, held: held.id, first: offset });
-            let offset = if is_run { self.run.done_to() } else { offset };
-            if held.sent.is_some_and(|sent| sent >= offset) {
+        let State { owned, run, .. } = &mut *state;
+        for (partition, ownership) in owned {
+            let Some(offset) = ownership.tracker.committable() else { continue };
+            let is_run = *run
+                == Some(DeliveryId {
+                    partition: *partition,
+                    ownership_id: ownership.id,
+                    first: offset,
+                });
+            let offset = if is_run { self.run.committable_offset() } else { offset };
+            if ownership.sent.is_some_and(|sent| sent >= offset) {
                 continue;
             }
-            held.sent = Some(offset);
-            let partition = Some(self.owned(*partition, held.epoch));
+            ownership.sent = Some(offset);
+            let partition = Some(self.owned_partition(*partition, ownership.epoch));
             offsets.push(v1::OwnedOffset { partition, offset, metadata: String::new() });
         }
         offsets
     }
 
     /// Marks all offsets as unsent, because a commit may have been lost.
-    pub(super) fn forget_sent(&self) {
-        for held in self.state.lock().held.values_mut() {
-            held.sent = None;
+    pub(super) fn mark_unsent(&self) {
+        for ownership in self.state.lock().owned.values_mut() {
+            ownership.sent = None;
         }
         // Resend them even if no more events are done.
         self.changed.notify_one();
@@ -502,39 +533,43 @@ impl Membership {
     pub(super) fn take_released(&self) -> Vec<v1::OwnedPartition> {
         let mut state = self.state.lock();
         // A partition's final offset must be sent before its release.
-        let is_free = |held: &Ownership| {
-            held.is_idle() && held.tracker.committable().is_none_or(|it| held.sent >= Some(it))
+        let is_releasable = |ownership: &Ownership| {
+            ownership.is_idle()
+                && ownership
+                    .tracker
+                    .committable()
+                    .is_none_or(|offset| ownership.sent >= Some(offset))
         };
-        let free = state.held.iter().filter(|(_, held)| is_free(held));
-        let free: Vec<(u32, u64)> =
-            free.map(|(partition, held)| (*partition, held.epoch)).collect();
-        for (partition, epoch) in &free {
+        let releasable = state.owned.iter().filter(|(_, ownership)| is_releasable(ownership));
+        let releasable: Vec<(u32, u64)> =
+            releasable.map(|(partition, ownership)| (*partition, ownership.epoch)).collect();
+        for (partition, epoch) in &releasable {
             state.remove_partition(*partition);
             state.released.insert(*partition, *epoch);
         }
         let unconfirmed_releases = std::mem::take(&mut state.unconfirmed_releases);
-        let all = free.into_iter().chain(unconfirmed_releases);
-        all.map(|(partition, epoch)| self.owned(partition, epoch)).collect()
+        let all = releasable.into_iter().chain(unconfirmed_releases);
+        all.map(|(partition, epoch)| self.owned_partition(partition, epoch)).collect()
     }
 
     /// Returns whether a partition is ready for release.
     pub(super) fn can_release(&self) -> bool {
         let state = self.state.lock();
-        !state.unconfirmed_releases.is_empty() || state.held.values().any(Ownership::is_idle)
+        !state.unconfirmed_releases.is_empty() || state.owned.values().any(Ownership::is_idle)
     }
 
     /// Stops delivering events.
     pub(super) fn stop_delivery(&self) {
         let mut state = self.state.lock();
-        self.run.is_over.store(true, SeqCst);
-        for (partition, held) in &mut state.held {
-            if std::mem::take(&mut held.is_open) {
-                self.stop(*partition);
+        self.run.is_interrupted.store(true, SeqCst);
+        for (partition, ownership) in &mut state.owned {
+            if std::mem::take(&mut ownership.is_open) {
+                self.stop_reading(*partition);
             }
         }
     }
 
-    fn owned(&self, partition: u32, epoch: u64) -> v1::OwnedPartition {
+    fn owned_partition(&self, partition: u32, epoch: u64) -> v1::OwnedPartition {
         v1::OwnedPartition { topic: self.topic.to_string(), partition, epoch }
     }
 
@@ -542,9 +577,9 @@ impl Membership {
     pub(super) fn partitions(&self) -> Vec<u32> {
         let state = self.state.lock();
         state
-            .held
+            .owned
             .iter()
-            .filter(|(_, held)| held.is_open)
+            .filter(|(_, ownership)| ownership.is_open)
             .map(|(partition, _)| *partition)
             .collect()
     }
@@ -553,14 +588,15 @@ impl Membership {
     /// because it is idle or has disabled it.
     pub(super) fn progress(&self) -> (u64, bool) {
         let state = self.state.lock();
-        let is_handling = state.held.values().any(|held| held.tracker.handling() > 0);
-        let of_run = state.run.map_or(0, |run| self.run.last.load(SeqCst).abs_diff(run.first));
-        let is_idle = !is_handling && !self.account.is_holding();
-        (state.progress + of_run, is_idle || state.is_never_stuck)
+        let is_handling = state.owned.values().any(|ownership| ownership.tracker.handling() > 0);
+        let run_progress =
+            state.run.map_or(0, |run| self.run.last.load(SeqCst).abs_diff(run.first));
+        let is_idle = !is_handling && !self.budget.has_buffered_bytes();
+        (state.progress + run_progress, is_idle || state.is_progress_timeout_disabled)
     }
 
     /// Reports the partitions as paused whenever this breaker is not closed.
-    pub(super) fn pauses_with(&self, breaker: watch::Receiver<BreakerState>) {
+    pub(super) fn report_pauses_from(&self, breaker: watch::Receiver<BreakerState>) {
         // A member has at most one breaker.
         _ = self.breaker.set(breaker);
     }
@@ -572,14 +608,14 @@ impl Membership {
     /// Requests an extension of the progress timeout. [`NEVER`] disables the timeout.
     pub(super) fn extend(&self, time: Duration) {
         let mut state = self.state.lock();
-        state.is_never_stuck |= time >= NEVER;
+        state.is_progress_timeout_disabled |= time >= NEVER;
         state.extend_ms = state.extend_ms.max(u32::try_from(time.as_millis()).unwrap_or(u32::MAX));
         drop(state);
         self.changed.notify_one();
     }
 
     /// Returns whether an extension is waiting to be sent.
-    pub(super) fn is_extended(&self) -> bool {
+    pub(super) fn has_pending_extension(&self) -> bool {
         self.state.lock().extend_ms > 0
     }
 
@@ -592,23 +628,23 @@ impl Membership {
         use v1::MemberActivity as Activity;
         let state = self.state.lock();
         let read_states = self.read_states.lock();
-        let (holds, is_paused) = (self.account.is_holding(), self.is_paused());
+        let (has_buffered, is_paused) = (self.budget.has_buffered_bytes(), self.is_paused());
         let report = |partition: &u32| {
             let read_state = read_states.get(partition).copied().unwrap_or_default();
             let activity = match (read_state.position, read_state.high_watermark) {
-                _ if read_state.ended => Activity::RetentionPassed,
+                _ if read_state.has_ended => Activity::RetentionPassed,
                 _ if is_paused => Activity::Paused,
                 (_, None) => Activity::NoLeader,
                 (Some(position), Some(high_watermark)) if position >= high_watermark => {
                     Activity::CaughtUp
                 }
-                _ if holds => Activity::OutOfCredit,
+                _ if has_buffered => Activity::OutOfCredit,
                 _ => Activity::Reading,
             };
             let (topic, partition) = (self.topic.to_string(), *partition);
             v1::PartitionReport { topic, partition, activity: activity.into() }
         };
-        state.held.keys().map(report).collect()
+        state.owned.keys().map(report).collect()
     }
 
     /// Queues an error for the application.
@@ -617,7 +653,7 @@ impl Membership {
         // If the queue is full, the new error replaces the last one.
         state.errors.truncate(ERRORS_MAX - 1);
         state.errors.push_back(error);
-        self.run.is_over.store(true, SeqCst);
+        self.run.is_interrupted.store(true, SeqCst);
         state.wake();
     }
 
@@ -625,7 +661,7 @@ impl Membership {
     pub(super) fn end(&self) {
         let mut state = self.state.lock();
         state.has_ended = true;
-        self.run.is_over.store(true, SeqCst);
+        self.run.is_interrupted.store(true, SeqCst);
         state.wake();
     }
 }

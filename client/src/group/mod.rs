@@ -22,7 +22,7 @@ use tonic::Code;
 
 use crate::breaker::BreakerState;
 use crate::consumer::{ConsumerBuilder, EventBatch, Events};
-use crate::env::{NEVER, bounded};
+use crate::env::{NEVER, clamp_duration};
 use crate::error::{ConsumeError, Refusal, reason};
 use crate::record::Event;
 use crate::tasks::Task;
@@ -34,7 +34,7 @@ pub use types::{
     PartitionFlow,
 };
 
-use membership::{Arrived, DeliveryId, Membership, Next};
+use membership::{DeliveryId, Membership, Next, ReceivedRange};
 use session::{GroupSettings, Session, SessionCommand};
 
 /// Configures a consumer group member; created by [`ConsumerBuilder::group`].
@@ -45,7 +45,7 @@ pub struct GroupConsumerBuilder {
     session_timeout: Duration,
     progress_timeout: Duration,
     commit_interval: Duration,
-    is_explicit: bool,
+    has_explicit_acks: bool,
     unacked_events_max: usize,
 }
 
@@ -69,7 +69,7 @@ impl GroupConsumerBuilder {
             session_timeout: Duration::ZERO,
             progress_timeout: Duration::ZERO,
             commit_interval: Duration::from_millis(500),
-            is_explicit: false,
+            has_explicit_acks: false,
             unacked_events_max: UNACKED_EVENTS_MAX,
         }
     }
@@ -106,20 +106,20 @@ impl GroupConsumerBuilder {
     /// Sets how long the group waits for this member after its heartbeats stop. Default: the
     /// broker's (10 s).
     pub fn session_timeout(mut self, timeout: Duration) -> Self {
-        self.session_timeout = bounded(timeout);
+        self.session_timeout = clamp_duration(timeout);
         self
     }
 
     /// Sets how long this member may keep its partitions without receiving or finishing an event
     /// while some are available. [`GroupEvents::extend`] extends it. Default: the broker's (5 min).
     pub fn progress_timeout(mut self, timeout: Duration) -> Self {
-        self.progress_timeout = bounded(timeout);
+        self.progress_timeout = clamp_duration(timeout);
         self
     }
 
     /// Sets how long the offsets of finished events may stay uncommitted. Default: 500 ms.
     pub fn commit_interval(mut self, interval: Duration) -> Self {
-        self.commit_interval = bounded(interval);
+        self.commit_interval = clamp_duration(interval);
         self
     }
 
@@ -132,7 +132,7 @@ impl GroupConsumerBuilder {
     /// Requires [`Delivery::ack`] to mark each event as done, in any order, so that events can be
     /// handled concurrently. By default an event is done when the next one is requested.
     pub fn explicit_acks(mut self) -> Self {
-        self.is_explicit = true;
+        self.has_explicit_acks = true;
         self
     }
 
@@ -157,25 +157,25 @@ impl GroupConsumerBuilder {
         let (start, topic) = (self.consumer.settings.start, self.consumer.settings.topic.clone());
         let group = self.consumer.settings.group.clone().unwrap_or_default();
         let env = client.shared.env.clone();
-        let reading = self.consumer.subscribe_to_nothing().await?;
+        let subscription = self.consumer.subscribe_without_partitions().await?;
         let deadline = env.now() + client.shared.config.request_timeout;
         let topic_name: Arc<str> = Arc::from(topic.as_str());
         let membership = Arc::new(Membership::new(
             topic_name,
             start,
             self.unacked_events_max,
-            reading.commands,
-            reading.read_states,
-            reading.account,
+            subscription.commands,
+            subscription.read_states,
+            subscription.budget,
         ));
         if self.progress_timeout >= NEVER {
             membership.extend(NEVER);
         }
-        let draw = || env.random_below(u32::MAX);
+        let random = || env.random_below(u32::MAX);
         let settings = GroupSettings {
             group,
             topic: topic.clone(),
-            member_id: format!("{:08x}{:08x}{:08x}{:08x}", draw(), draw(), draw(), draw()),
+            member_id: format!("{:08x}{:08x}{:08x}{:08x}", random(), random(), random(), random()),
             static_id: self.static_id,
             session_timeout: self.session_timeout,
             progress_timeout: self.progress_timeout,
@@ -193,22 +193,22 @@ impl GroupConsumerBuilder {
         );
         env.spawn(Task::Member, session.run());
         let events = GroupEvents {
-            events: reading.events,
+            events: subscription.events,
             membership,
             session_commands,
             member_id,
-            is_explicit: self.is_explicit,
+            has_explicit_acks: self.has_explicit_acks,
             last: None,
             run: None,
         };
-        let late = || {
+        let timeout_error = || {
             let text = "no coordinator of the group could be reached in time";
             Refusal::local(reason::TIMEOUT, Code::DeadlineExceeded, text)
         };
         let outcome = match tokio::time::timeout_at(deadline, joined).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Err(Refusal::stopped("the group member")),
-            Err(_) => Err(late()),
+            Err(_) => Err(timeout_error()),
         };
         match outcome {
             Ok(()) => Ok(events),
@@ -244,7 +244,7 @@ pub struct GroupEvents {
     membership: Arc<Membership>,
     session_commands: mpsc::UnboundedSender<SessionCommand>,
     member_id: String,
-    is_explicit: bool,
+    has_explicit_acks: bool,
     /// The event, run or batch that is done when the next one is requested.
     last: Option<DeliveryId>,
     /// The seek generation of `last`, if it is a run.
@@ -265,12 +265,12 @@ impl GroupEvents {
     /// Extends the progress deadline to at least `time` from now. `Duration::MAX` disables the
     /// progress timeout.
     pub fn extend(&self, time: Duration) {
-        self.membership.extend(bounded(time));
+        self.membership.extend(clamp_duration(time));
     }
 
     /// Reports the partitions as paused whenever this breaker is not closed.
-    pub(crate) fn pauses_with(&self, breaker: watch::Receiver<BreakerState>) {
-        self.membership.pauses_with(breaker);
+    pub(crate) fn report_pauses_from(&self, breaker: watch::Receiver<BreakerState>) {
+        self.membership.report_pauses_from(breaker);
     }
 
     /// Returns the remaining events that arrived together for one partition, or `None` when the
@@ -288,19 +288,19 @@ impl GroupEvents {
     ) -> Poll<Option<Result<EventBatch, ConsumeError>>> {
         let item = self.poll_deliverable(context, false, |events, context| {
             events.poll_next_batch(context).map_ok(|batch| {
-                let ends = batch.events().first().zip(batch.events().last());
-                let arrived = ends.map(|(first, last)| Arrived {
+                let bounds = batch.events().first().zip(batch.events().last());
+                let range = bounds.map(|(first, last)| ReceivedRange {
                     partition: batch.partition(),
                     generation: batch.generation(),
                     first: first.offset,
                     last: last.offset,
                     events: batch.len(),
                 });
-                (batch, arrived)
+                (batch, range)
             })
         });
-        item.map_ok(|(batch, it)| {
-            self.last = Some(it);
+        item.map_ok(|(batch, delivery)| {
+            self.last = Some(delivery);
             batch
         })
     }
@@ -309,7 +309,7 @@ impl GroupEvents {
     /// is buffered and the membership is unchanged.
     fn next_in_run(&mut self) -> Option<Event> {
         let (generation, last) = self.run.zip(self.last)?;
-        if !self.membership.run_continues() {
+        if !self.membership.can_extend_run() {
             return None;
         }
         let event = self.events.next_buffered(last.partition, generation)?;
@@ -326,18 +326,18 @@ impl GroupEvents {
         poll: impl Fn(
             &mut Events,
             &mut Context<'_>,
-        ) -> Poll<Option<Result<(T, Option<Arrived>), ConsumeError>>>,
+        ) -> Poll<Option<Result<(T, Option<ReceivedRange>), ConsumeError>>>,
     ) -> Poll<Option<Result<(T, DeliveryId), ConsumeError>>> {
         self.run = None;
         match self.membership.next(self.last.take(), context.waker()) {
             Next::Event => {}
             Next::Error(error) => return Poll::Ready(Some(Err(error))),
-            Next::Later => return Poll::Pending,
+            Next::Wait => return Poll::Pending,
             Next::End => return Poll::Ready(None),
         }
         loop {
-            let (item, arrived) = match poll(&mut self.events, context) {
-                Poll::Ready(Some(Ok(it))) => it,
+            let (item, range) = match poll(&mut self.events, context) {
+                Poll::Ready(Some(Ok(delivery))) => delivery,
                 Poll::Ready(Some(Err(error))) => {
                     if let ConsumeError::PartitionEnded { partition, refusal, .. } = &error
                         && refusal.reason() == reason::OFFSET_OUT_OF_RANGE
@@ -360,10 +360,10 @@ impl GroupEvents {
                 Poll::Ready(None) | Poll::Pending => return Poll::Pending,
             };
             // Discard events of a partition that this member no longer owns.
-            let Some(arrived) = arrived else { continue };
-            if let Some(it) = self.membership.deliver(arrived, begins_run) {
-                self.run = begins_run.then_some(arrived.generation);
-                return Poll::Ready(Some(Ok((item, it))));
+            let Some(range) = range else { continue };
+            if let Some(delivery) = self.membership.deliver(range, begins_run) {
+                self.run = begins_run.then_some(range.generation);
+                return Poll::Ready(Some(Ok((item, delivery))));
             }
         }
     }
@@ -374,10 +374,10 @@ impl GroupEvents {
     /// [`GroupConsumerBuilder::explicit_acks`], an event is done only once it is acknowledged.
     pub async fn commit(&self) -> Result<(), ConsumeError> {
         if let Some(last) = self.last {
-            self.membership.settle(last);
+            self.membership.mark_last_done(last);
         }
         let (reply, stored) = oneshot::channel();
-        let gone = || {
+        let not_a_member = || {
             Refusal::local(
                 reason::MEMBER_FENCED,
                 Code::FailedPrecondition,
@@ -385,8 +385,8 @@ impl GroupEvents {
             )
         };
         let outcome = match self.session_commands.send(SessionCommand::Commit(reply)) {
-            Ok(()) => stored.await.unwrap_or_else(|_| Err(gone())),
-            Err(_) => Err(gone()),
+            Ok(()) => stored.await.unwrap_or_else(|_| Err(not_a_member())),
+            Err(_) => Err(not_a_member()),
         };
         outcome.map_err(|refusal| ConsumeError::NotCommitted { refusal })
     }
@@ -410,27 +410,27 @@ impl Stream for GroupEvents {
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
         if let Some(event) = this.next_in_run() {
-            return Poll::Ready(Some(Ok(Delivery { event, unsettled: None })));
+            return Poll::Ready(Some(Ok(Delivery { event, pending_ack: None })));
         }
-        let item = this.poll_deliverable(context, !this.is_explicit, |events, context| {
+        let item = this.poll_deliverable(context, !this.has_explicit_acks, |events, context| {
             Pin::new(&mut *events).poll_next(context).map_ok(|event| {
-                let arrived = events.current_generation().map(|generation| Arrived {
+                let range = events.current_generation().map(|generation| ReceivedRange {
                     partition: event.partition,
                     generation,
                     first: event.offset,
                     last: event.offset,
                     events: 1,
                 });
-                (event, arrived)
+                (event, range)
             })
         });
-        item.map_ok(|(event, it)| {
-            if this.is_explicit {
+        item.map_ok(|(event, delivery)| {
+            if this.has_explicit_acks {
                 let membership = Arc::clone(&this.membership);
-                return Delivery { event, unsettled: Some((it, membership)) };
+                return Delivery { event, pending_ack: Some((delivery, membership)) };
             }
-            this.last = Some(it);
-            Delivery { event, unsettled: None }
+            this.last = Some(delivery);
+            Delivery { event, pending_ack: None }
         })
     }
 }
@@ -446,28 +446,30 @@ pub struct Delivery {
     event: Event,
     /// Set until the event is acknowledged, and only with explicit acknowledgements. Without them,
     /// dropping a delivery has no effect, since the application may still be working on a copy.
-    unsettled: Option<(DeliveryId, Arc<Membership>)>,
+    pending_ack: Option<(DeliveryId, Arc<Membership>)>,
 }
 
 impl Delivery {
     /// Marks the event as done. Has no effect without [`GroupConsumerBuilder::explicit_acks`].
     pub fn ack(mut self) {
-        if let Some((it, membership)) = self.unsettled.take() {
-            membership.done(it);
+        if let Some((delivery, membership)) = self.pending_ack.take() {
+            membership.done(delivery);
         }
     }
 
     /// Returns the id of the event's topic, if it is still known. The id distinguishes a re-created
     /// topic from its predecessor.
     pub(crate) fn topic_id(&self) -> Option<Arc<str>> {
-        let (it, membership) = self.unsettled.as_ref()?;
-        membership.topic_id(*it)
+        let (delivery, membership) = self.pending_ack.as_ref()?;
+        membership.topic_id(*delivery)
     }
 
     /// Returns whether the member has owned the partition continuously since the delivery.
     /// Otherwise an acknowledgement is ignored.
-    pub(crate) fn is_held(&self) -> bool {
-        self.unsettled.as_ref().is_some_and(|(it, membership)| membership.is_held(*it))
+    pub(crate) fn is_owned(&self) -> bool {
+        self.pending_ack
+            .as_ref()
+            .is_some_and(|(delivery, membership)| membership.is_owned(*delivery))
     }
 
     /// Returns the event.
@@ -486,8 +488,8 @@ impl Deref for Delivery {
 
 impl Drop for Delivery {
     fn drop(&mut self) {
-        if let Some((it, membership)) = &self.unsettled {
-            membership.dropped(*it);
+        if let Some((delivery, membership)) = &self.pending_ack {
+            membership.dropped(*delivery);
         }
     }
 }

@@ -89,7 +89,7 @@ pub(super) struct Session {
     session_commands: mpsc::UnboundedReceiver<SessionCommand>,
     /// The coordinator's address, according to the last hint.
     hint: Option<Arc<str>>,
-    lease_ends: Instant,
+    lease_expires_at: Instant,
     has_lease: bool,
     /// Whether the member has ever joined.
     has_joined: bool,
@@ -100,7 +100,7 @@ pub(super) struct Session {
     seen_progress: u64,
     commit_requests: u64,
     /// The callers waiting for a commit, by request id.
-    waiting: Vec<(u64, oneshot::Sender<Result<(), Refusal>>)>,
+    pending_commits: Vec<(u64, oneshot::Sender<Result<(), Refusal>>)>,
     /// Receives the outcome of the first join.
     joined: Option<oneshot::Sender<Result<(), Refusal>>>,
     /// The cluster that the coordinator belongs to.
@@ -116,7 +116,7 @@ impl Drop for Session {
     /// The application must neither wait forever nor keep reading partitions that may have moved.
     fn drop(&mut self) {
         if !self.has_ended {
-            self.membership.lost();
+            self.membership.drop_all_partitions();
             let (topic, refusal) =
                 (self.settings.topic.clone(), Refusal::stopped("the group member"));
             self.membership.report_error(ConsumeError::Stopped { topic, refusal });
@@ -133,7 +133,7 @@ impl Session {
         session_commands: mpsc::UnboundedReceiver<SessionCommand>,
         joined: oneshot::Sender<Result<(), Refusal>>,
     ) -> Self {
-        let lease_ends = client.shared.env.now();
+        let lease_expires_at = client.shared.env.now();
         Self {
             session_timeout: settings.session_timeout,
             client,
@@ -141,14 +141,14 @@ impl Session {
             membership,
             session_commands,
             hint: None,
-            lease_ends,
+            lease_expires_at,
             has_lease: false,
             has_joined: false,
             heartbeat_sequence: 0,
             unacked_heartbeats: BTreeMap::new(),
             seen_progress: 0,
             commit_requests: 0,
-            waiting: Vec::new(),
+            pending_commits: Vec::new(),
             joined: Some(joined),
             cluster: None,
             lost_reported_at: None,
@@ -160,9 +160,9 @@ impl Session {
     pub(super) async fn run(mut self) {
         let mut backoff = Backoff::default();
         loop {
-            let lost = match self.connect_to_coordinator().await {
+            let error = match self.connect_to_coordinator().await {
                 Ok(mut stream) => {
-                    backoff.succeeded();
+                    backoff.reset();
                     match self.drive_stream(&mut stream).await {
                         StreamEnd::Done => break,
                         StreamEnd::Lost(refusal) => refusal,
@@ -171,13 +171,14 @@ impl Session {
                 Err(StreamEnd::Done) => break,
                 Err(StreamEnd::Lost(refusal)) => refusal,
             };
-            if self.apply_hint(&lost) && backoff.failures() == 0 {
+            if self.apply_hint(&error) && backoff.failures() == 0 {
                 // Follow the first hint immediately. Back off for later ones, which may be a
                 // redirect loop.
-                _ = backoff.failed(&self.client.shared.config.retry, &self.client.shared.env);
+                _ = backoff
+                    .record_failure(&self.client.shared.config.retry, &self.client.shared.env);
                 continue;
             }
-            if !self.continues_after(&lost) {
+            if !self.should_continue_after(&error) {
                 break;
             }
             let now = self.client.shared.env.now();
@@ -186,16 +187,16 @@ impl Session {
                     .lost_reported_at
                     .is_some_and(|reported_at| now - reported_at >= REPORT_LOST_INTERVAL)
             {
-                self.report_lost(&lost);
+                self.report_lost(&error);
             }
             let retry_at =
-                backoff.failed(&self.client.shared.config.retry, &self.client.shared.env);
-            if self.pause(retry_at, &lost).await {
+                backoff.record_failure(&self.client.shared.config.retry, &self.client.shared.env);
+            if self.wait_for_retry(retry_at, &error).await {
                 break;
             }
         }
         self.has_ended = true;
-        self.membership.lost();
+        self.membership.drop_all_partitions();
         self.membership.end();
     }
 
@@ -209,9 +210,9 @@ impl Session {
     }
 
     /// Handles the error that ended a stream. Returns false if the session must end.
-    fn continues_after(&mut self, refusal: &Refusal) -> bool {
+    fn should_continue_after(&mut self, refusal: &Refusal) -> bool {
         if refusal.reason() == reason::MEMBER_FENCED {
-            self.membership.lost();
+            self.membership.drop_all_partitions();
             self.has_lease = false;
             if refusal.metadata.get("cause").map(String::as_str) == Some("REPLACED") {
                 let (group, refusal) = (self.settings.group.clone(), refusal.clone());
@@ -240,14 +241,14 @@ impl Session {
     }
 
     /// Waits until the next attempt is due. Returns true if the application closed the member.
-    async fn pause(&mut self, until: Instant, last: &Refusal) -> bool {
+    async fn wait_for_retry(&mut self, until: Instant, last_error: &Refusal) -> bool {
         loop {
-            let lease = self.has_lease.then_some(self.lease_ends);
+            let lease = self.has_lease.then_some(self.lease_expires_at);
             tokio::select! {
                 () = tokio::time::sleep_until(until) => return false,
-                () = sleep_until(lease) => self.expire_lease(last),
+                () = sleep_until(lease) => self.expire_lease(last_error),
                 command = self.session_commands.recv() => match command {
-                    Some(SessionCommand::Commit(reply)) => _ = reply.send(Err(last.clone())),
+                    Some(SessionCommand::Commit(reply)) => _ = reply.send(Err(last_error.clone())),
                     // Without a stream the member cannot send `Leave`, so the session timeout ends
                     // the membership.
                     Some(SessionCommand::Close(reply)) => {
@@ -262,10 +263,10 @@ impl Session {
 
     /// Gives up all partitions, because the lease has expired and other members may be reading
     /// them.
-    fn expire_lease(&mut self, last: &Refusal) {
+    fn expire_lease(&mut self, last_error: &Refusal) {
         self.has_lease = false;
-        self.membership.lost();
-        self.report_lost(last);
+        self.membership.drop_all_partitions();
+        self.report_lost(last_error);
     }
 
     /// Opens a stream to the coordinator.
@@ -275,20 +276,22 @@ impl Session {
             candidates.retain(|address| *address != hint);
             candidates.insert(0, hint);
         }
-        let mut last = None;
-        let mut hinted = false;
+        let mut last_error = None;
+        let mut has_followed_hint = false;
         let mut index = 0;
         while let Some(address) = candidates.get(index).cloned() {
             index += 1;
             let timeout = match self.has_lease {
-                true => self.lease_ends.saturating_duration_since(self.client.shared.env.now()),
+                true => {
+                    self.lease_expires_at.saturating_duration_since(self.client.shared.env.now())
+                }
                 false => JOIN_TIMEOUT,
             };
             let timeout = timeout.clamp(Duration::from_millis(10), JOIN_TIMEOUT);
             let refusal = match tokio::time::timeout(timeout, self.open(&address)).await {
                 Ok(Ok(stream)) => return Ok(stream),
                 Ok(Err(refusal)) => refusal,
-                Err(_late) => Refusal::connection(format!(
+                Err(_elapsed) => Refusal::connection(format!(
                     "{address} did not respond to the join within {timeout:?}"
                 )),
             };
@@ -296,23 +299,23 @@ impl Session {
             if refusal.reason() == reason::MEMBER_FENCED {
                 return Err(StreamEnd::Lost(refusal));
             }
-            if !hinted
+            if !has_followed_hint
                 && self.apply_hint(&refusal)
                 && let Some(hint) = self.hint.take()
             {
-                hinted = true;
+                has_followed_hint = true;
                 candidates.insert(index, hint);
             }
-            if self.has_lease && self.client.shared.env.now() >= self.lease_ends {
+            if self.has_lease && self.client.shared.env.now() >= self.lease_expires_at {
                 self.expire_lease(&refusal);
             }
-            last = Some(refusal);
+            last_error = Some(refusal);
             if self.session_commands.is_closed() && self.session_commands.is_empty() {
                 return Err(StreamEnd::Done);
             }
         }
         Err(StreamEnd::Lost(
-            last.unwrap_or_else(|| Refusal::connection("no broker address is known")),
+            last_error.unwrap_or_else(|| Refusal::connection("no broker address is known")),
         ))
     }
 
@@ -343,13 +346,13 @@ impl Session {
             )));
         };
         self.session_timeout = Duration::from_millis(joined.session_timeout_ms.into());
-        self.lease_ends = sent_at + self.session_timeout;
+        self.lease_expires_at = sent_at + self.session_timeout;
         self.has_lease = true;
         self.has_joined = true;
         self.unacked_heartbeats.clear();
-        self.note_cluster(joined.broker.map(|broker| broker.cluster_id));
+        self.check_cluster_id(joined.broker.map(|broker| broker.cluster_id));
         // Commits sent on an earlier stream may have been lost.
-        self.membership.forget_sent();
+        self.membership.mark_unsent();
         if let Some(joined) = self.joined.take() {
             // The receiver may be gone.
             _ = joined.send(Ok(()));
@@ -359,7 +362,7 @@ impl Session {
 
     /// Resets the membership if the cluster id changed. A broker that restarted without its data
     /// forms a new cluster at the same address, in which the old offsets are invalid.
-    fn note_cluster(&mut self, cluster: Option<String>) {
+    fn check_cluster_id(&mut self, cluster: Option<String>) {
         let Some(cluster) = cluster.filter(|cluster| !cluster.is_empty()) else { return };
         let known = self.cluster.replace(cluster);
         if known.is_some() && known != self.cluster {
@@ -405,20 +408,20 @@ impl Session {
                 () = membership.changed.notified() => {
                     let at = self.client.shared.env.now() + self.settings.commit_interval;
                     commit_at.get_or_insert(at);
-                    if membership.is_extended() {
+                    if membership.has_pending_extension() {
                         heartbeat_at = self.client.shared.env.now();
                     }
                 }
-                () = tokio::time::sleep_until(self.lease_ends) => {
+                () = tokio::time::sleep_until(self.lease_expires_at) => {
                     let text = format!("{} does not respond to heartbeats", stream.address);
-                    let last = self.fail_pending_commits(Refusal::connection(text));
-                    self.expire_lease(&last);
-                    return StreamEnd::Lost(last);
+                    let last_error = self.fail_pending_commits(Refusal::connection(text));
+                    self.expire_lease(&last_error);
+                    return StreamEnd::Lost(last_error);
                 }
                 command = self.session_commands.recv() => match command {
                     Some(SessionCommand::Commit(reply)) => {
                         let request_id = self.commit(stream);
-                        self.waiting.push((request_id, reply));
+                        self.pending_commits.push((request_id, reply));
                     }
                     Some(SessionCommand::Close(reply)) => {
                         self.leave(stream).await;
@@ -437,8 +440,8 @@ impl Session {
 
     /// Fails every pending commit with `refusal`, and returns it.
     fn fail_pending_commits(&mut self, refusal: Refusal) -> Refusal {
-        for (_, waiting) in self.waiting.drain(..) {
-            _ = waiting.send(Err(refusal.clone()));
+        for (_, reply) in self.pending_commits.drain(..) {
+            _ = reply.send(Err(refusal.clone()));
         }
         refusal
     }
@@ -474,23 +477,24 @@ impl Session {
     fn on_response(&mut self, response: v1::JoinResponse) {
         match response.message {
             Some(Response::Assignment(assignment)) => {
-                self.membership.assigned(&assignment.partitions);
+                self.membership.apply_assignment(&assignment.partitions);
             }
             Some(Response::Heartbeat(heartbeat)) => {
                 if let Some(sent_at) = self.unacked_heartbeats.remove(&heartbeat.sequence) {
                     self.unacked_heartbeats.retain(|sequence, _| *sequence > heartbeat.sequence);
-                    self.lease_ends = self.lease_ends.max(sent_at + self.session_timeout);
+                    self.lease_expires_at =
+                        self.lease_expires_at.max(sent_at + self.session_timeout);
                 }
             }
             Some(Response::Committed(committed)) => {
                 let error = committed.error.as_ref().map(Refusal::from_detail);
                 if let Some(refusal) = &error {
                     tracing::warn!(%refusal, "offsets were not committed; retrying");
-                    self.membership.forget_sent();
+                    self.membership.mark_unsent();
                 }
-                let stored = |it: &(u64, _)| it.0 <= committed.request_id;
-                for (_, waiting) in self.waiting.extract_if(.., |it| stored(it)) {
-                    _ = waiting.send(error.clone().map_or(Ok(()), Err));
+                let stored = |commit: &(u64, _)| commit.0 <= committed.request_id;
+                for (_, reply) in self.pending_commits.extract_if(.., |commit| stored(commit)) {
+                    _ = reply.send(error.clone().map_or(Ok(()), Err));
                 }
             }
             // `Joined` is only sent first, and `None` is a message type from a later version.
@@ -502,9 +506,9 @@ impl Session {
     /// it returns.
     async fn leave(&mut self, stream: &mut JoinStream) {
         self.membership.stop_delivery();
-        let last = self.commit(stream);
+        let request_id = self.commit(stream);
         let (stored_tx, stored) = oneshot::channel();
-        self.waiting.push((last, stored_tx));
+        self.pending_commits.push((request_id, stored_tx));
         if self.settings.static_id.is_empty() {
             stream.send(Request::Leave(v1::LeaveGroup {}));
         }
@@ -520,12 +524,12 @@ impl Session {
         };
         // If this times out, the session timeout ends the membership.
         _ = tokio::time::timeout(CLOSE_TIMEOUT, end).await;
-        let gone = Refusal::local(
+        let error = Refusal::local(
             reason::TIMEOUT,
             Code::DeadlineExceeded,
             "the member left the group before the commit was confirmed",
         );
-        self.fail_pending_commits(gone);
+        self.fail_pending_commits(error);
     }
 }
 

@@ -58,7 +58,8 @@ impl Tracker {
     /// Marks the entry that starts at `first` as done, even if it was dropped earlier.
     pub(super) fn done(&mut self, first: i64) {
         self.set(first, EntryState::Done);
-        while let Some(entry) = self.entries.front().filter(|it| it.state == EntryState::Done) {
+        while let Some(entry) = self.entries.front().filter(|entry| entry.state == EntryState::Done)
+        {
             self.unacked -= entry.events;
             self.entries.pop_front();
         }

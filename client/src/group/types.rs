@@ -221,26 +221,27 @@ impl From<v1::CommittedOffset> for GroupOffset {
     }
 }
 
-/// Combines the coordinator's view of a partition with its leader's offsets. `is_away` returns
-/// whether a member is disconnected.
+/// Combines the coordinator's view of a partition with its leader's offsets. `is_disconnected`
+/// returns whether a member is disconnected.
 pub(super) fn partition(
-    it: v1::GroupPartition,
+    described: v1::GroupPartition,
     offsets: Option<Range<i64>>,
-    is_away: impl Fn(&str) -> bool,
+    is_disconnected: impl Fn(&str) -> bool,
 ) -> GroupPartition {
     use v1::MemberActivity as Activity;
     let is_known = offsets.is_some();
     let Range { start: log_start_offset, end: high_watermark } = offsets.unwrap_or_default();
-    let from = it.committed_offset.unwrap_or(log_start_offset);
+    let from = described.committed_offset.unwrap_or(log_start_offset);
     let lag = (high_watermark - from.max(log_start_offset)).max(0);
-    let is_lost = it.committed_offset.is_some_and(|offset| offset < log_start_offset);
-    let flow = match it.activity() {
+    let is_before_log_start =
+        described.committed_offset.is_some_and(|offset| offset < log_start_offset);
+    let flow = match described.activity() {
         _ if !is_known => PartitionFlow::LeaderMissing,
         Activity::RetentionPassed => PartitionFlow::RetentionPassed,
-        _ if is_lost => PartitionFlow::RetentionPassed,
-        _ if it.member_id.is_empty() => PartitionFlow::NotAssigned,
-        _ if is_away(&it.member_id) => PartitionFlow::MemberAway,
-        _ if it.is_moving => PartitionFlow::Moving,
+        _ if is_before_log_start => PartitionFlow::RetentionPassed,
+        _ if described.member_id.is_empty() => PartitionFlow::NotAssigned,
+        _ if is_disconnected(&described.member_id) => PartitionFlow::MemberAway,
+        _ if described.is_moving => PartitionFlow::Moving,
         Activity::Paused => PartitionFlow::Paused,
         _ if lag == 0 => PartitionFlow::CaughtUp,
         Activity::NoLeader => PartitionFlow::LeaderMissing,
@@ -248,11 +249,11 @@ pub(super) fn partition(
         Activity::CaughtUp | Activity::Reading | Activity::Unspecified => PartitionFlow::Reading,
     };
     GroupPartition {
-        topic: it.topic,
-        partition: it.partition,
-        member_id: Some(it.member_id).filter(|id| !id.is_empty()),
-        committed_offset: it.committed_offset,
-        committed_at_ms: Some(it.committed_at_ms).filter(|at| *at > 0),
+        topic: described.topic,
+        partition: described.partition,
+        member_id: Some(described.member_id).filter(|id| !id.is_empty()),
+        committed_offset: described.committed_offset,
+        committed_at_ms: Some(described.committed_at_ms).filter(|at| *at > 0),
         log_start_offset,
         high_watermark,
         lag,
@@ -269,30 +270,40 @@ mod tests {
     fn flow_explains_why_a_partition_is_not_consumed() {
         use v1::MemberActivity as Activity;
         let log = Some(&(5..9));
-        let of = |activity: Activity, committed_offset, member: &str, log: Option<&Range<i64>>| {
-            let it = v1::GroupPartition {
-                member_id: member.to_owned(),
-                committed_offset,
-                activity: activity.into(),
-                ..Default::default()
+        let flow_of =
+            |activity: Activity, committed_offset, member: &str, log: Option<&Range<i64>>| {
+                let described = v1::GroupPartition {
+                    member_id: member.to_owned(),
+                    committed_offset,
+                    activity: activity.into(),
+                    ..Default::default()
+                };
+                let partition = partition(described, log.cloned(), |member| member == "away");
+                (partition.flow, partition.known_lag())
             };
-            let partition = partition(it, log.cloned(), |member| member == "away");
-            (partition.flow, partition.known_lag())
-        };
-        assert_eq!(of(Activity::Reading, Some(7), "m", None), (PartitionFlow::LeaderMissing, None));
-        assert_eq!(of(Activity::Reading, Some(7), "m", log), (PartitionFlow::Reading, Some(2)));
-        assert_eq!(of(Activity::Reading, Some(9), "m", log), (PartitionFlow::CaughtUp, Some(0)));
-        assert_eq!(of(Activity::Reading, None, "m", log), (PartitionFlow::Reading, Some(4)));
         assert_eq!(
-            of(Activity::Reading, Some(3), "m", log),
+            flow_of(Activity::Reading, Some(7), "m", None),
+            (PartitionFlow::LeaderMissing, None)
+        );
+        assert_eq!(
+            flow_of(Activity::Reading, Some(7), "m", log),
+            (PartitionFlow::Reading, Some(2))
+        );
+        assert_eq!(
+            flow_of(Activity::Reading, Some(9), "m", log),
+            (PartitionFlow::CaughtUp, Some(0))
+        );
+        assert_eq!(flow_of(Activity::Reading, None, "m", log), (PartitionFlow::Reading, Some(4)));
+        assert_eq!(
+            flow_of(Activity::Reading, Some(3), "m", log),
             (PartitionFlow::RetentionPassed, Some(4))
         );
-        assert_eq!(of(Activity::Unspecified, Some(7), "", log).0, PartitionFlow::NotAssigned);
-        assert_eq!(of(Activity::Reading, Some(7), "away", log).0, PartitionFlow::MemberAway);
-        assert_eq!(of(Activity::OutOfCredit, Some(7), "m", log).0, PartitionFlow::OutOfCredit);
-        assert_eq!(of(Activity::Paused, Some(7), "m", log).0, PartitionFlow::Paused);
+        assert_eq!(flow_of(Activity::Unspecified, Some(7), "", log).0, PartitionFlow::NotAssigned);
+        assert_eq!(flow_of(Activity::Reading, Some(7), "away", log).0, PartitionFlow::MemberAway);
+        assert_eq!(flow_of(Activity::OutOfCredit, Some(7), "m", log).0, PartitionFlow::OutOfCredit);
+        assert_eq!(flow_of(Activity::Paused, Some(7), "m", log).0, PartitionFlow::Paused);
         assert_eq!(
-            of(Activity::NoLeader, Some(7), "m", log),
+            flow_of(Activity::NoLeader, Some(7), "m", log),
             (PartitionFlow::LeaderMissing, Some(2))
         );
     }

@@ -1,4 +1,4 @@
-//! Accumulates events into batches, in one queue (a [`Lane`]) for each partition, and decides when
+//! Accumulates events into batches, in one [`BatchQueue`] for each partition, and decides when
 //! a batch is ready to send.
 
 use std::collections::VecDeque;
@@ -30,7 +30,7 @@ pub(crate) struct QueuedBatch {
 
 /// The batches of one partition that have not been sent, oldest first: `sealed`, then `open`.
 #[derive(Debug, Default)]
-pub(crate) struct Lane {
+pub(crate) struct BatchQueue {
     open: Option<QueuedBatch>,
     sealed: VecDeque<QueuedBatch>,
     /// A builder to reuse.
@@ -42,7 +42,7 @@ pub(crate) struct Lane {
 
 /// The result of appending an event.
 #[derive(Debug)]
-pub(crate) struct Pushed {
+pub(crate) struct PushResult {
     pub(crate) ticket: Ticket,
     /// Set if the event started a new batch, which the caller must register.
     pub(crate) opened: Option<Arc<Completion>>,
@@ -50,16 +50,16 @@ pub(crate) struct Pushed {
     pub(crate) wake: bool,
 }
 
-/// The result of [`Lane::take`].
+/// The result of [`BatchQueue::take`].
 #[derive(Debug)]
-pub(crate) enum Take {
+pub(crate) enum NextBatch {
     /// A batch that is ready to send.
     Batch(QueuedBatch),
     /// A batch is lingering until this time.
     NotBefore(Instant),
     /// A batch will be ready when the partition has nothing in flight.
     WhenIdle,
-    /// The lane is empty.
+    /// The queue is empty.
     Nothing,
 }
 
@@ -71,16 +71,16 @@ pub(crate) struct Limits {
     pub(crate) record_bytes_max: usize,
 }
 
-impl Lane {
-    /// Appends an event. `fresh` supplies the id and the time if it starts a new batch.
+impl BatchQueue {
+    /// Appends an event. `new_batch` supplies the id and the time if it starts a new batch.
     pub(crate) fn push(
         &mut self,
         record: &Record,
         timestamp_ms: i64,
         cost: usize,
         limits: &Limits,
-        fresh: impl FnOnce() -> (u64, Instant),
-    ) -> Result<Pushed, BatchError> {
+        new_batch: impl FnOnce() -> (u64, Instant),
+    ) -> Result<PushResult, BatchError> {
         let headers: Vec<(&str, Option<&[u8]>)> =
             record.headers.iter().map(|header| (&*header.key, header.value.as_deref())).collect();
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
@@ -96,7 +96,7 @@ impl Lane {
                     open.cost += cost;
                     let index = open.builder.record_count() - 1;
                     let ticket = Ticket::new(open.completion.clone(), index);
-                    return Ok(Pushed { ticket, opened: None, wake: false });
+                    return Ok(PushResult { ticket, opened: None, wake: false });
                 }
                 Err(Some(error)) if !fits_a_new_batch(&error) => return Err(error),
                 Err(_full) => {
@@ -115,13 +115,13 @@ impl Lane {
             self.spare = Some(builder);
             return Err(error);
         }
-        let (id, since) = fresh();
+        let (id, since) = new_batch();
         let completion = Arc::new(Completion::default());
         let ticket = Ticket::new(completion.clone(), 0);
         wake |= self.sealed.is_empty();
         let opened = Some(completion.clone());
         self.open = Some(QueuedBatch { id, builder, completion, cost, since });
-        Ok(Pushed { ticket, opened, wake })
+        Ok(PushResult { ticket, opened, wake })
     }
 
     /// Seals the open batch. Returns whether there was one.
@@ -134,20 +134,20 @@ impl Lane {
     }
 
     /// Takes the next batch if it is ready. `idle` means that the partition has nothing in flight.
-    pub(crate) fn take(&mut self, now: Instant, linger: Duration, idle: bool) -> Take {
+    pub(crate) fn take(&mut self, now: Instant, linger: Duration, idle: bool) -> NextBatch {
         if let Some(batch) = self.sealed.pop_front() {
-            return Take::Batch(batch);
+            return NextBatch::Batch(batch);
         }
-        let Some(open) = &self.open else { return Take::Nothing };
+        let Some(open) = &self.open else { return NextBatch::Nothing };
         let due = open.since + linger;
         if linger.is_zero() && !idle {
-            return Take::WhenIdle;
+            return NextBatch::WhenIdle;
         }
         if now < due {
-            return Take::NotBefore(due);
+            return NextBatch::NotBefore(due);
         }
         self.seal();
-        self.sealed.pop_front().map_or(Take::Nothing, Take::Batch)
+        self.sealed.pop_front().map_or(NextBatch::Nothing, NextBatch::Batch)
     }
 
     /// Removes the batches whose first event was admitted at or before `latest`.
@@ -196,9 +196,9 @@ mod tests {
     const LIMITS: Limits =
         Limits { compression: Compression::None, batch_bytes_max: 400, record_bytes_max: 1000 };
 
-    fn push(lane: &mut Lane, now: Instant, value: &str) -> Result<Pushed, BatchError> {
+    fn push(queue: &mut BatchQueue, now: Instant, value: &str) -> Result<PushResult, BatchError> {
         let record = Record::from(value);
-        lane.push(&record, 5, value.len() + RECORD_OVERHEAD_BYTES, &LIMITS, || (1, now))
+        queue.push(&record, 5, value.len() + RECORD_OVERHEAD_BYTES, &LIMITS, || (1, now))
     }
 
     fn start() -> Instant {
@@ -207,54 +207,54 @@ mod tests {
 
     #[tokio::test]
     async fn a_full_batch_is_sealed_and_the_next_record_opens_another() {
-        let mut lane = Lane::default();
+        let mut queue = BatchQueue::default();
         let now = start();
-        let first = push(&mut lane, now, &"a".repeat(200)).unwrap();
+        let first = push(&mut queue, now, &"a".repeat(200)).unwrap();
         assert!(first.wake && first.opened.is_some());
-        let second = push(&mut lane, now, &"b".repeat(200)).unwrap();
+        let second = push(&mut queue, now, &"b".repeat(200)).unwrap();
         assert!(second.wake && second.opened.is_some(), "sealing wakes the sender");
-        let third = push(&mut lane, now, "c").unwrap();
+        let third = push(&mut queue, now, "c").unwrap();
         assert!(!third.wake && third.opened.is_none(), "appending to an open batch does not");
-        let Take::Batch(batch) = lane.take(now, Duration::ZERO, false) else { panic!() };
+        let NextBatch::Batch(batch) = queue.take(now, Duration::ZERO, false) else { panic!() };
         assert_eq!(batch.builder.record_count(), 1);
-        assert!(matches!(lane.take(now, Duration::ZERO, false), Take::WhenIdle));
-        let Take::Batch(batch) = lane.take(now, Duration::ZERO, true) else { panic!() };
+        assert!(matches!(queue.take(now, Duration::ZERO, false), NextBatch::WhenIdle));
+        let NextBatch::Batch(batch) = queue.take(now, Duration::ZERO, true) else { panic!() };
         assert_eq!(batch.builder.record_count(), 2);
         assert_eq!(batch.cost, 201 + 2 * RECORD_OVERHEAD_BYTES);
-        assert!(matches!(lane.take(now, Duration::ZERO, true), Take::Nothing));
+        assert!(matches!(queue.take(now, Duration::ZERO, true), NextBatch::Nothing));
     }
 
     #[tokio::test]
     async fn lingering_batch_is_ready_when_due_or_sealed() {
-        let mut lane = Lane::default();
+        let mut queue = BatchQueue::default();
         let now = start();
         let linger = Duration::from_millis(5);
-        push(&mut lane, now, "a").unwrap().ticket.try_result();
-        let Take::NotBefore(due) = lane.take(now, linger, true) else { panic!() };
+        push(&mut queue, now, "a").unwrap().ticket.try_result();
+        let NextBatch::NotBefore(due) = queue.take(now, linger, true) else { panic!() };
         assert_eq!(due, now + linger);
-        assert!(matches!(lane.take(due, linger, false), Take::Batch(_)));
-        push(&mut lane, now, "b").unwrap().ticket.try_result();
-        assert!(lane.seal());
-        assert!(matches!(lane.take(now, linger, false), Take::Batch(_)));
+        assert!(matches!(queue.take(due, linger, false), NextBatch::Batch(_)));
+        push(&mut queue, now, "b").unwrap().ticket.try_result();
+        assert!(queue.seal());
+        assert!(matches!(queue.take(now, linger, false), NextBatch::Batch(_)));
     }
 
     #[tokio::test]
-    async fn oversized_record_is_rejected_without_changing_the_lane() {
-        let mut lane = Lane::default();
+    async fn oversized_record_is_rejected_without_changing_the_queue() {
+        let mut queue = BatchQueue::default();
         let now = start();
-        let error = push(&mut lane, now, &"x".repeat(1001)).unwrap_err();
+        let error = push(&mut queue, now, &"x".repeat(1001)).unwrap_err();
         assert!(matches!(error, BatchError::RecordTooLarge { .. }));
-        assert_eq!(lane.oldest(), None);
-        push(&mut lane, now, "a").unwrap().ticket.try_result();
-        assert!(push(&mut lane, now, &"x".repeat(1001)).is_err());
-        assert_eq!(lane.take_all().len(), 1);
+        assert_eq!(queue.oldest(), None);
+        push(&mut queue, now, "a").unwrap().ticket.try_result();
+        assert!(push(&mut queue, now, &"x".repeat(1001)).is_err());
+        assert_eq!(queue.take_all().len(), 1);
     }
 
     #[tokio::test]
     async fn record_above_the_batch_limit_gets_its_own_batch() {
-        let mut lane = Lane::default();
+        let mut queue = BatchQueue::default();
         let now = start();
-        push(&mut lane, now, &"x".repeat(900)).unwrap().ticket.try_result();
-        assert!(matches!(lane.take(now, Duration::ZERO, true), Take::Batch(_)));
+        push(&mut queue, now, &"x".repeat(900)).unwrap().ticket.try_result();
+        assert!(matches!(queue.take(now, Duration::ZERO, true), NextBatch::Batch(_)));
     }
 }

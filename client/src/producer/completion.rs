@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use crate::error::SendError;
 use crate::record::{Ack, Acks};
-use crate::spans::{BatchSpans, Publishing};
+use crate::spans::{BatchSpans, PublishSpan};
 
 /// The acknowledgement of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,7 +102,7 @@ impl Ticket {
     }
 
     /// Ends the span when the event's outcome is known.
-    pub(crate) fn attach_span(&self, span: Publishing) {
+    pub(crate) fn attach_span(&self, span: PublishSpan) {
         self.completion.spans.add(self.index, span);
         // The outcome may already be known.
         self.completion.end_spans();
@@ -110,10 +110,10 @@ impl Ticket {
 
     /// Returns the outcome without waiting, if it is known.
     pub fn try_result(&self) -> Option<Result<Ack, SendError>> {
-        self.completion.outcome.get().map(|outcome| self.of_event(outcome))
+        self.completion.outcome.get().map(|outcome| self.event_result(outcome))
     }
 
-    fn of_event(&self, outcome: &Outcome) -> Result<Ack, SendError> {
+    fn event_result(&self, outcome: &Outcome) -> Result<Ack, SendError> {
         outcome.as_ref().map_err(Clone::clone).map(|batch| Ack {
             partition: batch.partition,
             offset: batch.base_offset + i64::from(self.index),
@@ -131,7 +131,7 @@ impl Future for Ticket {
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.get_mut();
         match this.completion.poll(&mut this.slot, context) {
-            Poll::Ready(outcome) => Poll::Ready(this.of_event(outcome)),
+            Poll::Ready(outcome) => Poll::Ready(this.event_result(outcome)),
             Poll::Pending => Poll::Pending,
         }
     }

@@ -3,9 +3,9 @@
 //!
 //! `partition` has the ordering and sequence rules, and `shared` accepts events.
 //!
-//! Each iteration handles stream events, advances every active partition once (`pump`), then sleeps
-//! until the next event or deadline. Its cost grows with the number of active partitions, not
-//! records.
+//! Each iteration handles stream events, advances every active partition once
+//! (`advance_partition`), then sleeps until the next event or deadline. Its cost grows with the
+//! number of active partitions, not records.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -20,9 +20,9 @@ use crate::alarm::Alarm;
 use crate::config::Backoff;
 use crate::error::{Refusal, SendError, reason};
 use crate::metadata::{Leader, TopicView};
-use crate::producer::accumulator::{Lane, QueuedBatch, Take};
+use crate::producer::accumulator::{BatchQueue, NextBatch, QueuedBatch};
 use crate::producer::completion::BatchAck;
-use crate::producer::partition::{Identity, Partition, Pending, Sent};
+use crate::producer::partition::{Attempt, Partition, PendingBatch, ProducerIdentity};
 use crate::producer::shared::Shared;
 use crate::producer::stream::{Stream, StreamEvent};
 use crate::refresher::{MetadataUpdate, Refresher, earliest};
@@ -52,7 +52,7 @@ struct BrokerStream {
     address: Arc<str>,
     ready: bool,
     /// Whether the broker sent `Goodbye`. It still responds, but accepts no more batches.
-    leaving: bool,
+    is_closing: bool,
     last_received: Instant,
 }
 
@@ -68,13 +68,13 @@ pub(crate) struct Driver {
     by_address: HashMap<Arc<str>, u64>,
     next_stream: u64,
     /// The backoff and next retry time of each address that could not be reached.
-    avoided: HashMap<Arc<str>, (Backoff, Instant)>,
+    address_backoffs: HashMap<Arc<str>, (Backoff, Instant)>,
     /// The partition and stream of each request in flight.
     requests: HashMap<u64, (u32, u64)>,
     next_request: u64,
     /// The bytes sent to the current partition for keyless records since it was chosen.
     keyless_bytes: usize,
-    identity: Option<Identity>,
+    identity: Option<ProducerIdentity>,
     /// The fatal error, if any. Requests in flight still complete, but nothing more is sent.
     fatal_error: Option<Refusal>,
     /// The time at which the producer became idle.
@@ -98,7 +98,7 @@ impl Drop for Driver {
                 self.shared.resolve(id, &resolved.completion, cost, resolved.outcome);
             }
         }
-        self.shared.abandon();
+        self.shared.fail_remaining();
     }
 }
 
@@ -115,7 +115,7 @@ impl Driver {
             streams: HashMap::new(),
             by_address: HashMap::new(),
             next_stream: 0,
-            avoided: HashMap::new(),
+            address_backoffs: HashMap::new(),
             requests: HashMap::new(),
             next_request: 0,
             keyless_bytes: 0,
@@ -170,7 +170,7 @@ impl Driver {
         let mut wake: Option<Instant> = None;
         let mut stalled = BTreeSet::new();
         for number in self.active.clone() {
-            let next = self.pump(number, now, &mut stalled);
+            let next = self.advance_partition(number, now, &mut stalled);
             wake = earliest(wake, next);
             self.resolve_tickets(number);
         }
@@ -217,7 +217,12 @@ impl Driver {
     }
 
     /// Advances one partition as far as possible. Returns its next deadline.
-    fn pump(&mut self, number: u32, now: Instant, stalled: &mut BTreeSet<u64>) -> Option<Instant> {
+    fn advance_partition(
+        &mut self,
+        number: u32,
+        now: Instant,
+        stalled: &mut BTreeSet<u64>,
+    ) -> Option<Instant> {
         let after = self.shared.settings.delivery_timeout;
         let attempt_timeout = self.attempt_timeout();
         let Some(partition) = self.partitions.get_mut(number as usize) else {
@@ -234,7 +239,7 @@ impl Driver {
         if throttled_until.is_none() {
             self.expire_queued(number, now);
         }
-        let queued = self.shared.with_lane(number, |lane| lane.oldest()).flatten();
+        let queued = self.shared.with_queue(number, |queue| queue.oldest()).flatten();
         let reroute_at = queued.and_then(|since| self.reroute_stuck_keyless(number, since, now));
         let queued_until = queued.map(|since| since + after);
         let partition = self.partitions.get_mut(number as usize)?;
@@ -266,7 +271,7 @@ impl Driver {
             }
         }
         if partition.is_recovering() {
-            if partition.is_waiting() || self.fatal_error.is_some() {
+            if partition.has_outstanding_responses() || self.fatal_error.is_some() {
                 return deadline;
             }
             if let Some(retry_at) =
@@ -295,7 +300,7 @@ impl Driver {
         };
         if let Some(id) = self.by_address.get(&leader.address) {
             return match self.streams.get(id) {
-                Some(broker) if broker.leaving => {
+                Some(broker) if broker.is_closing => {
                     self.refresher.request_refresh();
                     Route::Waiting
                 }
@@ -303,16 +308,16 @@ impl Driver {
                 _ => Route::Waiting,
             };
         }
-        if let Some((_, again_at)) = self.avoided.get(&leader.address)
-            && *again_at > now
+        if let Some((_, retry_at)) = self.address_backoffs.get(&leader.address)
+            && *retry_at > now
         {
             self.refresher.request_refresh();
-            return Route::NotBefore(*again_at);
+            return Route::NotBefore(*retry_at);
         }
         // Open no further streams until the first is ready: it obtains the producer id that the
         // others must use.
-        let first = self.shared.settings.idempotent && self.identity.is_none();
-        if !(first && self.streams.values().any(|broker| !broker.ready)) {
+        let needs_producer_id = self.shared.settings.idempotent && self.identity.is_none();
+        if !(needs_producer_id && self.streams.values().any(|broker| !broker.ready)) {
             self.open(leader.address, now);
         }
         Route::Waiting
@@ -331,7 +336,7 @@ impl Driver {
         self.by_address.insert(address.clone(), id);
         self.streams.insert(
             id,
-            BrokerStream { stream, address, ready: false, leaving: false, last_received: now },
+            BrokerStream { stream, address, ready: false, is_closing: false, last_received: now },
         );
     }
 
@@ -340,22 +345,22 @@ impl Driver {
         loop {
             let partition = self.partitions.get_mut(number as usize)?;
             if partition.next_unsent().is_none() {
-                if !partition.has_room() {
+                if !partition.can_send_new_batch() {
                     return None;
                 }
                 match self.shared.take(number, now, partition.is_idle()) {
-                    Take::Batch(queued) => {
+                    NextBatch::Batch(queued) => {
                         self.spread_keyless(number, queued.builder.estimated_bytes());
                         self.add(number, queued);
                     }
-                    Take::NotBefore(at) => return Some(at),
-                    Take::WhenIdle | Take::Nothing => return None,
+                    NextBatch::NotBefore(at) => return Some(at),
+                    NextBatch::WhenIdle | NextBatch::Nothing => return None,
                 }
                 continue;
             }
             let request_id = self.next_request;
             let pending = partition.next_unsent()?;
-            pending.sent = Some(Sent { stream, request_id, at: now });
+            pending.sent = Some(Attempt { stream, request_id, at: now });
             let settings = &self.shared.settings;
             let timeout_ms = settings.request_timeout.as_millis();
             let batch = v1::ProduceBatch {
@@ -378,8 +383,9 @@ impl Driver {
     /// Encodes a queued batch and adds it to the partition's pending batches.
     fn add(&mut self, number: u32, mut queued: QueuedBatch) {
         let Some(partition) = self.partitions.get_mut(number as usize) else { return };
-        if let Some(of_producer) = self.identity {
-            let (Identity { producer_id, epoch }, sequence) = partition.stamp(of_producer);
+        if let Some(producer_identity) = self.identity {
+            let (ProducerIdentity { producer_id, epoch }, sequence) =
+                partition.stamp(producer_identity);
             queued.builder.set_producer(producer_id, epoch, sequence);
         }
         let record_count = queued.builder.record_count();
@@ -392,7 +398,7 @@ impl Driver {
             }
         };
         let QueuedBatch { id, builder, completion, cost, since } = queued;
-        partition.add(Pending {
+        partition.add(PendingBatch {
             id,
             completion,
             cost,
@@ -401,9 +407,9 @@ impl Driver {
             batch,
             sent: None,
             is_in_doubt: false,
-            sequence_refused: false,
+            is_sequence_rejected: false,
             outcome: None,
-            last: None,
+            last_error: None,
         });
         self.shared.recycle(number, builder);
     }
@@ -415,17 +421,17 @@ impl Driver {
     /// idle partition would send immediately and every record would form its own batch. Kafka's
     /// producer does the same (KIP-794).
     fn spread_keyless(&mut self, number: u32, bytes: usize) {
-        if !self.shared.takes_keyless(number) {
+        if !self.shared.is_keyless_partition(number) {
             return;
         }
         self.keyless_bytes += bytes;
         if self.requests.is_empty() || self.keyless_bytes >= self.shared.settings.batch_bytes_max {
-            self.move_keyless(number);
+            self.rotate_keyless(number);
         }
     }
 
-    fn move_keyless(&mut self, number: u32) {
-        if self.shared.move_keyless(number) {
+    fn rotate_keyless(&mut self, number: u32) {
+        if self.shared.rotate_keyless(number) {
             self.keyless_bytes = 0;
         }
     }
@@ -438,14 +444,14 @@ impl Driver {
         since: Instant,
         now: Instant,
     ) -> Option<Instant> {
-        if !self.shared.takes_keyless(number) {
+        if !self.shared.is_keyless_partition(number) {
             return None;
         }
         let until = since + self.shared.settings.linger + KEYLESS_WAIT_MAX;
         if now < until {
             return Some(until);
         }
-        self.move_keyless(number);
+        self.rotate_keyless(number);
         None
     }
 
@@ -453,7 +459,8 @@ impl Driver {
     fn expire_queued(&mut self, number: u32, now: Instant) {
         let after = self.shared.settings.delivery_timeout;
         let Some(latest) = now.checked_sub(after) else { return };
-        let old = self.shared.with_lane(number, |lane| lane.take_older(latest)).unwrap_or_default();
+        let old =
+            self.shared.with_queue(number, |queue| queue.take_older(latest)).unwrap_or_default();
         if !old.is_empty() {
             let last =
                 self.partitions.get(number as usize).and_then(|known| known.last_error.clone());
@@ -463,7 +470,7 @@ impl Driver {
     }
 
     fn fail_queued(&mut self, number: u32, refusal: &Refusal) {
-        let batches = self.shared.with_lane(number, Lane::take_all).unwrap_or_default();
+        let batches = self.shared.with_queue(number, BatchQueue::take_all).unwrap_or_default();
         let refusal = refusal.clone();
         let error = SendError::Refused { refusal, may_have_been_written: false };
         self.shared.fail_queued(batches, &error);
@@ -490,7 +497,7 @@ impl Driver {
             StreamEvent::Failure(failure) => self.on_failure(failure),
             StreamEvent::Goodbye => {
                 if let Some(broker) = self.streams.get_mut(&stream) {
-                    broker.leaving = true;
+                    broker.is_closing = true;
                 }
                 self.refresher.request_refresh();
             }
@@ -504,13 +511,16 @@ impl Driver {
     fn on_opened(&mut self, stream: u64, opened: &v1::ProduceInitialized) {
         let Some(broker) = self.streams.get_mut(&stream) else { return };
         broker.ready = true;
-        self.avoided.remove(&broker.address);
+        self.address_backoffs.remove(&broker.address);
         self.shared.limit_batches(opened.batch_bytes_max as usize);
         if self.shared.settings.idempotent && self.identity.is_none() {
             let epoch = i16::try_from(opened.producer_epoch).unwrap_or(i16::MAX);
-            let identity = Identity { producer_id: opened.producer_id, epoch };
+            let identity = ProducerIdentity { producer_id: opened.producer_id, epoch };
             self.identity = Some(identity);
-            let identified = self.partitions.iter_mut().try_for_each(|it| it.identify(identity));
+            let identified = self
+                .partitions
+                .iter_mut()
+                .try_for_each(|partition| partition.assign_identity(identity));
             if let Err(error) = identified {
                 self.poison(&Refusal::local(reason::INTERNAL, Code::Internal, error.to_string()));
             }
@@ -576,12 +586,12 @@ impl Driver {
         }
         let Some(partition) = self.partitions.get_mut(number as usize) else { return };
         let is_recovery_started = partition.on_failure(failure.request_id, refusal);
-        let first = is_recovery_started && partition.backoff.failures() == 0;
+        let is_first_failure = is_recovery_started && partition.backoff.failures() == 0;
         if is_recovery_started {
-            self.delay(number);
+            self.schedule_retry(number);
         }
         self.resolve_tickets(number);
-        self.move_keyless(number);
+        self.rotate_keyless(number);
         let address = hint.as_ref().and_then(|hint| {
             let known = || self.shared.client.shared.metadata.address_of(hint.node_id);
             if hint.address.is_empty() { known() } else { Some(Arc::from(hint.address.as_str())) }
@@ -589,13 +599,13 @@ impl Driver {
         if let (Some(hint), Some(address)) = (hint, address)
             && let Some(slot) = self.leaders.get_mut(number as usize)
         {
-            let elsewhere = slot.as_ref().is_none_or(|leader| leader.address != address);
+            let is_other_address = slot.as_ref().is_none_or(|leader| leader.address != address);
             let epoch = slot.as_ref().map_or(0, |leader| leader.epoch);
             *slot = Some(Leader { node_id: hint.node_id, epoch, address });
             // Follow the first hint immediately. Back off for later ones, which may be a redirect
             // loop.
-            if first
-                && elsewhere
+            if is_first_failure
+                && is_other_address
                 && let Some(partition) = self.partitions.get_mut(number as usize)
             {
                 partition.retry_at = None;
@@ -606,10 +616,11 @@ impl Driver {
     }
 
     /// Schedules the retry of a partition that has started to recover.
-    fn delay(&mut self, number: u32) {
+    fn schedule_retry(&mut self, number: u32) {
         let shared = &self.shared.client.shared;
         if let Some(partition) = self.partitions.get_mut(number as usize) {
-            partition.retry_at = Some(partition.backoff.failed(&shared.config.retry, &shared.env));
+            partition.retry_at =
+                Some(partition.backoff.record_failure(&shared.config.retry, &shared.env));
         }
     }
 
@@ -621,17 +632,17 @@ impl Driver {
             self.by_address.remove(&broker.address);
         }
         let shared = &self.shared.client.shared;
-        if !broker.leaving {
+        if !broker.is_closing {
             let now = shared.env.now();
-            let entry = self.avoided.entry(broker.address.clone());
-            let (backoff, again_at) = entry.or_insert_with(|| (Backoff::default(), now));
-            *again_at = backoff.failed(&shared.config.retry, &shared.env);
+            let entry = self.address_backoffs.entry(broker.address.clone());
+            let (backoff, retry_at) = entry.or_insert_with(|| (Backoff::default(), now));
+            *retry_at = backoff.record_failure(&shared.config.retry, &shared.env);
         }
-        self.requests.retain(|_, (_, on)| *on != stream);
+        self.requests.retain(|_, (_, request_stream)| *request_stream != stream);
         for number in self.active.clone() {
             let Some(partition) = self.partitions.get_mut(number as usize) else { continue };
             if partition.on_stream_lost(stream, refusal) {
-                self.delay(number);
+                self.schedule_retry(number);
             }
             self.resolve_tickets(number);
         }
@@ -668,7 +679,7 @@ impl Driver {
         }
         while self.partitions.len() < view.leaders.len() {
             let settings = &self.shared.settings;
-            self.partitions.push(Partition::new(settings.idempotent, settings.waits_for_room));
+            self.partitions.push(Partition::new(settings.idempotent, settings.retries_disk_full));
         }
         let mut moved = Vec::new();
         self.leaders.resize(self.partitions.len(), None);
@@ -702,7 +713,9 @@ impl Driver {
     /// deduplicates whatever the former one wrote.
     fn abandon_attempts(&mut self, number: u32, address: &Arc<str>) {
         let Some(stream) = self.by_address.get(address).copied() else { return };
-        self.requests.retain(|_, (of, on)| !(*of == number && *on == stream));
+        self.requests.retain(|_, (partition, request_stream)| {
+            !(*partition == number && *request_stream == stream)
+        });
         let text = format!("{address} no longer leads the partition");
         let refusal = Refusal::local(reason::NOT_LEADER, Code::Unavailable, text);
         if let Some(partition) = self.partitions.get_mut(number as usize) {

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use crate::error::SendError;
 
 /// The most failures kept. At most one is added between two flushes, so this is rarely reached.
-const KEPT_MAX: usize = 64;
+const ENTRIES_MAX: usize = 64;
 
 /// The failure log. Each reader remembers the failure count at its last read.
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ struct Log {
     /// The highest count that any reader has seen.
     seen: u64,
     /// Each reader's first unseen failure, with its 1-based number, oldest first.
-    kept: VecDeque<(u64, SendError)>,
+    entries: VecDeque<(u64, SendError)>,
 }
 
 impl Failures {
@@ -30,14 +30,14 @@ impl Failures {
         log.count += 1;
         // Only each reader's first unseen failure is needed. If no reader has seen the last kept
         // failure, this one cannot be the first for any of them.
-        if log.kept.back().is_some_and(|(number, _)| *number > log.seen) {
+        if log.entries.back().is_some_and(|(number, _)| *number > log.seen) {
             return;
         }
-        if log.kept.len() == KEPT_MAX {
-            log.kept.pop_front();
+        if log.entries.len() == ENTRIES_MAX {
+            log.entries.pop_front();
         }
         let number = log.count;
-        log.kept.push_back((number, error.clone()));
+        log.entries.push_back((number, error.clone()));
     }
 
     /// Returns the total number of failures.
@@ -46,9 +46,9 @@ impl Failures {
     }
 
     /// Returns the first failure after the first `seen` ones, and the current count.
-    pub(crate) fn after(&self, seen: u64) -> (Option<SendError>, u64) {
+    pub(crate) fn first_after(&self, seen: u64) -> (Option<SendError>, u64) {
         let mut log = self.0.lock();
-        let first = log.kept.iter().find(|(number, _)| *number > seen);
+        let first = log.entries.iter().find(|(number, _)| *number > seen);
         let first = first.map(|(_, error)| error.clone());
         log.seen = log.count;
         (first, log.count)
@@ -59,12 +59,12 @@ impl Failures {
 mod tests {
     use super::*;
 
-    fn note(failures: &Failures, bytes: usize) {
+    fn record_too_large(failures: &Failures, bytes: usize) {
         failures.record(&SendError::TooLarge { bytes, bytes_max: 0 });
     }
 
-    fn after(failures: &Failures, seen: &mut u64) -> Option<usize> {
-        let (first, count) = failures.after(*seen);
+    fn first_after(failures: &Failures, seen: &mut u64) -> Option<usize> {
+        let (first, count) = failures.first_after(*seen);
         *seen = count;
         match first? {
             SendError::TooLarge { bytes, .. } => Some(bytes),
@@ -76,14 +76,17 @@ mod tests {
     fn each_reader_gets_the_first_failure_since_its_last_read() {
         let failures = Failures::default();
         let (mut one, mut two) = (0, 0);
-        assert_eq!(after(&failures, &mut one), None);
-        (1..=3).for_each(|number| note(&failures, number));
-        assert_eq!(after(&failures, &mut one), Some(1));
-        assert_eq!(after(&failures, &mut one), None);
-        (4..=9).for_each(|number| note(&failures, number));
-        assert_eq!(after(&failures, &mut one), Some(4));
-        assert_eq!(after(&failures, &mut two), Some(1));
-        assert_eq!((after(&failures, &mut one), after(&failures, &mut two)), (None, None));
-        assert_eq!(failures.0.lock().kept.len(), 2, "only first unseen failures are stored");
+        assert_eq!(first_after(&failures, &mut one), None);
+        (1..=3).for_each(|number| record_too_large(&failures, number));
+        assert_eq!(first_after(&failures, &mut one), Some(1));
+        assert_eq!(first_after(&failures, &mut one), None);
+        (4..=9).for_each(|number| record_too_large(&failures, number));
+        assert_eq!(first_after(&failures, &mut one), Some(4));
+        assert_eq!(first_after(&failures, &mut two), Some(1));
+        assert_eq!(
+            (first_after(&failures, &mut one), first_after(&failures, &mut two)),
+            (None, None)
+        );
+        assert_eq!(failures.0.lock().entries.len(), 2, "only first unseen failures are stored");
     }
 }

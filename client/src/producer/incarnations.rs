@@ -75,18 +75,23 @@ impl Incarnations {
 
     /// Returns the current incarnation, starting a new one if the last has ended.
     pub(super) fn current(&self) -> CurrentIncarnation<'_> {
-        if !self.first.is_over() {
+        if !self.first.needs_restart() {
             return CurrentIncarnation::First(&self.first);
         }
         let is_closed = self.is_closed.load(Ordering::Acquire);
-        if let Some(later) = self.later.read().as_ref().filter(|it| is_closed || !it.is_over()) {
+        if let Some(later) = self
+            .later
+            .read()
+            .as_ref()
+            .filter(|incarnation| is_closed || !incarnation.needs_restart())
+        {
             return CurrentIncarnation::Later(Arc::clone(later));
         }
         if is_closed {
             return CurrentIncarnation::First(&self.first);
         }
         let mut later = self.later.write();
-        if let Some(later) = later.as_ref().filter(|it| !it.is_over()) {
+        if let Some(later) = later.as_ref().filter(|incarnation| !incarnation.needs_restart()) {
             return CurrentIncarnation::Later(Arc::clone(later));
         }
         let next = start_incarnation(&self.client, &self.settings, &self.failures);

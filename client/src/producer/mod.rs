@@ -16,11 +16,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::client::Client;
-use crate::env::bounded;
+use crate::env::clamp_duration;
 use crate::error::SendError;
 use crate::event;
 use crate::record::{Acks, Compression, Record};
-use crate::spans::Publishing;
+use crate::spans::PublishSpan;
 
 pub use completion::Ticket;
 use incarnations::Incarnations;
@@ -61,7 +61,7 @@ impl ProducerBuilder {
             delivery_timeout: Duration::from_secs(30),
             partition: None,
             topic_wait: Duration::ZERO,
-            waits_for_room: true,
+            retries_disk_full: true,
         };
         Self { client, settings }
     }
@@ -72,7 +72,7 @@ impl ProducerBuilder {
     /// Default: zero, which sends as soon as the partition has nothing in flight. Events that
     /// arrive meanwhile form the next batch.
     pub fn linger(mut self, linger: Duration) -> Self {
-        self.settings.linger = bounded(linger);
+        self.settings.linger = clamp_duration(linger);
         self
     }
 
@@ -116,7 +116,7 @@ impl ProducerBuilder {
 
     /// Sets the timeout of one attempt to send a batch. Default: 10 s.
     pub fn request_timeout(mut self, timeout: Duration) -> Self {
-        self.settings.request_timeout = bounded(timeout);
+        self.settings.request_timeout = clamp_duration(timeout);
         self
     }
 
@@ -126,7 +126,7 @@ impl ProducerBuilder {
     /// This timeout and the request timeout are suspended while the broker throttles the producer
     /// to enforce the user's quota.
     pub fn delivery_timeout(mut self, timeout: Duration) -> Self {
-        self.settings.delivery_timeout = bounded(timeout);
+        self.settings.delivery_timeout = clamp_duration(timeout);
         self
     }
 
@@ -140,15 +140,21 @@ impl ProducerBuilder {
     /// Sets how long the first `send` waits for the topic to be created before it fails with
     /// `UNKNOWN_TOPIC`. Default: 500 ms, the time that a new topic needs to reach every node.
     pub fn topic_wait(mut self, time: Duration) -> Self {
-        self.settings.topic_wait = bounded(time);
+        self.settings.topic_wait = clamp_duration(time);
         self
     }
 
     /// Sets whether events are retried, up to the delivery timeout, while a broker's disk is full.
     /// If false, they fail immediately with `DISK_FULL`. Default: true.
-    pub fn wait_for_room(mut self, waits: bool) -> Self {
-        self.settings.waits_for_room = waits;
+    pub fn retry_on_disk_full(mut self, retry: bool) -> Self {
+        self.settings.retries_disk_full = retry;
         self
+    }
+
+    /// The former name of [`retry_on_disk_full`](Self::retry_on_disk_full).
+    #[deprecated(note = "renamed to `retry_on_disk_full`")]
+    pub fn wait_for_room(self, retry: bool) -> Self {
+        self.retry_on_disk_full(retry)
     }
 
     /// Sets the `ce_source` attribute that [`Producer::publish`] adds to events: a URI reference
@@ -226,7 +232,7 @@ impl Producer {
     /// when the event is acknowledged or has failed.
     pub async fn send(&self, record: impl Into<Record>) -> Result<Ticket, SendError> {
         let mut record = record.into();
-        let span = Publishing::begin(self.topic(), &mut record);
+        let span = PublishSpan::begin(self.topic(), &mut record);
         self.admit(record, span).await
     }
 
@@ -236,14 +242,14 @@ impl Producer {
         &self,
         record: Record,
     ) -> Result<Ticket, SendError> {
-        let span = Publishing::begin(self.topic(), &mut record.clone());
+        let span = PublishSpan::begin(self.topic(), &mut record.clone());
         self.admit(record, span).await
     }
 
-    async fn admit(&self, record: Record, span: Publishing) -> Result<Ticket, SendError> {
+    async fn admit(&self, record: Record, span: PublishSpan) -> Result<Ticket, SendError> {
         let admitted = async {
             let shared = self.handle.0.current();
-            shared.prepare().await?;
+            shared.ensure_metadata().await?;
             let cost = shared.cost_of(&record);
             shared.reserve(cost).await?;
             shared.admit(&record, cost)
@@ -253,7 +259,7 @@ impl Producer {
 
     /// Ends the span when the ticket resolves, or now if the event was rejected.
     fn attach_span(
-        span: Publishing,
+        span: PublishSpan,
         admitted: Result<Ticket, SendError>,
     ) -> Result<Ticket, SendError> {
         match &admitted {
@@ -292,7 +298,7 @@ impl Producer {
     /// lookup, which the first call starts, has finished.
     pub fn try_send(&self, record: impl Into<Record>) -> Result<Ticket, SendError> {
         let mut record = record.into();
-        let span = Publishing::begin(self.topic(), &mut record);
+        let span = PublishSpan::begin(self.topic(), &mut record);
         let shared = self.handle.0.current();
         let cost = shared.cost_of(&record);
         let admitted = shared.try_reserve(cost).and_then(|()| shared.admit(&record, cost));
@@ -308,7 +314,7 @@ impl Producer {
         // Read before waiting, so that concurrent flushes of this clone all report the failure.
         let seen = self.seen.load(Ordering::Acquire);
         let waited_for = self.handle.0.flush().await;
-        let (first, count) = self.handle.0.failures.after(seen);
+        let (first, count) = self.handle.0.failures.first_after(seen);
         self.seen.fetch_max(count, Ordering::AcqRel);
         first.map_or(waited_for, Err)
     }

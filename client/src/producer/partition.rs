@@ -40,7 +40,7 @@ const SEQUENCE_TRIES_MAX: u32 = 5;
 
 /// A batch that has its sequence and is not resolved yet.
 #[derive(Debug)]
-pub(crate) struct Pending {
+pub(crate) struct PendingBatch {
     /// The batch's key in the producer's map of unresolved batches.
     pub(crate) id: u64,
     pub(crate) completion: Arc<Completion>,
@@ -49,20 +49,20 @@ pub(crate) struct Pending {
     pub(crate) record_count: u32,
     pub(crate) batch: Bytes,
     /// The attempt in flight, if any.
-    pub(crate) sent: Option<Sent>,
+    pub(crate) sent: Option<Attempt>,
     /// Whether an earlier attempt may have been written.
     pub(crate) is_in_doubt: bool,
     /// Whether the last attempt was rejected for its sequence.
-    pub(crate) sequence_refused: bool,
+    pub(crate) is_sequence_rejected: bool,
     /// The outcome, held until all earlier batches are resolved.
     pub(crate) outcome: Option<Outcome>,
     /// The last error.
-    pub(crate) last: Option<Refusal>,
+    pub(crate) last_error: Option<Refusal>,
 }
 
 /// One attempt to send a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Sent {
+pub(crate) struct Attempt {
     pub(crate) stream: u64,
     pub(crate) request_id: u64,
     pub(crate) at: Instant,
@@ -70,7 +70,7 @@ pub(crate) struct Sent {
 
 /// A batch whose outcome is final.
 #[derive(Debug)]
-pub(crate) struct Resolved {
+pub(crate) struct ResolvedBatch {
     pub(crate) id: u64,
     pub(crate) completion: Arc<Completion>,
     pub(crate) cost: usize,
@@ -79,7 +79,7 @@ pub(crate) struct Resolved {
 
 /// The producer id and epoch that batches are stamped with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Identity {
+pub(crate) struct ProducerIdentity {
     pub(crate) producer_id: i64,
     pub(crate) epoch: i16,
 }
@@ -92,13 +92,13 @@ pub(crate) struct Identity {
 pub(crate) struct Partition {
     idempotent: bool,
     /// Whether `DISK_FULL` is retried.
-    waits_for_room: bool,
-    identity: Option<Identity>,
+    retries_disk_full: bool,
+    identity: Option<ProducerIdentity>,
     next_sequence: i32,
-    pending: VecDeque<Pending>,
+    pending: VecDeque<PendingBatch>,
     recovering: bool,
     /// Whether a failed batch has left a gap in the sequence, so that rule 4 must be applied.
-    gap: bool,
+    has_gap: bool,
     sequence_tries: u32,
     /// Whether any batch may have been written.
     may_have_written: bool,
@@ -109,19 +109,19 @@ pub(crate) struct Partition {
     pub(crate) retry_at: Option<Instant>,
     /// The partition's last error.
     pub(crate) last_error: Option<Refusal>,
-    resolved: Vec<Resolved>,
+    resolved: Vec<ResolvedBatch>,
 }
 
 impl Partition {
-    pub(crate) fn new(idempotent: bool, waits_for_room: bool) -> Self {
+    pub(crate) fn new(idempotent: bool, retries_disk_full: bool) -> Self {
         Self {
             idempotent,
-            waits_for_room,
+            retries_disk_full,
             identity: None,
             next_sequence: 0,
             pending: VecDeque::new(),
             recovering: false,
-            gap: false,
+            has_gap: false,
             sequence_tries: 0,
             may_have_written: false,
             fenced: None,
@@ -133,8 +133,8 @@ impl Partition {
     }
 
     /// Returns the identity and sequence for the next batch.
-    pub(crate) fn stamp(&mut self, of_producer: Identity) -> (Identity, i32) {
-        (*self.identity.get_or_insert(of_producer), self.next_sequence)
+    pub(crate) fn stamp(&mut self, producer_identity: ProducerIdentity) -> (ProducerIdentity, i32) {
+        (*self.identity.get_or_insert(producer_identity), self.next_sequence)
     }
 
     /// Returns whether any batch may have been written.
@@ -143,15 +143,15 @@ impl Partition {
     }
 
     /// Switches to a re-created topic. Call it only if nothing was written to the old one. The
-    /// pending batches are sent once [`Partition::identify`] has restamped them.
+    /// pending batches are sent once [`Partition::assign_identity`] has restamped them.
     pub(crate) fn change_topic(&mut self) {
-        self.settle();
+        self.collect_resolved();
         self.identity = None;
         self.next_sequence = 0;
-        (self.recovering, self.gap, self.sequence_tries) = (false, false, 0);
+        (self.recovering, self.has_gap, self.sequence_tries) = (false, false, 0);
         (self.retry_at, self.last_error) = (None, None);
         for pending in &mut self.pending {
-            (pending.sent, pending.sequence_refused) = (None, false);
+            (pending.sent, pending.is_sequence_rejected) = (None, false);
         }
     }
 
@@ -159,18 +159,21 @@ impl Partition {
     ///
     /// # Errors
     /// If a batch cannot be restamped, which means that memory was corrupted.
-    pub(crate) fn identify(&mut self, of_producer: Identity) -> Result<(), BatchError> {
+    pub(crate) fn assign_identity(
+        &mut self,
+        producer_identity: ProducerIdentity,
+    ) -> Result<(), BatchError> {
         if self.identity.is_none() && !self.pending.is_empty() {
-            self.identity = Some(of_producer);
+            self.identity = Some(producer_identity);
             self.restamp()?;
         }
         Ok(())
     }
 
     /// Returns whether a new batch may be sent now.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn can_send_new_batch(&self) -> bool {
         let limit = if self.idempotent { IN_FLIGHT_MAX } else { 1 };
-        !self.recovering && !self.gap && self.fenced.is_none() && self.pending.len() < limit
+        !self.recovering && !self.has_gap && self.fenced.is_none() && self.pending.len() < limit
     }
 
     /// Returns whether no batch is pending.
@@ -179,7 +182,7 @@ impl Partition {
     }
 
     /// Returns whether responses are outstanding, which recovery must wait for.
-    pub(crate) fn is_waiting(&self) -> bool {
+    pub(crate) fn has_outstanding_responses(&self) -> bool {
         self.pending.iter().any(|pending| pending.sent.is_some())
     }
 
@@ -189,17 +192,17 @@ impl Partition {
     }
 
     /// Adds a new batch, stamped with the values from [`Partition::stamp`].
-    pub(crate) fn add(&mut self, pending: Pending) {
+    pub(crate) fn add(&mut self, pending: PendingBatch) {
         self.next_sequence = sequence_add(self.next_sequence, pending.record_count);
         self.pending.push_back(pending);
     }
 
     /// Returns the next pending batch to send.
-    pub(crate) fn next_unsent(&mut self) -> Option<&mut Pending> {
-        let gap = self.gap;
+    pub(crate) fn next_unsent(&mut self) -> Option<&mut PendingBatch> {
+        let has_gap = self.has_gap;
         self.pending
             .iter_mut()
-            .take_while(|pending| !(gap && matches!(pending.outcome, Some(Err(_)))))
+            .take_while(|pending| !(has_gap && matches!(pending.outcome, Some(Err(_)))))
             .find(|pending| pending.sent.is_none() && pending.outcome.is_none())
     }
 
@@ -209,11 +212,11 @@ impl Partition {
         pending.sent = None;
         pending.outcome = Some(Ok(ack));
         self.may_have_written = true;
-        self.backoff.succeeded();
+        self.backoff.reset();
         self.last_error = None;
         self.sequence_tries = 0;
-        self.settle();
-        if self.gap && !self.has_batches_before_gap() {
+        self.collect_resolved();
+        if self.has_gap && !self.has_batches_before_gap() {
             self.begin_recovery();
         }
         true
@@ -223,82 +226,82 @@ impl Partition {
     pub(crate) fn on_failure(&mut self, request_id: u64, refusal: Refusal) -> bool {
         let idempotent = self.idempotent;
         self.may_have_written |= refusal.may_have_been_written();
-        let is_final = refusal.reason() == reason::DISK_FULL && !self.waits_for_room;
+        let is_final = refusal.reason() == reason::DISK_FULL && !self.retries_disk_full;
         let Some(pending) = self.by_request(request_id) else { return false };
         pending.sent = None;
         pending.is_in_doubt |= refusal.may_have_been_written();
-        let about_sequence =
+        let is_sequence_error =
             matches!(refusal.reason(), reason::OUT_OF_ORDER_SEQUENCE | reason::UNKNOWN_PRODUCER);
-        let again = if is_final {
+        let should_retry = if is_final {
             false
         } else if idempotent {
-            refusal.is_retriable() || about_sequence
+            refusal.is_retriable() || is_sequence_error
         } else {
             refusal.is_retriable() && !refusal.may_have_been_written()
         };
-        pending.sequence_refused = about_sequence;
-        pending.last = Some(refusal.clone());
-        if !again {
+        pending.is_sequence_rejected = is_sequence_error;
+        pending.last_error = Some(refusal.clone());
+        if !should_retry {
             let may_have_been_written = pending.is_in_doubt;
             let refusal = refusal.clone();
             pending.outcome = Some(Err(SendError::Refused { refusal, may_have_been_written }));
-            self.gap |= idempotent;
+            self.has_gap |= idempotent;
         }
         if refusal.reason() == reason::PRODUCER_FENCED {
             self.fenced = Some(refusal.clone());
         }
         self.last_error = Some(refusal);
-        self.settle();
+        self.collect_resolved();
         self.begin_recovery()
     }
 
     /// Handles a lost stream, whose batches may have been written. Returns true if this starts a
     /// recovery.
     pub(crate) fn on_stream_lost(&mut self, stream: u64, refusal: &Refusal) -> bool {
-        let mut touched = false;
+        let mut is_affected = false;
         for pending in &mut self.pending {
             if pending.sent.is_none_or(|sent| sent.stream != stream) {
                 continue;
             }
-            touched = true;
+            is_affected = true;
             pending.sent = None;
             pending.is_in_doubt = true;
-            pending.last = Some(refusal.clone());
+            pending.last_error = Some(refusal.clone());
             if !self.idempotent {
                 let refusal = refusal.clone();
                 pending.outcome =
                     Some(Err(SendError::Refused { refusal, may_have_been_written: true }));
             }
         }
-        if !touched {
+        if !is_affected {
             return false;
         }
         self.may_have_written = true;
         self.last_error = Some(refusal.clone());
-        self.settle();
+        self.collect_resolved();
         self.begin_recovery()
     }
 
     /// Fails the batches whose delivery timeout has expired. Returns whether there were any.
     pub(crate) fn expire(&mut self, now: Instant, after: Duration) -> bool {
-        let mut any = false;
+        let mut has_expired = false;
         for pending in &mut self.pending {
             if pending.outcome.is_some() || pending.deadline > now {
                 continue;
             }
-            any = true;
+            has_expired = true;
             let may_have_been_written = pending.is_in_doubt || pending.sent.is_some();
             self.may_have_written |= may_have_been_written;
             pending.sent = None;
-            let last = pending.last.take().or_else(|| self.last_error.clone());
+            let last = pending.last_error.take().or_else(|| self.last_error.clone());
             pending.outcome = Some(Err(SendError::TimedOut { after, may_have_been_written, last }));
         }
-        if any {
-            self.gap |= self.idempotent;
-            self.settle();
+        if has_expired {
+            self.has_gap |= self.idempotent;
+            self.collect_resolved();
             self.begin_recovery();
         }
-        any
+        has_expired
     }
 
     /// Fails every pending batch permanently.
@@ -311,8 +314,8 @@ impl Partition {
                 .outcome
                 .get_or_insert(Err(SendError::Refused { refusal, may_have_been_written }));
         }
-        self.gap |= self.idempotent;
-        self.settle();
+        self.has_gap |= self.idempotent;
+        self.collect_resolved();
         self.begin_recovery();
     }
 
@@ -324,8 +327,8 @@ impl Partition {
             let error = SendError::Refused { refusal, may_have_been_written };
             pending.outcome.get_or_insert(Err(error));
         }
-        self.gap |= self.idempotent;
-        self.settle();
+        self.has_gap |= self.idempotent;
+        self.collect_resolved();
         self.begin_recovery();
     }
 
@@ -336,19 +339,22 @@ impl Partition {
     /// If the producer epochs are exhausted, or a batch cannot be restamped because memory was
     /// corrupted.
     pub(crate) fn end_recovery(&mut self) -> Result<(), BatchError> {
-        debug_assert!(!self.is_waiting(), "recovery must wait for outstanding responses");
-        let mut broken = false;
-        if self.pending.front().is_some_and(|front| front.sequence_refused) {
+        debug_assert!(
+            !self.has_outstanding_responses(),
+            "recovery must wait for outstanding responses"
+        );
+        let mut is_sequence_broken = false;
+        if self.pending.front().is_some_and(|front| front.is_sequence_rejected) {
             let in_doubt = self.pending.iter().any(|pending| pending.is_in_doubt);
             self.sequence_tries += 1;
-            broken = !in_doubt || self.sequence_tries > SEQUENCE_TRIES_MAX;
+            is_sequence_broken = !in_doubt || self.sequence_tries > SEQUENCE_TRIES_MAX;
         }
         // Batches before the gap are unaffected, and are first retried in the old epoch.
-        if broken || (self.gap && !self.has_batches_before_gap()) {
-            self.start_over()?;
+        if is_sequence_broken || (self.has_gap && !self.has_batches_before_gap()) {
+            self.bump_epoch()?;
         }
         for pending in &mut self.pending {
-            pending.sequence_refused = false;
+            pending.is_sequence_rejected = false;
         }
         self.recovering = false;
         self.retry_at = None;
@@ -356,19 +362,19 @@ impl Partition {
     }
 
     /// Applies rule 4: fails the batches in doubt and moves the rest to the next epoch.
-    fn start_over(&mut self) -> Result<(), BatchError> {
+    fn bump_epoch(&mut self) -> Result<(), BatchError> {
         // Resending a batch that precedes an acknowledged one would reorder them.
         let acked = self.pending.iter().rposition(|pending| matches!(pending.outcome, Some(Ok(_))));
         for (at, pending) in self.pending.iter_mut().enumerate() {
             if pending.is_in_doubt || acked.is_some_and(|acked| at < acked) {
-                let last = pending.last.take();
+                let last = pending.last_error.take();
                 let refusal =
                     last.unwrap_or_else(|| Refusal::connection("an earlier batch failed"));
                 pending.outcome.get_or_insert(Err(SendError::SequenceBroken { refusal }));
             }
         }
-        self.settle();
-        self.gap = false;
+        self.collect_resolved();
+        self.has_gap = false;
         self.sequence_tries = 0;
         self.next_sequence = 0;
         let Some(identity) = &mut self.identity else { return Ok(()) };
@@ -382,7 +388,7 @@ impl Partition {
 
     /// Renumbers the remaining batches from sequence 0, with the current identity.
     fn restamp(&mut self) -> Result<(), BatchError> {
-        let Some(Identity { producer_id, epoch }) = self.identity else { return Ok(()) };
+        let Some(ProducerIdentity { producer_id, epoch }) = self.identity else { return Ok(()) };
         self.next_sequence = 0;
         for pending in self.pending.iter_mut().filter(|pending| pending.outcome.is_none()) {
             let sequence = self.next_sequence;
@@ -394,15 +400,15 @@ impl Partition {
 
     /// Returns the earliest time at which a delivery or an attempt times out.
     pub(crate) fn next_deadline(&self, attempt_timeout: Duration) -> Option<Instant> {
-        let of = |pending: &Pending| match pending.sent {
+        let deadline_of = |pending: &PendingBatch| match pending.sent {
             Some(sent) => pending.deadline.min(sent.at + attempt_timeout),
             None => pending.deadline,
         };
-        self.pending.iter().filter(|pending| pending.outcome.is_none()).map(of).min()
+        self.pending.iter().filter(|pending| pending.outcome.is_none()).map(deadline_of).min()
     }
 
     /// Returns the oldest attempt in flight.
-    pub(crate) fn oldest_sent(&self) -> Option<Sent> {
+    pub(crate) fn oldest_sent(&self) -> Option<Attempt> {
         self.pending.iter().filter_map(|pending| pending.sent).min_by_key(|sent| sent.at)
     }
 
@@ -413,7 +419,7 @@ impl Partition {
     }
 
     /// Returns the batches resolved since the last call, in order.
-    pub(crate) fn take_resolved(&mut self) -> Vec<Resolved> {
+    pub(crate) fn take_resolved(&mut self) -> Vec<ResolvedBatch> {
         std::mem::take(&mut self.resolved)
     }
 
@@ -421,10 +427,11 @@ impl Partition {
         !std::mem::replace(&mut self.recovering, true)
     }
 
-    fn by_request(&mut self, request_id: u64) -> Option<&mut Pending> {
-        let is_it =
-            |pending: &&mut Pending| pending.sent.is_some_and(|sent| sent.request_id == request_id);
-        self.pending.iter_mut().find(is_it)
+    fn by_request(&mut self, request_id: u64) -> Option<&mut PendingBatch> {
+        let is_match = |pending: &&mut PendingBatch| {
+            pending.sent.is_some_and(|sent| sent.request_id == request_id)
+        };
+        self.pending.iter_mut().find(is_match)
     }
 
     /// Returns whether a batch has failed permanently while an earlier one is still unresolved.
@@ -433,11 +440,11 @@ impl Partition {
     }
 
     /// Moves the batches at the front that have an outcome to `resolved`.
-    fn settle(&mut self) {
+    fn collect_resolved(&mut self) {
         while self.pending.front().is_some_and(|front| front.outcome.is_some()) {
             let front = self.pending.pop_front();
-            if let Some(Pending { id, completion, cost, outcome: Some(outcome), .. }) = front {
-                self.resolved.push(Resolved { id, completion, cost, outcome });
+            if let Some(PendingBatch { id, completion, cost, outcome: Some(outcome), .. }) = front {
+                self.resolved.push(ResolvedBatch { id, completion, cost, outcome });
             }
         }
     }

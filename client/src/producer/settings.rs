@@ -19,5 +19,5 @@ pub(crate) struct Settings {
     pub(crate) partition: Option<u32>,
     pub(crate) source: String,
     pub(crate) topic_wait: Duration,
-    pub(crate) waits_for_room: bool,
+    pub(crate) retries_disk_full: bool,
 }

@@ -1,7 +1,7 @@
 //! The state that a producer's handles share with its driver, and the admission of events.
 //!
 //! Admitting an event charges it to the budget of unacknowledged bytes, appends it to its
-//! partition's lane and wakes the driver.
+//! partition's queue and wakes the driver.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
@@ -17,7 +17,9 @@ use tonic::Code;
 use crate::client::Client;
 use crate::error::{Refusal, SendError, reason};
 use crate::metadata::TopicView;
-use crate::producer::accumulator::{Lane, Limits, QueuedBatch, RECORD_OVERHEAD_BYTES, Take};
+use crate::producer::accumulator::{
+    BatchQueue, Limits, NextBatch, QueuedBatch, RECORD_OVERHEAD_BYTES,
+};
 use crate::producer::completion::{Completion, Outcome, Ticket};
 use crate::producer::failures::Failures;
 use crate::producer::settings::Settings;
@@ -27,15 +29,15 @@ use crate::topic;
 /// The shared state of one incarnation of a producer.
 ///
 /// Invariants: every unresolved batch is in `unresolved`; the permits taken from `budget` equal the
-/// cost of those batches; once `closed` or `poisoned` is set and a lane has then been locked,
-/// nothing enters that lane.
+/// cost of those batches; once `closed` or `poisoned` is set and a queue has then been locked,
+/// nothing enters that queue.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) client: Client,
     pub(crate) settings: Settings,
     pub(crate) wake: Notify,
     /// Indexed by partition. Empty until the topic is known, and never shrinks.
-    lanes: RwLock<Vec<Mutex<Lane>>>,
+    queues: RwLock<Vec<Mutex<BatchQueue>>>,
     /// Distinguishes the topic from a later one with the same name.
     topic_id: Mutex<Option<String>>,
     /// Set by `try_send` to make the driver look the topic up.
@@ -69,7 +71,7 @@ impl Shared {
             client,
             wake: Notify::new(),
             throttled_until: Mutex::default(),
-            lanes: RwLock::default(),
+            queues: RwLock::default(),
             topic_id: Mutex::default(),
             is_lookup_requested: AtomicBool::new(false),
             record_bytes_max: AtomicUsize::new(0),
@@ -99,10 +101,10 @@ impl Shared {
         }
         self.is_lookup_requested.store(false, Ordering::Release);
         self.record_bytes_max.store(view.record_bytes_max, Ordering::Relaxed);
-        if self.lanes.read().len() < view.leaders.len() {
-            let mut lanes = self.lanes.write();
-            while lanes.len() < view.leaders.len() {
-                lanes.push(Mutex::default());
+        if self.queues.read().len() < view.leaders.len() {
+            let mut queues = self.queues.write();
+            while queues.len() < view.leaders.len() {
+                queues.push(Mutex::default());
             }
         }
         true
@@ -111,7 +113,7 @@ impl Shared {
     /// Switches to a re-created topic if it has as many partitions, so that keys map the same way.
     /// Returns whether it did.
     pub(crate) fn change_topic(&self, view: &TopicView) -> bool {
-        let fits = self.lanes.read().len() == view.leaders.len();
+        let fits = self.queues.read().len() == view.leaders.len();
         if fits {
             *self.topic_id.lock() = Some(view.id.clone());
         }
@@ -131,11 +133,11 @@ impl Shared {
     }
 
     fn is_ready(&self) -> bool {
-        !self.lanes.read().is_empty()
+        !self.queues.read().is_empty()
     }
 
     /// Looks the topic up, unless it is already known.
-    pub(crate) async fn prepare(&self) -> Result<(), SendError> {
+    pub(crate) async fn ensure_metadata(&self) -> Result<(), SendError> {
         if self.is_ready() {
             return Ok(());
         }
@@ -145,7 +147,7 @@ impl Shared {
         let topic = &self.settings.topic;
         let topic_wait = self.settings.topic_wait;
         let view = topic::find(&self.client, topic, topic_wait, deadline).await;
-        let view = view.map_err(|refusal| SendError::Unroutable(refusal.nothing_sent()))?;
+        let view = view.map_err(|refusal| SendError::Unroutable(refusal.into_not_written()))?;
         self.apply_metadata(&view);
         if view.leaders.is_empty() {
             let text = format!("topic '{topic}' has no partitions yet");
@@ -186,7 +188,7 @@ impl Shared {
         let mut acquire = std::pin::pin!(self.budget.acquire_many(permits));
         let acquired = loop {
             match tokio::time::timeout(after, &mut acquire).await {
-                Err(_late) if self.is_throttled() => {}
+                Err(_elapsed) if self.is_throttled() => {}
                 acquired => break acquired,
             }
         };
@@ -195,8 +197,8 @@ impl Shared {
                 permit.forget();
                 Ok(())
             }
-            Ok(Err(_closed)) => Err(self.closed()),
-            Err(_late) => {
+            Ok(Err(_closed)) => Err(self.closed_error()),
+            Err(_elapsed) => {
                 Err(SendError::TimedOut { after, may_have_been_written: false, last: None })
             }
         }
@@ -210,12 +212,12 @@ impl Shared {
                 permit.forget();
                 Ok(())
             }
-            Err(TryAcquireError::Closed) => Err(self.closed()),
+            Err(TryAcquireError::Closed) => Err(self.closed_error()),
             Err(TryAcquireError::NoPermits) => Err(SendError::Full),
         }
     }
 
-    /// Appends an event whose `cost` is reserved to its lane. Releases the reservation on failure.
+    /// Appends an event whose `cost` is reserved to its queue. Releases the reservation on failure.
     pub(crate) fn admit(&self, record: &Record, cost: usize) -> Result<Ticket, SendError> {
         let admitted = self.try_admit(record, cost);
         if admitted.is_err() {
@@ -225,8 +227,8 @@ impl Shared {
     }
 
     fn try_admit(&self, record: &Record, cost: usize) -> Result<Ticket, SendError> {
-        let lanes = self.lanes.read();
-        let count = u32::try_from(lanes.len()).unwrap_or(u32::MAX);
+        let queues = self.queues.read();
+        let count = u32::try_from(queues.len()).unwrap_or(u32::MAX);
         if count == 0 {
             self.check_open()?;
             if !self.is_lookup_requested.swap(true, Ordering::AcqRel) {
@@ -235,8 +237,8 @@ impl Shared {
             return Err(SendError::Full);
         }
         let partition = self.partition_of(record, count);
-        let lane = lanes.get(partition as usize);
-        let lane = lane.ok_or_else(|| self.no_such_partition(partition, count))?;
+        let queue = queues.get(partition as usize);
+        let queue = queue.ok_or_else(|| self.no_such_partition(partition, count))?;
         let record_bytes_max = self.record_bytes_max.load(Ordering::Relaxed);
         let bytes = record.payload_bytes();
         if bytes > record_bytes_max {
@@ -249,21 +251,21 @@ impl Shared {
             batch_bytes_max: self.batch_bytes_max.load(Ordering::Relaxed),
             record_bytes_max,
         };
-        let mut lane = lane.lock();
-        // Checked under the lane's lock, because closing locks each lane after setting the flag.
+        let mut queue = queue.lock();
+        // Checked under the queue's lock, because closing locks each queue after setting the flag.
         self.check_open()?;
         let mut id = 0;
-        let fresh = || {
+        let new_batch = || {
             id = self.next_id.fetch_add(1, Ordering::Relaxed);
             (id, env.now())
         };
-        let pushed = lane
-            .push(record, timestamp_ms, cost, &limits, fresh)
+        let pushed = queue
+            .push(record, timestamp_ms, cost, &limits, new_batch)
             .map_err(|error| SendError::InvalidRecord { source: Arc::new(error) })?;
         if let Some(completion) = pushed.opened {
             self.unresolved.lock().insert(id, completion);
         }
-        drop(lane);
+        drop(queue);
         if pushed.wake {
             self.dirty.lock().push(partition);
             self.wake.notify_one();
@@ -272,7 +274,7 @@ impl Shared {
     }
 
     /// Returns the error for an event that is sent after closing.
-    fn closed(&self) -> SendError {
+    fn closed_error(&self) -> SendError {
         self.check_open().err().unwrap_or(SendError::Closed)
     }
 
@@ -302,40 +304,40 @@ impl Shared {
     }
 
     /// Returns whether records without a key currently go to this partition.
-    pub(crate) fn takes_keyless(&self, partition: u32) -> bool {
-        let count = u32::try_from(self.lanes.read().len()).unwrap_or(u32::MAX).max(1);
+    pub(crate) fn is_keyless_partition(&self, partition: u32) -> bool {
+        let count = u32::try_from(self.queues.read().len()).unwrap_or(u32::MAX).max(1);
         self.keyless.load(Ordering::Relaxed) % count == partition
     }
 
     /// Advances the partition for keyless records if it is currently `partition`, and returns
     /// whether it did. Only the driver calls this.
-    pub(crate) fn move_keyless(&self, partition: u32) -> bool {
-        let moves = self.takes_keyless(partition);
+    pub(crate) fn rotate_keyless(&self, partition: u32) -> bool {
+        let moves = self.is_keyless_partition(partition);
         if moves {
             self.keyless.store(partition + 1, Ordering::Relaxed);
         }
         moves
     }
 
-    /// Calls [`Lane::take`] for a partition.
-    pub(crate) fn take(&self, partition: u32, now: Instant, idle: bool) -> Take {
-        let lanes = self.lanes.read();
-        let Some(lane) = lanes.get(partition as usize) else { return Take::Nothing };
-        lane.lock().take(now, self.settings.linger, idle)
+    /// Calls [`BatchQueue::take`] for a partition.
+    pub(crate) fn take(&self, partition: u32, now: Instant, idle: bool) -> NextBatch {
+        let queues = self.queues.read();
+        let Some(queue) = queues.get(partition as usize) else { return NextBatch::Nothing };
+        queue.lock().take(now, self.settings.linger, idle)
     }
 
-    /// Runs `act` with a partition's lane locked.
-    pub(crate) fn with_lane<T>(
+    /// Runs `action` with a partition's queue locked.
+    pub(crate) fn with_queue<T>(
         &self,
         partition: u32,
-        act: impl FnOnce(&mut Lane) -> T,
+        action: impl FnOnce(&mut BatchQueue) -> T,
     ) -> Option<T> {
-        self.lanes.read().get(partition as usize).map(|lane| act(&mut lane.lock()))
+        self.queues.read().get(partition as usize).map(|queue| action(&mut queue.lock()))
     }
 
-    /// Returns a builder to its lane for reuse.
+    /// Returns a builder to its queue for reuse.
     pub(crate) fn recycle(&self, partition: u32, builder: BatchBuilder) {
-        self.with_lane(partition, |lane| lane.recycle(builder));
+        self.with_queue(partition, |queue| queue.recycle(builder));
     }
 
     /// Returns the partitions that have received new batches since the last call.
@@ -369,9 +371,9 @@ impl Shared {
             // The pending tickets report the error.
             self.is_error_reported.store(true, Ordering::Release);
         }
-        let count = u32::try_from(self.lanes.read().len()).unwrap_or(u32::MAX);
+        let count = u32::try_from(self.queues.read().len()).unwrap_or(u32::MAX);
         for partition in 0..count {
-            let batches = self.with_lane(partition, Lane::take_all).unwrap_or_default();
+            let batches = self.with_queue(partition, BatchQueue::take_all).unwrap_or_default();
             self.fail_queued(batches, &SendError::Unroutable(refusal.clone()));
         }
     }
@@ -379,7 +381,7 @@ impl Shared {
     /// Stops accepting events because the driver is exiting. Must run before any ticket fails,
     /// since its holder may resend immediately.
     pub(crate) fn stop(&self) {
-        let stopped = Refusal::stopped("the producer").nothing_sent();
+        let stopped = Refusal::stopped("the producer").into_not_written();
         if !self.closed.swap(true, Ordering::AcqRel) && self.poisoned.set(stopped).is_ok() {
             // Pending tickets report the error. If there are none, nothing was lost and no report
             // is needed.
@@ -389,12 +391,12 @@ impl Shared {
     }
 
     /// Fails every remaining batch after [`Shared::stop`], since no driver is left to resolve them.
-    pub(crate) fn abandon(&self) {
+    pub(crate) fn fail_remaining(&self) {
         let stopped = Refusal::stopped("the producer");
-        let count = u32::try_from(self.lanes.read().len()).unwrap_or(u32::MAX);
+        let count = u32::try_from(self.queues.read().len()).unwrap_or(u32::MAX);
         for partition in 0..count {
-            let batches = self.with_lane(partition, Lane::take_all).unwrap_or_default();
-            self.fail_queued(batches, &self.closed());
+            let batches = self.with_queue(partition, BatchQueue::take_all).unwrap_or_default();
+            self.fail_queued(batches, &self.closed_error());
         }
         let left = std::mem::take(&mut *self.unresolved.lock());
         for completion in left.into_values() {
@@ -414,7 +416,7 @@ impl Shared {
     }
 
     /// Returns whether this incarnation has failed and the error has been reported.
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn needs_restart(&self) -> bool {
         self.is_error_reported.load(Ordering::Acquire)
     }
 
@@ -425,13 +427,13 @@ impl Shared {
     }
 
     fn seal_all(&self) {
-        let lanes = self.lanes.read();
-        for (lane, partition) in lanes.iter().zip(0..) {
-            if lane.lock().seal() {
+        let queues = self.queues.read();
+        for (queue, partition) in queues.iter().zip(0..) {
+            if queue.lock().seal() {
                 self.dirty.lock().push(partition);
             }
         }
-        drop(lanes);
+        drop(queues);
         self.wake.notify_one();
     }
 
@@ -442,7 +444,7 @@ impl Shared {
         // `failures`, and would be reported twice.
         let admitted: Vec<_> = {
             let unresolved = self.unresolved.lock();
-            unresolved.values().filter(|it| !it.is_complete()).cloned().collect()
+            unresolved.values().filter(|completion| !completion.is_complete()).cloned().collect()
         };
         let mut outcome = Ok(());
         for completion in admitted {

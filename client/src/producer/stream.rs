@@ -100,7 +100,7 @@ async fn forward_responses(
     let (mut responses, opened) = match tokio::time::timeout(timeout, open).await {
         Ok(Ok(opened)) => opened,
         Ok(Err(refusal)) => return refusal,
-        Err(_late) => {
+        Err(_elapsed) => {
             return Refusal::connection(format!(
                 "{address} did not open the stream within {timeout:?}"
             ));
@@ -115,7 +115,7 @@ async fn forward_responses(
             Ok(None) => return Refusal::connection(format!("{address} closed the stream")),
             Err(status) => return Refusal::from_status(&status),
         };
-        let what = match message {
+        let event = match message {
             Some(Response::Ack(ack)) => StreamEvent::Ack(ack),
             Some(Response::Failure(failure)) => StreamEvent::Failure(failure),
             Some(Response::Goodbye(_)) => StreamEvent::Goodbye,
@@ -127,7 +127,7 @@ async fn forward_responses(
                 ));
             }
         };
-        if inbound.send((id, what)).is_err() {
+        if inbound.send((id, event)).is_err() {
             return Refusal::connection("the producer has stopped");
         }
     }

@@ -13,7 +13,7 @@ use crate::client::Client;
 use crate::config::Backoff;
 use crate::connections::{StreamSlot, Traffic, registry_service};
 use crate::error::{AdminError, Refusal};
-use crate::opening::{open_in_time, open_once};
+use crate::opening::{open_on_any_node, open_with_retries};
 use crate::tasks::Task;
 
 /// The instances of a service, kept up to date in the background; created by
@@ -26,33 +26,34 @@ pub struct Instances {
     client: Client,
     service: String,
     /// Dropping this stops the task.
-    seen: watch::Receiver<Arc<[Instance]>>,
+    instances_rx: watch::Receiver<Arc<[Instance]>>,
     /// The round-robin counter of `pick`.
     next_index: AtomicUsize,
 }
 
 impl Instances {
-    pub(super) async fn begin(client: Client, service: String) -> Result<Self, AdminError> {
+    pub(super) async fn start(client: Client, service: String) -> Result<Self, AdminError> {
         let shared = &client.shared;
         let next_index = shared.env.random_below(u32::MAX) as usize;
         let mut watcher = Watcher {
             client: client.clone(),
             service: service.clone(),
-            known: BTreeMap::new(),
+            by_id: BTreeMap::new(),
             slot: None,
         };
-        let opened = open_in_time(shared, LIST_INSTANCES, |address| watcher.open_at(address)).await;
+        let opened =
+            open_with_retries(shared, LIST_INSTANCES, |address| watcher.open_at(address)).await;
         // A watch has no side effects.
-        let opened = opened.map_err(|refusal| AdminError::Refused(refusal.nothing_sent()))?;
-        let stream = watcher.begin(opened);
-        let (sender, seen) = watch::channel(watcher.list());
+        let opened = opened.map_err(|refusal| AdminError::Refused(refusal.into_not_written()))?;
+        let stream = watcher.apply_initial(opened);
+        let (sender, instances_rx) = watch::channel(watcher.list());
         shared.env.spawn(Task::Instances, watcher.run(stream, sender));
-        Ok(Self { seen, next_index: AtomicUsize::new(next_index), client, service })
+        Ok(Self { instances_rx, next_index: AtomicUsize::new(next_index), client, service })
     }
 
     /// Returns the current instances, sorted by id.
     pub fn current(&self) -> Arc<[Instance]> {
-        self.seen.borrow().clone()
+        self.instances_rx.borrow().clone()
     }
 
     /// Picks an instance round-robin, or returns `None` if there are none.
@@ -69,10 +70,10 @@ impl Instances {
     /// Returns `None` if the background task died with its runtime and the watch could not be
     /// restarted.
     pub async fn changed(&mut self) -> Option<Arc<[Instance]>> {
-        if self.seen.changed().await.is_err() {
+        if self.instances_rx.changed().await.is_err() {
             self.restart().await?;
         }
-        Some(self.seen.borrow_and_update().clone())
+        Some(self.instances_rx.borrow_and_update().clone())
     }
 
     /// Waits until there is an instance, and picks one round-robin. Returns `None` in the same case
@@ -80,7 +81,8 @@ impl Instances {
     pub async fn wait_for_any(&mut self) -> Option<Instance> {
         loop {
             // Drop the borrow immediately, because it locks the list.
-            let found = self.seen.wait_for(|instances| !instances.is_empty()).await.map(drop);
+            let found =
+                self.instances_rx.wait_for(|instances| !instances.is_empty()).await.map(drop);
             match found {
                 Ok(()) => return self.pick(),
                 Err(_stopped) => self.restart().await?,
@@ -90,9 +92,9 @@ impl Instances {
 
     /// Restarts the watch after its task has died, usually with its runtime.
     async fn restart(&mut self) -> Option<()> {
-        match Self::begin(self.client.clone(), self.service.clone()).await {
+        match Self::start(self.client.clone(), self.service.clone()).await {
             Ok(restarted) => {
-                self.seen = restarted.seen;
+                self.instances_rx = restarted.instances_rx;
                 Some(())
             }
             Err(error) => {
@@ -117,7 +119,7 @@ struct OpenWatch {
 struct Watcher {
     client: Client,
     service: String,
-    known: BTreeMap<String, Instance>,
+    by_id: BTreeMap<String, Instance>,
     /// Held for as long as the stream is open.
     slot: Option<StreamSlot>,
 }
@@ -144,7 +146,7 @@ impl Watcher {
         let client = self.client.clone();
         let shared = &client.shared;
         loop {
-            let lost = loop {
+            let error = loop {
                 match stream.message().await {
                     Ok(Some(message)) => {
                         self.apply(message);
@@ -154,26 +156,28 @@ impl Watcher {
                     Err(status) => break Refusal::from_status(&status),
                 }
             };
-            tracing::debug!(service = self.service, %lost, "instance watch lost; reconnecting");
+            tracing::debug!(service = self.service, %error, "instance watch lost; reconnecting");
             let mut backoff = Backoff::default();
             let opened = loop {
                 match self.open().await {
                     Ok(opened) => break opened,
                     Err(refusal) => {
                         tracing::debug!(service = self.service, %refusal, "cannot watch instances on any node; retrying");
-                        tokio::time::sleep_until(backoff.failed(&shared.config.retry, &shared.env))
-                            .await;
+                        tokio::time::sleep_until(
+                            backoff.record_failure(&shared.config.retry, &shared.env),
+                        )
+                        .await;
                     }
                 }
             };
-            stream = self.begin(opened);
+            stream = self.apply_initial(opened);
             self.publish(sender);
         }
     }
 
     /// Opens a watch on the first node that accepts it.
     async fn open(&self) -> Result<OpenWatch, Refusal> {
-        open_once(&self.client.shared, LIST_INSTANCES, |address| self.open_at(address)).await
+        open_on_any_node(&self.client.shared, LIST_INSTANCES, |address| self.open_at(address)).await
     }
 
     async fn open_at(&self, address: Arc<str>) -> Result<OpenWatch, Refusal> {
@@ -188,7 +192,7 @@ impl Watcher {
     }
 
     /// Applies a new watch's full list, and returns its stream of changes.
-    fn begin(&mut self, opened: OpenWatch) -> Streaming<v1::RegistryServiceWatchResponse> {
+    fn apply_initial(&mut self, opened: OpenWatch) -> Streaming<v1::RegistryServiceWatchResponse> {
         self.slot = Some(opened.slot);
         self.apply(opened.first);
         opened.stream
@@ -196,18 +200,18 @@ impl Watcher {
 
     fn apply(&mut self, message: v1::RegistryServiceWatchResponse) {
         if message.is_whole {
-            self.known.clear();
+            self.by_id.clear();
         }
         for id in &message.gone_ids {
-            self.known.remove(id);
+            self.by_id.remove(id);
         }
         for instance in message.instances {
-            self.known.insert(instance.id.clone(), instance.into());
+            self.by_id.insert(instance.id.clone(), instance.into());
         }
     }
 
     fn list(&self) -> Arc<[Instance]> {
-        self.known.values().cloned().collect()
+        self.by_id.values().cloned().collect()
     }
 
     /// Publishes the list if it has changed. After a reconnect, it often has not.

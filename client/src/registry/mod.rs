@@ -82,12 +82,12 @@ impl Registry {
             // 0 would mean the default. The broker rejects a lease that is too short or too long.
             lease_ms: u32::try_from(lease.as_millis()).unwrap_or(u32::MAX).max(1),
         };
-        Registration::begin(self.client.clone(), instance).await
+        Registration::start(self.client.clone(), instance).await
     }
 
     /// Watches the instances of a service. A service without instances is not an error.
     pub async fn watch(&self, service: impl Into<String>) -> Result<Instances, AdminError> {
-        Instances::begin(self.client.clone(), service.into()).await
+        Instances::start(self.client.clone(), service.into()).await
     }
 
     /// Lists the current instances of one service or of all, sorted by service and id.

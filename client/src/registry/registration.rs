@@ -37,29 +37,29 @@ pub struct Registration {
     service: String,
     id: String,
     /// The time until which the lease is certainly valid.
-    held_until: Arc<Mutex<Instant>>,
+    lease_valid_until: Arc<Mutex<Instant>>,
     /// Sending on this channel, or dropping it, stops the background task.
-    closing: oneshot::Sender<CloseReply>,
+    close_tx: oneshot::Sender<CloseReply>,
 }
 
 impl Registration {
-    pub(super) async fn begin(
+    pub(super) async fn start(
         client: Client,
         instance: v1::ServiceInstance,
     ) -> Result<Self, AdminError> {
         let shared = &client.shared;
-        let held_until = Arc::new(Mutex::new(shared.env.now()));
+        let lease_valid_until = Arc::new(Mutex::new(shared.env.now()));
         let (service, id) = (instance.service.clone(), instance.id.clone());
         let renewer = LeaseRenewer {
             admin: Admin::new(client.clone()),
             lease: Duration::from_millis(instance.lease_ms.into()),
             instance,
-            held_until: Arc::clone(&held_until),
+            lease_valid_until: Arc::clone(&lease_valid_until),
         };
         renewer.register(shared.config.request_timeout).await?;
-        let (closing, closed) = oneshot::channel();
-        shared.env.spawn(Task::Registration, renewer.run(closed));
-        Ok(Self { client, service, id, held_until, closing })
+        let (close_tx, close_rx) = oneshot::channel();
+        shared.env.spawn(Task::Registration, renewer.run(close_rx));
+        Ok(Self { client, service, id, lease_valid_until, close_tx })
     }
 
     /// Returns the service's name.
@@ -75,14 +75,14 @@ impl Registration {
     /// Returns whether the lease is certainly valid. If it is not, callers may not see the
     /// instance.
     pub fn is_held(&self) -> bool {
-        self.client.shared.env.now() < *self.held_until.lock()
+        self.client.shared.env.now() < *self.lease_valid_until.lock()
     }
 
     /// Deregisters the instance and waits for the cluster to confirm. On failure, the instance is
     /// removed when its lease expires.
     pub async fn close(self) -> Result<(), AdminError> {
         let (reply, deregistered) = oneshot::channel();
-        _ = self.closing.send(reply);
+        _ = self.close_tx.send(reply);
         // This fails only if the task has already died, usually with its runtime.
         deregistered.await.unwrap_or_else(|_| {
             let stopped = Refusal::stopped("the lease renewal task");
@@ -96,19 +96,19 @@ struct LeaseRenewer {
     admin: Admin,
     instance: v1::ServiceInstance,
     lease: Duration,
-    held_until: Arc<Mutex<Instant>>,
+    lease_valid_until: Arc<Mutex<Instant>>,
 }
 
 impl LeaseRenewer {
-    async fn run(self, mut closed: oneshot::Receiver<CloseReply>) {
-        let waiting = tokio::select! {
-            waiting = &mut closed => waiting.ok(),
+    async fn run(self, mut close_rx: oneshot::Receiver<CloseReply>) {
+        let reply = tokio::select! {
+            reply = &mut close_rx => reply.ok(),
             () = self.renew_forever() => None,
         };
         let deregistered = self.deregister_instance().await;
-        match waiting {
+        match reply {
             // The receiver may be gone.
-            Some(waiting) => _ = waiting.send(deregistered),
+            Some(reply) => _ = reply.send(deregistered),
             None => {
                 if let Err(error) = deregistered {
                     let (service, id) = (&self.instance.service, &self.instance.id);
@@ -130,21 +130,21 @@ impl LeaseRenewer {
             let renewed = match self.renew(timeout).await {
                 Err(error) if error.reason() == reason::UNKNOWN_INSTANCE => {
                     self.warn("the service instance's lease expired", &error);
-                    *self.held_until.lock() = shared.env.now();
+                    *self.lease_valid_until.lock() = shared.env.now();
                     self.register(timeout).await
                 }
                 outcome => outcome,
             };
             next = match renewed {
                 Ok(()) => {
-                    backoff.succeeded();
+                    backoff.reset();
                     shared.env.now() + self.renewal_interval()
                 }
                 Err(error) => {
                     if backoff.failures() == 0 {
                         self.warn("cannot renew the service instance's lease", &error);
                     }
-                    backoff.failed(&shared.config.retry, &shared.env)
+                    backoff.record_failure(&shared.config.retry, &shared.env)
                 }
             };
         }
@@ -164,11 +164,11 @@ impl LeaseRenewer {
         let request = v1::RegistryServiceRegisterRequest { instance: Some(self.instance.clone()) };
         // Registering again is idempotent.
         self.admin
-            .call_within(timeout, RetryMode::Always, request, async |channel, request| {
+            .call_with_timeout(timeout, RetryMode::Always, request, async |channel, request| {
                 registry_service(channel).register(request).await
             })
             .await?;
-        self.hold(sent_at);
+        self.extend_lease(sent_at);
         Ok(())
     }
 
@@ -177,18 +177,18 @@ impl LeaseRenewer {
         let (service, id) = (self.instance.service.clone(), self.instance.id.clone());
         let request = v1::RegistryServiceRenewRequest { service, id };
         self.admin
-            .call_within(timeout, RetryMode::Always, request, async |channel, request| {
+            .call_with_timeout(timeout, RetryMode::Always, request, async |channel, request| {
                 registry_service(channel).renew(request).await
             })
             .await?;
-        self.hold(sent_at);
+        self.extend_lease(sent_at);
         Ok(())
     }
 
     /// Extends the lease, measured from when the request was sent. That is conservative, because
     /// the broker measures from its arrival.
-    fn hold(&self, sent_at: Instant) {
-        *self.held_until.lock() = sent_at + self.lease;
+    fn extend_lease(&self, sent_at: Instant) {
+        *self.lease_valid_until.lock() = sent_at + self.lease;
     }
 
     async fn deregister_instance(&self) -> Result<(), AdminError> {
@@ -196,7 +196,7 @@ impl LeaseRenewer {
         let request = v1::RegistryServiceDeregisterRequest { service, id };
         let timeout = self.admin.client.shared.config.request_timeout.min(CLOSE_TIMEOUT);
         self.admin
-            .call_within(timeout, RetryMode::Always, request, async |channel, request| {
+            .call_with_timeout(timeout, RetryMode::Always, request, async |channel, request| {
                 registry_service(channel).deregister(request).await
             })
             .await

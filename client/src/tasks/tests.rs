@@ -30,7 +30,7 @@ const ALL: [Task; 13] = [
     Task::Responder,
     Task::RequestHandler,
     Task::WorkerReader,
-    Task::WorkerLane,
+    Task::WorkerKeyQueue,
 ];
 
 #[derive(Serialize, Deserialize)]
@@ -160,9 +160,9 @@ impl Case {
             soon("the request", has_started.notified()).await;
             self.kill(task).await;
         };
-        let (answer, ()) = tokio::join!(soon("a response", request), killed);
+        let (response, ()) = tokio::join!(soon("a response", request), killed);
         let expected = if task == Task::RequestHandler { "FAILED" } else { reason::RESPONDER_LOST };
-        assert_eq!(answer.unwrap_err().reason(), expected);
+        assert_eq!(response.unwrap_err().reason(), expected);
         let closed = soon("closing", responder.close()).await;
         assert_eq!(closed.is_ok(), task == Task::RequestHandler, "{closed:?}");
     }
@@ -172,7 +172,7 @@ impl Case {
         let handler = |_: Placed, _: Context<()>| std::future::pending::<()>();
         let worker = self.client.worker("billing", ()).topic(TOPIC).on(handler).start();
         let worker: Worker = soon("starting", worker).await.unwrap();
-        until("the event", async || worker.stats().at_hand > 0).await;
+        until("the event", async || worker.stats().in_progress() > 0).await;
         self.kill(task).await;
         soon("the error", worker.failed()).await;
         let error = soon("the end", worker.shutdown(Duration::ZERO)).await.unwrap_err();
@@ -198,7 +198,7 @@ async fn dead_task_is_reported_or_replaced() {
             Task::Instances => case.kill_instances().await,
             Task::Registration => case.kill_registration().await,
             Task::Responder | Task::RequestHandler => case.kill_responder(task).await,
-            Task::WorkerReader | Task::WorkerLane => case.kill_worker(task).await,
+            Task::WorkerReader | Task::WorkerKeyQueue => case.kill_worker(task).await,
         }
     }
 }

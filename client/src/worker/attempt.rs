@@ -13,12 +13,12 @@ use tracing::Instrument;
 
 use super::Outcome;
 use super::attribution::{FailureAttribution, TrackedEvent};
+use super::executor::{Job, KeyedExecutor};
 use super::handler::Context;
-use super::lanes::{Job, KeyedExecutor};
 use crate::breaker::CallOutcome;
 use crate::event::{self, Cause};
 use crate::record::Event;
-use crate::spans::Processing;
+use crate::spans::ProcessSpan;
 
 /// The history of one event's attempts.
 pub(super) struct Attempts<'a> {
@@ -31,7 +31,7 @@ pub(super) struct Attempts<'a> {
     pub(super) backoff_steps: u32,
     /// When the breaker last counted a failure of this event. While other events succeed, it counts
     /// at most one such failure per window.
-    counted: Option<Instant>,
+    last_counted_at: Option<Instant>,
     tracked: TrackedEvent<'a>,
 }
 
@@ -41,7 +41,7 @@ impl<'a> Attempts<'a> {
             attempts: 0,
             failures: 0,
             backoff_steps: 0,
-            counted: None,
+            last_counted_at: None,
             tracked: attribution.track(),
         }
     }
@@ -79,23 +79,23 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         let now = env.now();
         let failed = matches!(outcome, Outcome::Retry(_));
         if matches!(outcome, Outcome::Done | Outcome::Skip | Outcome::DeadLetter(_)) {
-            history.tracked.handled();
+            history.tracked.record_success();
         }
         let (Some(permit), Some(breaker)) = (permit, &self.breaker) else {
             history.backoff_steps += u32::from(failed);
             return Some((outcome, true));
         };
-        let is_at_fault = failed && history.tracked.failed();
-        let is_counted = history.counted.is_some_and(|counted| now - counted < breaker.window());
+        let is_at_fault = failed && history.tracked.record_failure();
+        let is_counted = history.last_counted_at.is_some_and(|at| now - at < breaker.window());
         let call_outcome = match failed {
             false => CallOutcome::Success,
             true if is_at_fault && is_counted => CallOutcome::RepeatedFailure,
             true => CallOutcome::Failure,
         };
         if call_outcome == CallOutcome::Failure {
-            history.counted = Some(now);
+            history.last_counted_at = Some(now);
         }
-        let counts = match outcome {
+        let counts_against_event = match outcome {
             // These outcomes do not indicate whether the handlers are healthy, so the breaker
             // ignores them.
             Outcome::RetryAfter(_) | Outcome::Fatal(_) => false,
@@ -108,7 +108,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
                 permit.finish(call_outcome, now - started, now)
             }
         };
-        Some((outcome, counts))
+        Some((outcome, counts_against_event))
     }
 
     async fn call(&self, event: &Arc<Event>, number: u32) -> Outcome {
@@ -122,16 +122,18 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
             topic = %event.topic, partition = event.partition, offset = event.offset, attempt = number,
             event_type = event.event_type(), traceparent = received.as_ref().map(|trace_context| tracing::field::display(trace_context.trace)),
         );
-        let processing = Processing::begin(event, &self.group, received.as_ref());
+        let processing = ProcessSpan::begin(event, &self.group, received.as_ref());
         let handling = async { self.service.clone().ready().await?.call(context).await };
         let handling =
             event::within_trace(processing.trace_context(received), handling.instrument(span));
-        let handling = AssertUnwindSafe(processing.around(handling)).catch_unwind();
+        let handling = AssertUnwindSafe(processing.in_scope(handling)).catch_unwind();
         let outcome = match tokio::time::timeout(self.handling_max, handling).await {
             Ok(Ok(Ok(outcome))) => outcome,
             Ok(Ok(Err(error))) => Outcome::Retry(error.to_string()),
-            Ok(Err(panic)) => Outcome::Retry(format!("the handler panicked: {}", text_of(&panic))),
-            Err(_late) => {
+            Ok(Err(panic)) => {
+                Outcome::Retry(format!("the handler panicked: {}", panic_message(&panic)))
+            }
+            Err(_elapsed) => {
                 let limit = self.handling_max;
                 Outcome::Retry(format!(
                     "the handler did not finish within {limit:?} (handling_max)"
@@ -152,11 +154,11 @@ pub(super) async fn catch_panic<'a, T>(
 ) -> Result<T, String> {
     match AssertUnwindSafe(async { call().await }).catch_unwind().await {
         Ok(outcome) => outcome.map_err(|error| error.to_string()),
-        Err(panic) => Err(format!("the call panicked: {}", text_of(&panic))),
+        Err(panic) => Err(format!("the call panicked: {}", panic_message(&panic))),
     }
 }
 
-fn text_of(panic: &Box<dyn Any + Send>) -> &str {
+fn panic_message(panic: &Box<dyn Any + Send>) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message")
 }

@@ -17,7 +17,7 @@ pub(super) struct FailureAttribution {
     /// A logical clock.
     now: AtomicU64,
     /// When an event last succeeded.
-    handled: AtomicU64,
+    last_success: AtomicU64,
     /// The time of the first failure of each failing event in progress.
     failing: Mutex<BTreeSet<u64>>,
 }
@@ -43,16 +43,16 @@ impl FailureAttribution {
 
 impl TrackedEvent<'_> {
     /// Records that the event was handled.
-    pub(super) fn handled(&self) {
-        self.attribution.handled.fetch_max(self.attribution.next(), SeqCst);
+    pub(super) fn record_success(&self) {
+        self.attribution.last_success.fetch_max(self.attribution.next(), SeqCst);
     }
 
     /// Records a failure. Returns true if the event is at fault.
-    pub(super) fn failed(&mut self) -> bool {
+    pub(super) fn record_failure(&mut self) -> bool {
         let mut failing = self.attribution.failing.lock();
         let since = *self.since.get_or_insert_with(|| self.attribution.next());
         failing.insert(since);
-        failing.len() == 1 || self.attribution.handled.load(SeqCst) > since
+        failing.len() == 1 || self.attribution.last_success.load(SeqCst) > since
     }
 }
 
@@ -72,24 +72,24 @@ mod tests {
     fn event_that_fails_alone_or_among_successes_is_at_fault() {
         let attribution = FailureAttribution::default();
         let mut bad = attribution.track();
-        assert!(bad.failed() && bad.failed());
+        assert!(bad.record_failure() && bad.record_failure());
         let good = attribution.track();
-        good.handled();
-        assert!(bad.failed());
+        good.record_success();
+        assert!(bad.record_failure());
     }
 
     #[test]
     fn events_that_fail_together_are_not_at_fault_until_another_is_handled() {
         let attribution = FailureAttribution::default();
         let (mut one, mut two) = (attribution.track(), attribution.track());
-        assert!(one.failed(), "no other event is failing yet");
-        assert!(!two.failed() && !one.failed());
-        attribution.track().handled();
-        assert!(two.failed() && one.failed());
+        assert!(one.record_failure(), "no other event is failing yet");
+        assert!(!two.record_failure() && !one.record_failure());
+        attribution.track().record_success();
+        assert!(two.record_failure() && one.record_failure());
         drop(two);
         let mut three = attribution.track();
-        assert!(!three.failed(), "no event has succeeded since it failed");
+        assert!(!three.record_failure(), "no event has succeeded since it failed");
         drop(one);
-        assert!(three.failed(), "no other event is failing now");
+        assert!(three.record_failure(), "no other event is failing now");
     }
 }

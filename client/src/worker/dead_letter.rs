@@ -46,7 +46,7 @@ const HEADERS: [&[&str]; 4] = [
 ];
 
 /// Creates the topic if it does not exist.
-pub(super) async fn ensure(client: &Client, topic: &str) -> Result<(), AdminError> {
+pub(super) async fn ensure_topic(client: &Client, topic: &str) -> Result<(), AdminError> {
     let admin = client.admin();
     match admin.get_topic(topic).await {
         Ok(_) => return Ok(()),
@@ -97,11 +97,11 @@ pub(super) async fn send_to_dead_letter(
         (DEAD_LETTER_OFFSET, event.offset.to_string()),
     ];
     let mut outcome = Ok(());
-    for kept in HEADERS {
+    for names in HEADERS {
         let mut headers = event.headers.clone();
         // Replace the headers of an earlier dead-lettering.
         headers.retain(|header| !header.key.starts_with("dead-letter-"));
-        let details = details.iter().filter(|(name, _)| kept.contains(name));
+        let details = details.iter().filter(|(name, _)| names.contains(name));
         headers.extend(details.map(|(name, value)| Header::new(*name, value.clone())));
         let record = Record {
             key: event.key.clone(),
@@ -121,7 +121,7 @@ pub(super) async fn send_to_dead_letter(
     if error.refusal().is_some_and(Refusal::is_topic_gone) {
         // The topic was deleted, probably to empty it. Make sure that it exists for the next
         // attempt.
-        let created = ensure(client, producer.topic()).await;
+        let created = ensure_topic(client, producer.topic()).await;
         let why = created.err().map_or_else(|| error.to_string(), |error| error.to_string());
         return Err(DeadLetterError::Retriable(why));
     }

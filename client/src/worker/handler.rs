@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::task::{Context as Wake, Poll};
+use std::task::{Context as TaskContext, Poll};
 
 use futures::future::BoxFuture;
 use tower::Service;
@@ -113,7 +113,7 @@ impl<S: Send + Sync + 'static> Service<Context<S>> for Router<S> {
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Outcome, Infallible>>;
 
-    fn poll_ready(&mut self, _: &mut Wake<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut TaskContext<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
     }
 

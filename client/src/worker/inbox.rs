@@ -45,11 +45,11 @@ pub trait Inbox: Send + Sync + 'static {
 #[derive(Debug)]
 pub struct MemoryInbox {
     events_max: usize,
-    known: Mutex<Known>,
+    seen: Mutex<SeenEvents>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct SeenEvents {
     ids: HashSet<EventId>,
     order: VecDeque<EventId>,
 }
@@ -57,24 +57,24 @@ struct Known {
 impl MemoryInbox {
     /// Creates an inbox that holds up to `events_max` events, and evicts the oldest.
     pub fn new(events_max: usize) -> Self {
-        Self { events_max: events_max.max(1), known: Mutex::default() }
+        Self { events_max: events_max.max(1), seen: Mutex::default() }
     }
 }
 
 impl Inbox for MemoryInbox {
     fn contains<'a>(&'a self, id: &'a EventId) -> BoxFuture<'a, Result<bool, Cause>> {
-        let known = self.known.lock().ids.contains(id);
-        Box::pin(std::future::ready(Ok(known)))
+        let seen = self.seen.lock().ids.contains(id);
+        Box::pin(std::future::ready(Ok(seen)))
     }
 
     fn remember<'a>(&'a self, id: &'a EventId) -> BoxFuture<'a, Result<(), Cause>> {
-        let mut known = self.known.lock();
-        if known.ids.insert(id.clone()) {
-            known.order.push_back(id.clone());
-            if known.order.len() > self.events_max
-                && let Some(oldest) = known.order.pop_front()
+        let mut seen = self.seen.lock();
+        if seen.ids.insert(id.clone()) {
+            seen.order.push_back(id.clone());
+            if seen.order.len() > self.events_max
+                && let Some(oldest) = seen.order.pop_front()
             {
-                known.ids.remove(&oldest);
+                seen.ids.remove(&oldest);
             }
         }
         Box::pin(std::future::ready(Ok(())))

@@ -47,9 +47,9 @@
 mod attempt;
 mod attribution;
 mod dead_letter;
+mod executor;
 mod handler;
 mod inbox;
-mod lanes;
 mod outcome;
 
 use std::convert::Infallible;
@@ -67,7 +67,7 @@ use crate::breaker::CircuitBreaker;
 pub use crate::breaker::{BreakerPolicy, BreakerState};
 use crate::client::Client;
 use crate::config::RetryPolicy;
-use crate::env::bounded;
+use crate::env::clamp_duration;
 use crate::error::{AdminError, ConsumeError, SendError};
 use crate::event::{self, Cause};
 use crate::group::{GroupConsumerBuilder, GroupEvents};
@@ -82,14 +82,14 @@ pub use inbox::{EventId, Inbox, MemoryInbox};
 pub use outcome::Outcome;
 
 use attribution::FailureAttribution;
+use executor::{ExitGuard, KeyedExecutor, PROGRESS_EXTENSION, Phase};
 use handler::{Router, Routes};
-use lanes::{EXTENSION, ExitGuard, KeyedExecutor, Phase};
 
 /// Customizes the worker's group members.
-type Membership = Box<dyn Fn(GroupConsumerBuilder) -> GroupConsumerBuilder + Send + Sync>;
+type MembershipConfig = Box<dyn Fn(GroupConsumerBuilder) -> GroupConsumerBuilder + Send + Sync>;
 
 /// A type-erased layer.
-type Wrap<S> = Box<dyn FnOnce(HandlerService<S>) -> HandlerService<S> + Send>;
+type BoxLayer<S> = Box<dyn FnOnce(HandlerService<S>) -> HandlerService<S> + Send>;
 
 /// Configures a [`Worker`]; created by [`Client::worker`].
 pub struct WorkerBuilder<S> {
@@ -100,14 +100,14 @@ pub struct WorkerBuilder<S> {
     routes: Routes<S>,
     /// A configuration error, which `start` reports.
     config_error: Option<String>,
-    layers: Vec<Wrap<S>>,
+    layers: Vec<BoxLayer<S>>,
     concurrency: usize,
     retry: RetryPolicy,
     failures_max: u32,
     dead_letter: Option<String>,
     inbox: Option<Arc<dyn Inbox>>,
     breaker: Option<BreakerPolicy>,
-    membership: Membership,
+    membership: MembershipConfig,
     handling_max: Duration,
     topic_wait: Duration,
 }
@@ -220,7 +220,7 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
     /// Sets the backoff between attempts. Default: 100 ms doubling to 30 s, with jitter.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         let (backoff_first, backoff_max) =
-            (bounded(policy.backoff_first), bounded(policy.backoff_max));
+            (clamp_duration(policy.backoff_first), clamp_duration(policy.backoff_max));
         self.retry = RetryPolicy { backoff_first, backoff_max };
         self
     }
@@ -269,13 +269,13 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
     /// timeout. To detect hung handlers sooner, lower this or add tower's timeout as a
     /// [layer](Self::layer).
     pub fn handling_max(mut self, time: Duration) -> Self {
-        self.handling_max = bounded(time);
+        self.handling_max = clamp_duration(time);
         self
     }
 
     /// Sets how long [`WorkerBuilder::start`] waits for a topic to be created. Default: 30 s.
     pub fn topic_wait(mut self, time: Duration) -> Self {
-        self.topic_wait = bounded(time);
+        self.topic_wait = clamp_duration(time);
         self
     }
 
@@ -319,7 +319,7 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         let env = self.client.shared.env.clone();
         let dead_letter_topic =
             self.dead_letter.unwrap_or_else(|| format!("{}.dead-letter", self.group));
-        dead_letter::ensure(&self.client, &dead_letter_topic).await.map_err(|error| {
+        dead_letter::ensure_topic(&self.client, &dead_letter_topic).await.map_err(|error| {
             let (topic, error) = (dead_letter_topic.clone(), Box::new(error));
             WorkerError::DeadLetterTopic { topic, error }
         })?;
@@ -351,7 +351,7 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
             phase,
             stats: Mutex::default(),
             error: Mutex::default(),
-            lanes: Mutex::default(),
+            key_queues: Mutex::default(),
             events: Mutex::default(),
             attribution: FailureAttribution::default(),
             handling_max: self.handling_max,
@@ -364,7 +364,7 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
             // On an error, the subscriptions that have already started are dropped.
             let events = subscribed.map_err(|error| WorkerError::Consume(Box::new(error)))?;
             if let Some(breaker) = &executor.breaker {
-                events.pauses_with(breaker.watch());
+                events.report_pauses_from(breaker.watch());
             }
             readers.push(events);
         }
@@ -380,13 +380,13 @@ async fn read<S: Send + Sync + 'static>(executor: Arc<KeyedExecutor<S>>, mut eve
     let guard = ExitGuard::new(&executor);
     let mut keep_alive = KeepAlive::new(&executor);
     let mut reserved = None;
-    let ended = loop {
+    let stop_error = loop {
         let permit = match reserved.take() {
             Some(permit) => permit,
             None => tokio::select! {
                 permit = executor.reserve() => permit,
-                () = executor.reached(Phase::Draining) => break None,
-                () = keep_alive.is_due() => {
+                () = executor.wait_for_phase(Phase::Draining) => break None,
+                () = keep_alive.tick() => {
                     keep_alive.extend(&events);
                     continue;
                 }
@@ -394,8 +394,8 @@ async fn read<S: Send + Sync + 'static>(executor: Arc<KeyedExecutor<S>>, mut eve
         };
         let next = tokio::select! {
             next = events.next() => next,
-            () = executor.reached(Phase::Draining) => break None,
-            () = keep_alive.is_due() => {
+            () = executor.wait_for_phase(Phase::Draining) => break None,
+            () = keep_alive.tick() => {
                 keep_alive.extend(&events);
                 reserved = Some(permit);
                 continue;
@@ -413,14 +413,14 @@ async fn read<S: Send + Sync + 'static>(executor: Arc<KeyedExecutor<S>>, mut eve
             None => break Some(WorkerError::Ended),
         }
     };
-    if let Some(error) = ended {
+    if let Some(error) = stop_error {
         executor.fail(error);
     }
     loop {
         tokio::select! {
             () = executor.drained() => break,
-            () = executor.reached(Phase::Abandoned) => break,
-            () = keep_alive.is_due() => keep_alive.extend(&events),
+            () = executor.wait_for_phase(Phase::Abandoned) => break,
+            () = keep_alive.tick() => keep_alive.extend(&events),
         }
     }
     events.close().await;
@@ -436,21 +436,21 @@ struct KeepAlive<'a, S> {
 }
 
 impl<'a, S: Send + Sync + 'static> KeepAlive<'a, S> {
-    /// The interval between extensions: a quarter of [`EXTENSION`].
-    const INTERVAL: Duration = Duration::from_secs(EXTENSION.as_secs() / 4);
+    /// The interval between extensions: a quarter of [`PROGRESS_EXTENSION`].
+    const INTERVAL: Duration = Duration::from_secs(PROGRESS_EXTENSION.as_secs() / 4);
 
     fn new(executor: &'a KeyedExecutor<S>) -> Self {
         Self { executor, ticks: tokio::time::interval(Self::INTERVAL), extended_at: None }
     }
 
-    async fn is_due(&mut self) {
+    async fn tick(&mut self) {
         self.ticks.tick().await;
     }
 
     fn extend(&mut self, events: &GroupEvents) {
         if self.executor.is_busy() {
             self.extended_at = Some(self.executor.client.shared.env.now());
-            events.extend(EXTENSION);
+            events.extend(PROGRESS_EXTENSION);
         }
     }
 
@@ -586,6 +586,13 @@ pub struct WorkerStats {
     pub waiting: u32,
 }
 
+impl WorkerStats {
+    /// Returns the number of events in progress, which the field `at_hand` holds.
+    pub fn in_progress(&self) -> u32 {
+        self.at_hand
+    }
+}
+
 /// The error of a worker that could not start, or that stopped on its own.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -618,6 +625,7 @@ pub enum WorkerError {
     /// Raise that topic's `max.message.bytes` to the source topic's, or make the handler skip the
     /// event.
     #[error("cannot publish the failed event {at} to the dead-letter topic '{topic}': {error}")]
+    #[doc(alias = "DeadLetterFailed")]
     NotBuried {
         /// The dead-letter topic.
         topic: String,

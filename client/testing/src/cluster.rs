@@ -16,9 +16,9 @@ use tokio::runtime::Runtime;
 
 use crate::env::{TestClock, soon, until};
 use crate::faults::Faults;
+use crate::injected_errors::{InjectedErrors, Refusal};
 use crate::node::Node;
 use crate::ports::free_address;
-use crate::refusals::{InjectedErrors, Refusal};
 
 /// Raft tick intervals: short for fast elections, but longer in a cluster so that heartbeats arrive
 /// in time on a busy machine.
@@ -67,7 +67,7 @@ impl ClusterBuilder {
             .build()
             .expect("cannot create a runtime");
         let clock = Arc::new(TestClock::default());
-        let refusals = Arc::new(InjectedErrors::default());
+        let injected_errors = Arc::new(InjectedErrors::default());
         // Seed addresses must be chosen before any broker starts. A single broker needs none.
         let seeds: Vec<String> = match self.nodes {
             1 => Vec::new(),
@@ -87,12 +87,18 @@ impl ClusterBuilder {
                 config.node.seeds = seeds.clone();
             }
             self.changes.iter().for_each(|change| change(&mut config));
-            let (clock, refusals) = (Arc::clone(&clock), Arc::clone(&refusals));
-            nodes.push(Node::new(config, dir, clock, refusals, runtime.handle()).await);
+            let (clock, injected_errors) = (Arc::clone(&clock), Arc::clone(&injected_errors));
+            nodes.push(Node::new(config, dir, clock, injected_errors, runtime.handle()).await);
         }
         join_all(nodes.iter().map(Node::start)).await;
         join_all(nodes.iter().map(Node::wait_ready)).await;
-        Cluster { nodes, clock, refusals, expected: Mutex::default(), runtime: Some(runtime) }
+        Cluster {
+            nodes,
+            clock,
+            injected_errors,
+            returned_counts: Mutex::default(),
+            runtime: Some(runtime),
+        }
     }
 }
 
@@ -118,9 +124,9 @@ impl ClusterBuilder {
 pub struct Cluster {
     nodes: Vec<Node>,
     clock: Arc<TestClock>,
-    refusals: Arc<InjectedErrors>,
+    injected_errors: Arc<InjectedErrors>,
     /// Number of events that `expect_published` has returned, by event type.
-    expected: Mutex<BTreeMap<String, usize>>,
+    returned_counts: Mutex<BTreeMap<String, usize>>,
     /// Runs the proxies between clients and brokers.
     runtime: Option<Runtime>,
 }
@@ -231,7 +237,7 @@ impl Cluster {
         };
         match tokio::time::timeout(crate::env::WAIT_TIMEOUT, search).await {
             Ok(event) => event,
-            Err(_late) => panic!("no matching record in '{topic}'; found {others:#?}"),
+            Err(_elapsed) => panic!("no matching record in '{topic}'; found {others:#?}"),
         }
     }
 
@@ -245,7 +251,7 @@ impl Cluster {
     /// cannot be decoded.
     pub async fn expect_published<E: event::Event>(&self) -> E {
         let name = E::event_type();
-        let seen = || self.expected.lock().get(&name).copied().unwrap_or(0);
+        let seen = || self.returned_counts.lock().get(&name).copied().unwrap_or(0);
         let mut types = Vec::new();
         let search = async {
             loop {
@@ -273,7 +279,7 @@ impl Cluster {
             let count = seen();
             panic!("no {name} was published after the first {count}; found {types:#?}");
         };
-        *self.expected.lock().entry(name).or_default() += 1;
+        *self.returned_counts.lock().entry(name).or_default() += 1;
         match event.decode() {
             Ok(event) => event,
             Err(error) => panic!("{error}"),
@@ -341,42 +347,42 @@ impl Cluster {
     /// ```
     /// # #[tokio::main]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// use highwater_testing::{Broker, FaultPoint, Refusal};
+    /// use highwater_testing::{Broker, FaultPoint, InjectedError};
     ///
     /// let broker = Broker::start().await;
     /// broker.create_topic("orders", 3).await;
-    /// broker.inject_error(FaultPoint::Publish, "orders", Refusal::TooLarge);
+    /// broker.inject_error(FaultPoint::Publish, "orders", InjectedError::TooLarge);
     ///
     /// let producer = broker.client().await.producer("orders").build();
     /// let error = producer.send("order placed").await?.await.unwrap_err();
     /// assert!(!error.is_retriable() && !error.may_have_been_written());
     /// # Ok(()) }
     /// ```
-    pub fn inject_error(&self, call: FaultPoint, topic: &str, refusal: Refusal) {
-        self.refusals.inject(call, topic, refusal, None);
+    pub fn inject_error(&self, call: FaultPoint, topic: &str, error: Refusal) {
+        self.injected_errors.inject(call, topic, error, None);
     }
 
     /// Like [`Cluster::inject_error`], but fails only the next `times` calls. A published batch
     /// counts as one call regardless of its size, and so does a commit.
-    pub fn inject_errors(&self, times: u32, call: FaultPoint, topic: &str, refusal: Refusal) {
-        self.refusals.inject(call, topic, refusal, Some(times));
+    pub fn inject_errors(&self, times: u32, call: FaultPoint, topic: &str, error: Refusal) {
+        self.injected_errors.inject(call, topic, error, Some(times));
     }
 
     /// Removes all injected errors.
     pub fn clear_errors(&self) {
-        self.refusals.clear();
+        self.injected_errors.clear();
     }
 
     /// Former name of [`Cluster::inject_error`].
     #[deprecated(note = "renamed to inject_error")]
-    pub fn refuse(&self, call: FaultPoint, topic: &str, refusal: Refusal) {
-        self.inject_error(call, topic, refusal);
+    pub fn refuse(&self, call: FaultPoint, topic: &str, error: Refusal) {
+        self.inject_error(call, topic, error);
     }
 
     /// Former name of [`Cluster::inject_errors`].
     #[deprecated(note = "renamed to inject_errors")]
-    pub fn refuse_next(&self, times: u32, call: FaultPoint, topic: &str, refusal: Refusal) {
-        self.inject_errors(times, call, topic, refusal);
+    pub fn refuse_next(&self, times: u32, call: FaultPoint, topic: &str, error: Refusal) {
+        self.inject_errors(times, call, topic, error);
     }
 
     /// Former name of [`Cluster::clear_errors`].
@@ -396,8 +402,9 @@ impl Cluster {
         soon(format_args!("a leader for partition {partition} of '{topic}'"), async {
             loop {
                 if let Ok(found) = client.admin().get_topic(topic).await
-                    && let Some(it) = found.partitions.iter().find(|it| it.partition == partition)
-                    && let Some(leader) = it.leader
+                    && let Some(state) =
+                        found.partitions.iter().find(|state| state.partition == partition)
+                    && let Some(leader) = state.leader
                     && let Some(index) = self.index_of(leader).await
                 {
                     return index;

@@ -23,7 +23,7 @@ pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 pub async fn soon<F: Future>(what: impl Display, future: F) -> F::Output {
     match tokio::time::timeout(WAIT_TIMEOUT, future).await {
         Ok(output) => output,
-        Err(_late) => panic!("{what} did not happen within {WAIT_TIMEOUT:?}"),
+        Err(_elapsed) => panic!("{what} did not happen within {WAIT_TIMEOUT:?}"),
     }
 }
 
@@ -55,23 +55,23 @@ pub(crate) fn spawn(
 /// The system clock plus an offset that the test controls.
 #[derive(Debug, Default)]
 pub(crate) struct TestClock {
-    machine: SystemClock,
-    ahead: Mutex<Duration>,
+    system: SystemClock,
+    offset: Mutex<Duration>,
 }
 
 impl TestClock {
     pub(crate) fn advance(&self, time: Duration) {
-        *self.ahead.lock() += time;
+        *self.offset.lock() += time;
     }
 }
 
 impl Clock for TestClock {
     fn monotonic(&self) -> Duration {
-        self.machine.monotonic() + *self.ahead.lock()
+        self.system.monotonic() + *self.offset.lock()
     }
 
     fn wall_ms(&self) -> i64 {
-        let ahead_ms = i64::try_from(self.ahead.lock().as_millis()).unwrap_or(i64::MAX);
-        self.machine.wall_ms().saturating_add(ahead_ms)
+        let offset_ms = i64::try_from(self.offset.lock().as_millis()).unwrap_or(i64::MAX);
+        self.system.wall_ms().saturating_add(offset_ms)
     }
 }

@@ -21,9 +21,9 @@ const CHUNKS_MAX: usize = 64;
 #[derive(Clone, Copy, Debug, Default)]
 struct FaultState {
     delay: Duration,
-    refuses: bool,
+    rejects_connections: bool,
     drops_responses: bool,
-    stalls: bool,
+    is_stalled: bool,
     /// Connections of an earlier generation are cut.
     generation: u64,
 }
@@ -56,14 +56,20 @@ impl Faults {
 
     /// Drops all responses. The broker still executes requests, but clients do not learn the
     /// outcome.
-    pub fn lose_answers(&self) {
+    pub fn drop_responses(&self) {
         self.state.send_modify(|state| state.drops_responses = true);
+    }
+
+    /// The former name of [`drop_responses`](Self::drop_responses).
+    #[deprecated(note = "renamed to `drop_responses`")]
+    pub fn lose_answers(&self) {
+        self.drop_responses();
     }
 
     /// Stops traffic in both directions without closing connections, as if the broker or the
     /// network hung. Data in flight is delivered when the fault is cleared.
     pub fn stall(&self) {
-        self.state.send_modify(|state| state.stalls = true);
+        self.state.send_modify(|state| state.is_stalled = true);
     }
 
     /// Closes existing connections. Clients can reconnect immediately.
@@ -75,7 +81,7 @@ impl Faults {
     pub fn refuse(&self) {
         self.state.send_modify(|state| {
             state.generation += 1;
-            state.refuses = true;
+            state.rejects_connections = true;
         });
     }
 
@@ -98,14 +104,14 @@ pub(crate) async fn open(
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
     let (state, state_rx) = watch::channel(FaultState::default());
-    let runtime_of_relays = runtime.clone();
+    let relay_runtime = runtime.clone();
     let accepting = async move {
         while let Ok((client, _)) = listener.accept().await {
             let to = *upstream.borrow();
-            let Some(to) = to.filter(|_| !state_rx.borrow().refuses) else { continue };
+            let Some(to) = to.filter(|_| !state_rx.borrow().rejects_connections) else { continue };
             let state_rx = state_rx.clone();
             // Either side may disconnect at any time, so errors are ignored.
-            env::spawn(&runtime_of_relays, async move { _ = relay(client, to, state_rx).await });
+            env::spawn(&relay_runtime, async move { _ = relay(client, to, state_rx).await });
         }
     };
     // The proxy has its own runtime, so it keeps listening when the broker's shuts down.
@@ -141,7 +147,7 @@ async fn forward(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
     mut state_rx: watch::Receiver<FaultState>,
-    is_lost: impl Fn(&FaultState) -> bool,
+    should_drop: impl Fn(&FaultState) -> bool,
 ) -> io::Result<()> {
     let (chunks, mut due) = mpsc::channel::<(Instant, Vec<u8>)>(CHUNKS_MAX);
     let read = async {
@@ -153,10 +159,11 @@ async fn forward(
             }
             // While stalled, stop reading, which applies backpressure to the sender. An error means
             // that the test has ended.
-            let Ok(state) = state_rx.wait_for(|state| !state.stalls).await.map(|it| *it) else {
+            let Ok(state) = state_rx.wait_for(|state| !state.is_stalled).await.map(|state| *state)
+            else {
                 break;
             };
-            if is_lost(&state) {
+            if should_drop(&state) {
                 continue;
             }
             let at = env::now() + state.delay;

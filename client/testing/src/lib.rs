@@ -34,9 +34,9 @@ mod cluster;
 mod disk;
 mod env;
 mod faults;
+mod injected_errors;
 mod node;
 mod ports;
-mod refusals;
 
 pub use cluster::{Broker, Cluster, ClusterBuilder};
 pub use env::{soon, until};
@@ -48,5 +48,5 @@ pub use highwater_broker::FaultPoint;
 pub use highwater_broker::FaultPoint as Call;
 /// The broker configuration; see [`ClusterBuilder::configure`].
 pub use highwater_broker::config::Config;
+pub use injected_errors::{InjectedError, Refusal};
 pub use ports::free_address;
-pub use refusals::Refusal;

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use crate::disk::NoSyncDisk;
 use crate::env::{TestClock, soon};
 use crate::faults::{self, Faults};
-use crate::refusals::InjectedErrors;
+use crate::injected_errors::InjectedErrors;
 
 /// A running broker. It has its own runtime, so shutting that down simulates a process kill.
 struct Process {
@@ -33,7 +33,7 @@ impl Drop for Process {
 pub(crate) struct Node {
     config: Config,
     clock: Arc<TestClock>,
-    refusals: Arc<InjectedErrors>,
+    injected_errors: Arc<InjectedErrors>,
     process: tokio::sync::Mutex<Option<Process>>,
     /// The address of the broker's client listener, while the broker runs.
     listening: watch::Sender<Option<SocketAddr>>,
@@ -55,16 +55,16 @@ impl Node {
         mut config: Config,
         dir: TempDir,
         clock: Arc<TestClock>,
-        refusals: Arc<InjectedErrors>,
+        injected_errors: Arc<InjectedErrors>,
         runtime: &tokio::runtime::Handle,
     ) -> Self {
-        let (listening, seen) = watch::channel(None);
+        let (listening, upstream) = watch::channel(None);
         let (address, faults) =
-            faults::open(runtime, seen).await.expect("the loopback interface has a free port");
+            faults::open(runtime, upstream).await.expect("the loopback interface has a free port");
         // Advertise the proxy, so that all client traffic goes through it.
         config.listen.advertise = Some(address.to_string());
         let process = tokio::sync::Mutex::new(None);
-        Self { config, clock, refusals, process, listening, address, faults, dir }
+        Self { config, clock, injected_errors, process, listening, address, faults, dir }
     }
 
     /// Starts the broker unless it is already running.
@@ -83,7 +83,7 @@ impl Node {
         let options = BrokerOptions {
             clock: self.clock.clone(),
             disk,
-            screen: Some(Arc::clone(&self.refusals).hook()),
+            screen: Some(Arc::clone(&self.injected_errors).hook()),
             ..BrokerOptions::default()
         };
         let starting =

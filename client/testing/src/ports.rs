@@ -18,8 +18,8 @@ pub fn free_address() -> String {
     let begin = std::process::id().wrapping_mul(97) % u32::from(count);
     loop {
         let step = NEXT.fetch_add(1, Ordering::Relaxed);
-        let place = (begin + u32::from(step)) % u32::from(count);
-        let port = PORTS.start + u16::try_from(place).expect("the port range fits in u16");
+        let index = (begin + u32::from(step)) % u32::from(count);
+        let port = PORTS.start + u16::try_from(index).expect("the port range fits in u16");
         if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
             return format!("127.0.0.1:{port}");
         }

@@ -26,7 +26,7 @@ use futures::future::join_all;
 use highwater_client::event::Event;
 use highwater_client::worker::Context;
 use highwater_client::{Client, Delivery, NewTopic, Producer, RetryPolicy};
-use highwater_testing::{Broker, FaultPoint, Refusal};
+use highwater_testing::{Broker, FaultPoint, InjectedError};
 use serde::{Deserialize, Serialize};
 use tokio::sync::RwLock;
 
@@ -100,27 +100,27 @@ struct World {
     ledger: Ledger,
     /// Publishers hold the read lock and topic deletion takes the write lock, so that each event
     /// belongs to a known incarnation of the topic.
-    gate: RwLock<()>,
+    topic_lock: RwLock<()>,
     numbers: AtomicU64,
-    is_over: AtomicBool,
-    happened: parking::Mutex<BTreeMap<String, u64>>,
+    is_finished: AtomicBool,
+    counts: parking::Mutex<BTreeMap<String, u64>>,
 }
 
 /// Awaits a call and panics if it exceeds `CALL_MAX`.
-async fn bounded<F: Future>(what: impl Display, call: F) -> F::Output {
+async fn with_timeout<F: Future>(what: impl Display, call: F) -> F::Output {
     match tokio::time::timeout(CALL_MAX, call).await {
         Ok(output) => output,
-        Err(_late) => panic!("{what} did not return within {CALL_MAX:?}"),
+        Err(_elapsed) => panic!("{what} did not return within {CALL_MAX:?}"),
     }
 }
 
 impl World {
-    fn is_over(&self) -> bool {
-        self.is_over.load(Ordering::SeqCst)
+    fn is_finished(&self) -> bool {
+        self.is_finished.load(Ordering::SeqCst)
     }
 
     fn count(&self, what: impl Display) {
-        *self.happened.lock().entry(what.to_string()).or_default() += 1;
+        *self.counts.lock().entry(what.to_string()).or_default() += 1;
     }
 
     /// Retries a call that injected faults may fail for a while.
@@ -128,11 +128,11 @@ impl World {
     where
         F: Future<Output = Result<T, E>>,
     {
-        let began = Instant::now();
+        let started = Instant::now();
         loop {
-            match bounded(what, call()).await {
+            match with_timeout(what, call()).await {
                 Ok(value) => return value,
-                Err(error) => assert!(began.elapsed() < CALL_MAX, "{what}: {error}"),
+                Err(error) => assert!(started.elapsed() < CALL_MAX, "{what}: {error}"),
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -151,22 +151,22 @@ impl World {
 
     async fn publish(self: Arc<Self>, producer: Producer, mut rng: Rng) {
         let mut producer = producer;
-        while !self.is_over() {
-            let open = self.gate.read().await;
+        while !self.is_finished() {
+            let open = self.topic_lock.read().await;
             let mut tickets = Vec::new();
             for _ in 0..=rng.below(20) {
                 let number = self.numbers.fetch_add(1, Ordering::SeqCst);
                 let event = Placed { order: format!("o-{}", rng.below(40)), number };
-                match bounded("publishing", producer.publish(&event)).await {
+                match with_timeout("publishing", producer.publish(&event)).await {
                     Ok(ticket) => tickets.push((number, ticket)),
                     Err(error) => self.count(format_args!("not admitted: {}", error.reason())),
                 }
             }
             if rng.one_in(4) {
-                _ = bounded("flushing", producer.flush()).await;
+                _ = with_timeout("flushing", producer.flush()).await;
             }
             for (number, ticket) in tickets {
-                match bounded("an acknowledgement", ticket).await {
+                match with_timeout("an acknowledgement", ticket).await {
                     Ok(ack) => {
                         let before =
                             self.ledger.acked.lock().insert((ack.partition, ack.offset), number);
@@ -188,7 +188,7 @@ impl World {
             }
             rng.sleep(20).await;
         }
-        _ = bounded("closing", producer.close()).await;
+        _ = with_timeout("closing", producer.close()).await;
     }
 
     fn handled(&self, group: usize, event: &highwater_client::Event) {
@@ -200,13 +200,13 @@ impl World {
     async fn read_one_by_one(self: Arc<Self>, client: Client, mut rng: Rng) {
         let member = client.consumer(TOPIC).group(GROUPS[0]).topic_wait(CALL_MAX / 2);
         let member = member.commit_interval(Duration::from_millis(20));
-        let Ok(mut events) = bounded("joining", member.subscribe()).await else { return };
+        let Ok(mut events) = with_timeout("joining", member.subscribe()).await else { return };
         for _ in 0..rng.below(3_000) {
             let mut timer = rng.fork();
             let next = tokio::select! {
                 next = events.next() => next,
                 () = timer.sleep(50) => {
-                    if self.is_over() {
+                    if self.is_finished() {
                         break;
                     }
                     continue;
@@ -222,11 +222,11 @@ impl World {
             }
             self.handled(0, &event);
             if rng.one_in(100) {
-                _ = bounded("committing", events.commit()).await;
+                _ = with_timeout("committing", events.commit()).await;
             }
         }
         if rng.one_in(2) {
-            bounded("leaving", events.close()).await;
+            with_timeout("leaving", events.close()).await;
         }
     }
 
@@ -234,14 +234,15 @@ impl World {
     async fn read_many(self: Arc<Self>, client: Client, mut rng: Rng) {
         let member = client.consumer(TOPIC).group(GROUPS[1]).topic_wait(CALL_MAX / 2);
         let member = member.commit_interval(Duration::from_millis(20)).explicit_acks();
-        let Ok(mut events) = bounded("joining", member.unacked_events_max(200).subscribe()).await
+        let Ok(mut events) =
+            with_timeout("joining", member.unacked_events_max(200).subscribe()).await
         else {
             return;
         };
         let mut unacked: Vec<Delivery> = Vec::new();
-        let began = Instant::now();
-        let life = Duration::from_millis(rng.below(4_000));
-        while began.elapsed() < life && !self.is_over() {
+        let started = Instant::now();
+        let lifetime = Duration::from_millis(rng.below(4_000));
+        while started.elapsed() < lifetime && !self.is_finished() {
             match tokio::time::timeout(Duration::from_millis(20), events.next()).await {
                 Ok(Some(Ok(event))) => unacked.push(event),
                 Ok(None) => return self.count("the stream of a member ended"),
@@ -260,7 +261,7 @@ impl World {
             }
         }
         if rng.one_in(2) {
-            bounded("leaving", events.close()).await;
+            with_timeout("leaving", events.close()).await;
         }
     }
 
@@ -285,13 +286,14 @@ impl World {
             backoff_max: Duration::from_millis(50),
         };
         let worker = client.worker(GROUPS[2], Arc::clone(&self)).topic(TOPIC).on(handler);
-        let Ok(worker) = bounded("starting a worker", worker.retry(retry).start()).await else {
+        let Ok(worker) = with_timeout("starting a worker", worker.retry(retry).start()).await
+        else {
             return;
         };
-        let life = Duration::from_millis(rng.below(6_000));
+        let lifetime = Duration::from_millis(rng.below(6_000));
         let end = async {
-            let began = Instant::now();
-            while began.elapsed() < life && !self.is_over() {
+            let started = Instant::now();
+            while started.elapsed() < lifetime && !self.is_finished() {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
@@ -300,7 +302,9 @@ impl World {
             return drop(worker);
         }
         let drain = Duration::from_millis(rng.below(1_000));
-        if let Err(error) = bounded("the worker's shutdown", worker.run_until(end, drain)).await {
+        if let Err(error) =
+            with_timeout("the worker's shutdown", worker.run_until(end, drain)).await
+        {
             self.count(format_args!("a worker failed: {error}"));
         }
     }
@@ -311,7 +315,7 @@ impl World {
         mut rng: Rng,
         service: impl Fn(Arc<Self>, Client, Rng) -> F,
     ) {
-        while !self.is_over() {
+        while !self.is_finished() {
             let client = self.client(&mut rng).await;
             let task = tokio::spawn(service(Arc::clone(&self), client, rng.fork())).await;
             if let Err(error) = task {
@@ -346,16 +350,20 @@ impl World {
             1 => faults.delay(Duration::from_millis(rng.below(100))),
             2 => faults.refuse(),
             3 => faults.stall(),
-            4 => faults.lose_answers(),
+            4 => faults.drop_responses(),
             5..=7 => {
                 let call = match what {
                     5 => FaultPoint::Publish,
                     6 => FaultPoint::Commit,
                     _ => FaultPoint::Read,
                 };
-                let refusals = [Refusal::DiskFull, Refusal::Overloaded, Refusal::OutcomeUnknown];
-                let refusal = refusals[usize::try_from(rng.below(3)).expect("the value fits")];
-                broker.inject_error(call, TOPIC, refusal);
+                let errors = [
+                    InjectedError::DiskFull,
+                    InjectedError::Overloaded,
+                    InjectedError::OutcomeUnknown,
+                ];
+                let error = errors[usize::try_from(rng.below(3)).expect("the value fits")];
+                broker.inject_error(call, TOPIC, error);
             }
             8 => broker.restart().await,
             9 => {
@@ -368,10 +376,11 @@ impl World {
                 let admin = self.client.admin();
                 let partitions = u32::try_from(rng.below(6) + 2).expect("the value fits");
                 // Fails if the topic already has that many partitions.
-                _ = bounded("adding partitions", admin.add_partitions(TOPIC, partitions)).await;
+                _ = with_timeout("adding partitions", admin.add_partitions(TOPIC, partitions))
+                    .await;
             }
             _ => {
-                let _publishers_paused = self.gate.write().await;
+                let _publishers_paused = self.topic_lock.write().await;
                 if what == 12 {
                     let admin = broker.client().await.admin();
                     self.retry_until_ok("deleting the topic", || async {
@@ -411,11 +420,12 @@ impl World {
         broker.clear_errors();
     }
 
-    /// Checks that each group has handled everything it committed. The caller must hold `gate`.
+    /// Checks that each group has handled everything it committed. The caller must hold
+    /// `topic_lock`.
     async fn check_committed_offsets(&self) {
         for (group, name) in GROUPS.iter().enumerate() {
             let mut suspected = None;
-            while let Some(beyond) = self.committed_too_much(group, name).await {
+            while let Some(beyond) = self.unhandled_committed_event(group, name).await {
                 let since = suspected.get_or_insert_with(Instant::now);
                 let may_be_stale = since.elapsed() < STALE_OFFSETS_MAX;
                 assert!(may_be_stale, "{name} committed past the unhandled event {beyond}");
@@ -425,39 +435,43 @@ impl World {
     }
 
     /// Returns an unhandled event below the group's committed offset, if there is one.
-    async fn committed_too_much(&self, group: usize, name: &str) -> Option<String> {
+    async fn unhandled_committed_event(&self, group: usize, name: &str) -> Option<String> {
         // Read the offsets first, so that every event committed by then is already in `handled`.
         let admin = self.client.admin();
-        let offsets = bounded("committed offsets", admin.group_offsets(name)).await.ok()?;
+        let offsets = with_timeout("committed offsets", admin.group_offsets(name)).await.ok()?;
         let handled = self.ledger.handled[group].lock().clone();
         let acked = self.ledger.acked.lock();
-        for it in offsets.iter().filter(|it| it.topic == TOPIC) {
-            let mut before = acked.range((it.partition, 0)..(it.partition, it.offset));
-            if let Some((place, _)) = before.find(|(_, number)| !handled.contains(number)) {
-                return Some(format!("{place:?} of {it:?}"));
+        for committed in offsets.iter().filter(|committed| committed.topic == TOPIC) {
+            let mut before =
+                acked.range((committed.partition, 0)..(committed.partition, committed.offset));
+            if let Some((position, _)) = before.find(|(_, number)| !handled.contains(number)) {
+                return Some(format!("{position:?} of {committed:?}"));
             }
         }
         None
     }
 
     /// Waits, with all faults cleared, until every group has handled every acknowledged event.
-    async fn settle(&self) -> usize {
+    async fn wait_until_all_handled(&self) -> usize {
         let acked: BTreeSet<u64> = self.ledger.acked.lock().values().copied().collect();
         for (group, name) in GROUPS.iter().enumerate() {
-            let began = Instant::now();
+            let started = Instant::now();
             loop {
                 let handled = self.ledger.handled[group].lock().clone();
                 let missing: Vec<&u64> = acked.difference(&handled).collect();
                 if missing.is_empty() {
                     break;
                 }
-                if began.elapsed() > CALL_MAX {
+                if started.elapsed() > CALL_MAX {
                     let described = self.client.admin().describe_group(name).await;
-                    let places = self.ledger.acked.lock().clone();
-                    let places: Vec<_> =
-                        places.iter().filter(|(_, it)| missing.contains(it)).take(5).collect();
+                    let positions = self.ledger.acked.lock().clone();
+                    let positions: Vec<_> = positions
+                        .iter()
+                        .filter(|(_, number)| missing.contains(number))
+                        .take(5)
+                        .collect();
                     panic!(
-                        "{name} never handled {} of {} events, for example {places:?}; {described:#?}",
+                        "{name} never handled {} of {} events, for example {positions:?}; {described:#?}",
                         missing.len(),
                         acked.len()
                     );
@@ -477,10 +491,10 @@ async fn round(seed: u64, time: Duration) -> (usize, BTreeMap<String, u64>) {
         broker,
         client,
         ledger: Ledger::default(),
-        gate: RwLock::default(),
+        topic_lock: RwLock::default(),
         numbers: AtomicU64::new(0),
-        is_over: AtomicBool::new(false),
-        happened: parking::Mutex::default(),
+        is_finished: AtomicBool::new(false),
+        counts: parking::Mutex::default(),
     });
     world.create(&mut rng).await;
     let producer = world.client.producer(TOPIC).delivery_timeout(Duration::from_secs(4)).build();
@@ -496,34 +510,34 @@ async fn round(seed: u64, time: Duration) -> (usize, BTreeMap<String, u64>) {
         tasks.push(tokio::spawn(world().supervise(rng.fork(), World::read_many)));
         tasks.push(tokio::spawn(world().supervise(rng.fork(), World::work)));
     }
-    let began = Instant::now();
+    let started = Instant::now();
     let checking = async {
-        while began.elapsed() < time {
-            let same_topic = world.gate.read().await;
+        while started.elapsed() < time {
+            let same_topic = world.topic_lock.read().await;
             world.check_committed_offsets().await;
             drop(same_topic);
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    let disturbing = async {
-        while began.elapsed() < time {
+    let injecting = async {
+        while started.elapsed() < time {
             rng.sleep(800).await;
             world.inject_fault(&mut rng).await;
         }
     };
-    futures::join!(checking, disturbing);
+    futures::join!(checking, injecting);
     // Stop publishing, and let the consumers catch up.
     let publishers: Vec<_> = tasks.drain(..3).collect();
-    let closed = world.gate.write().await;
-    let count = world.settle().await;
+    let closed = world.topic_lock.write().await;
+    let count = world.wait_until_all_handled().await;
     world.check_committed_offsets().await;
-    world.is_over.store(true, Ordering::SeqCst);
+    world.is_finished.store(true, Ordering::SeqCst);
     drop(closed);
     for task in join_all(publishers.into_iter().chain(tasks)).await {
         task.expect("a service must not panic unexpectedly");
     }
-    let happened = world.happened.lock().clone();
-    (count, happened)
+    let counts = world.counts.lock().clone();
+    (count, counts)
 }
 
 fn setting(name: &str, default: u64) -> u64 {
@@ -535,18 +549,18 @@ fn setting(name: &str, default: u64) -> u64 {
 async fn services_lose_nothing_and_never_hang_under_random_faults() {
     let time = Duration::from_secs(setting("HIGHWATER_SERVICES_SECONDS", 8));
     let first = setting("HIGHWATER_SERVICES_SEED", 1);
-    let began = Instant::now();
+    let started = Instant::now();
     let (mut all, mut rounds) = (BTreeMap::<String, u64>::new(), 0);
     let mut events = 0;
     for seed in first.. {
-        let left = time.saturating_sub(began.elapsed());
+        let left = time.saturating_sub(started.elapsed());
         if left.is_zero() {
             break;
         }
         println!("seed {seed}");
-        let (count, happened) = round(seed, left.min(ROUND)).await;
+        let (count, counts) = round(seed, left.min(ROUND)).await;
         (rounds, events) = (rounds + 1, events + count);
-        for (what, times) in happened {
+        for (what, times) in counts {
             *all.entry(what).or_default() += times;
         }
         println!("{rounds} rounds, {events} events handled by every group; {all:?}");

@@ -47,11 +47,11 @@ async fn all_partitions_are_read_from_the_start_and_then_followed() {
     fake.fill(1, numbers(50..60));
     taken.extend(take(&mut events, 10).await);
     for partition in 0..3u32 {
-        let of: Vec<_> =
+        let of_partition: Vec<_> =
             taken.iter().filter(|event| event.partition == partition).cloned().collect();
-        check(&of, 0..if partition == 1 { 60 } else { 50 });
-        assert_eq!(events.position(partition), Some(of.len() as i64));
-        assert_eq!(events.high_watermark(partition), Some(of.len() as i64));
+        check(&of_partition, 0..if partition == 1 { 60 } else { 50 });
+        assert_eq!(events.position(partition), Some(of_partition.len() as i64));
+        assert_eq!(events.high_watermark(partition), Some(of_partition.len() as i64));
     }
     assert_eq!(events.positions().len(), 3);
     assert_eq!(events.position(3), None);
@@ -104,10 +104,10 @@ async fn only_the_requested_partitions_are_read() {
 async fn stream_faults_cause_no_gaps_or_duplicates() {
     let faults = [
         ConsumeFault::Break,
-        ConsumeFault::FallSilent,
-        ConsumeFault::LeaveOut,
-        ConsumeFault::RedirectNowhere,
-        ConsumeFault::RevokeForNow,
+        ConsumeFault::StopSending,
+        ConsumeFault::SkipBatch,
+        ConsumeFault::RedirectWithoutTarget,
+        ConsumeFault::RevokeRetriably,
     ];
     for fault in faults {
         let fake = Fake::start(1, 2).await;
@@ -119,9 +119,9 @@ async fn stream_faults_cause_no_gaps_or_duplicates() {
         let mut events = subscribe(consumer.heartbeat_timeout(Duration::from_millis(300))).await;
         let taken = take(&mut events, 80).await;
         for partition in 0..2 {
-            let of: Vec<_> =
+            let of_partition: Vec<_> =
                 taken.iter().filter(|event| event.partition == partition).cloned().collect();
-            check(&of, 0..40);
+            check(&of_partition, 0..40);
         }
         assert!(fake.world.lock().consume_faults.is_empty(), "{fault:?} was not injected");
     }
@@ -148,10 +148,10 @@ async fn consumer_follows_leader_transfer_failure_and_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn consumer_leaves_a_silent_leader_once_another_is_elected() {
+async fn consumer_leaves_an_unresponsive_leader_once_another_is_elected() {
     let fake = Fake::start(2, 1).await;
     fake.fill(0, numbers(0..20));
-    fake.world.lock().consume_faults = [None, Some(ConsumeFault::FallSilent)].into();
+    fake.world.lock().consume_faults = [None, Some(ConsumeFault::StopSending)].into();
     let consumer = fake.client().await.consumer(TOPIC);
     // The driver checks the leader after a quarter of this timeout.
     let mut events = subscribe(consumer.heartbeat_timeout(Duration::from_secs(10))).await;
@@ -249,13 +249,13 @@ async fn buffered_bytes_stay_within_the_credit() {
     let mut events = subscribe(consumer).await;
     // The test consumes nothing, so the nodes exhaust their credit and stop sending.
     let message_bytes = 2 * 3 * 600;
-    let mut given = 0;
+    let mut sent_bytes = 0;
     until("the nodes stopping at the credit limit", || {
-        let before = std::mem::replace(&mut given, fake.world.lock().given_bytes);
-        given >= bound && given == before
+        let before = std::mem::replace(&mut sent_bytes, fake.world.lock().sent_bytes);
+        sent_bytes >= bound && sent_bytes == before
     })
     .await;
-    assert!(given <= bound + 2 * message_bytes, "{given} bytes were sent");
+    assert!(sent_bytes <= bound + 2 * message_bytes, "{sent_bytes} bytes were sent");
     let mut batches = 0;
     let mut taken = 0;
     while taken < 4000 {
@@ -321,10 +321,10 @@ async fn soak(seed: u64) {
     let fake = Fake::start(3, 2).await;
     let kinds = [
         ConsumeFault::Break,
-        ConsumeFault::FallSilent,
-        ConsumeFault::LeaveOut,
-        ConsumeFault::RedirectNowhere,
-        ConsumeFault::RevokeForNow,
+        ConsumeFault::StopSending,
+        ConsumeFault::SkipBatch,
+        ConsumeFault::RedirectWithoutTarget,
+        ConsumeFault::RevokeRetriably,
     ];
     let rate = random.random_range(0.01..0.15);
     let faults = (0..200)

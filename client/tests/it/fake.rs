@@ -40,9 +40,9 @@ pub(crate) enum ProduceFault {
     /// A permanent error.
     Invalid,
     /// The batch is written, but no response is sent.
-    Swallow,
+    DropResponse,
     /// The batch is written, and its response is sent after the next batch's.
-    AnswerLater,
+    DelayResponse,
 }
 
 /// A fault to inject for one message to a consumer.
@@ -51,13 +51,13 @@ pub(crate) enum ConsumeFault {
     /// The stream breaks.
     Break,
     /// The node stops sending anything, including heartbeats.
-    FallSilent,
+    StopSending,
     /// A batch is skipped.
-    LeaveOut,
+    SkipBatch,
     /// The leader sends a redirect without a target.
-    RedirectNowhere,
+    RedirectWithoutTarget,
     /// The partition is revoked with a retriable error.
-    RevokeForNow,
+    RevokeRetriably,
 }
 
 #[derive(Debug, Default)]
@@ -163,7 +163,7 @@ pub(crate) fn detail(reason: &str, retriable: bool, may: bool) -> v1::ErrorDetai
 
 /// The state shared by all nodes.
 #[derive(Debug)]
-pub(crate) struct World {
+pub(crate) struct ClusterState {
     pub(crate) addresses: Vec<SocketAddr>,
     pub(crate) topic_id: String,
     pub(crate) logs: Vec<Log>,
@@ -175,21 +175,21 @@ pub(crate) struct World {
     /// Whether `NOT_LEADER` errors include a leader hint.
     pub(crate) hints: bool,
     /// A node that neither reads from nor responds on its produce streams.
-    pub(crate) held: Option<usize>,
+    pub(crate) stalled_node: Option<usize>,
     pub(crate) next_producer_id: i64,
     /// The partition and base sequence of each batch received.
     pub(crate) arrivals: Vec<(u32, i32)>,
     pub(crate) open_subscriptions: usize,
     /// The number of open produce streams.
-    pub(crate) open_publications: usize,
+    pub(crate) open_produce_streams: usize,
     /// Bytes of batches sent to consumers.
-    pub(crate) given_bytes: usize,
+    pub(crate) sent_bytes: usize,
     pub(crate) heartbeat: Duration,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Fake {
-    pub(crate) world: Arc<Mutex<World>>,
+    pub(crate) world: Arc<Mutex<ClusterState>>,
     pub(crate) changed: Arc<Notify>,
     nodes: Arc<Mutex<Vec<NodeRuntime>>>,
 }
@@ -225,7 +225,7 @@ impl Fake {
         let logs = (0..partitions)
             .map(|number| Log { leader: number % nodes, epoch: 1, ..Log::default() })
             .collect();
-        let world = World {
+        let world = ClusterState {
             addresses: Vec::new(),
             topic_id: "topic-1".into(),
             logs,
@@ -233,12 +233,12 @@ impl Fake {
             produce_faults: VecDeque::new(),
             consume_faults: VecDeque::new(),
             hints: true,
-            held: None,
+            stalled_node: None,
             next_producer_id: 100,
             arrivals: Vec::new(),
             open_subscriptions: 0,
-            open_publications: 0,
-            given_bytes: 0,
+            open_produce_streams: 0,
+            sent_bytes: 0,
             heartbeat: Duration::from_millis(100),
         };
         let fake = Self {
@@ -359,7 +359,7 @@ pub(crate) async fn soon<T>(what: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(60), what).await.expect("within a minute")
 }
 
-impl World {
+impl ClusterState {
     fn nodes(&self) -> Vec<v1::Node> {
         let node = |(index, address): (usize, &SocketAddr)| v1::Node {
             id: index as u64 + 1,

@@ -39,9 +39,9 @@ impl ProducerService for Node {
         let (responses, outbound) = mpsc::unbounded_channel();
         let node = self.clone();
         tokio::spawn(async move {
-            node.fake.world.lock().open_publications += 1;
+            node.fake.world.lock().open_produce_streams += 1;
             let ended = node.receive_batches(request.into_inner(), &responses).await;
-            node.fake.world.lock().open_publications -= 1;
+            node.fake.world.lock().open_produce_streams -= 1;
             if let Err(status) = ended {
                 _ = responses.send(Err(status));
             }
@@ -61,7 +61,7 @@ impl Node {
         };
         let mut later = None;
         while let Some(request) = requests.next().await {
-            while self.fake.world.lock().held == Some(self.index) {
+            while self.fake.world.lock().stalled_node == Some(self.index) {
                 tokio::time::sleep(std::time::Duration::from_millis(5)).await;
             }
             match request?.message {
@@ -84,9 +84,9 @@ impl Node {
                     let first_later = later.take();
                     match response {
                         BatchOutcome::Respond(response) => respond(response),
-                        BatchOutcome::Later(response) => later = Some(response),
-                        BatchOutcome::Nothing => {}
-                        BatchOutcome::Refuse(error) => {
+                        BatchOutcome::RespondLater(response) => later = Some(response),
+                        BatchOutcome::NoResponse => {}
+                        BatchOutcome::Reject(error) => {
                             let error = Some(error);
                             respond(ProduceReply::Failure(v1::ProduceFailure {
                                 request_id,
@@ -110,29 +110,29 @@ impl Node {
         world.arrivals.push((batch.partition, header.base_sequence));
         let partition = batch.partition as usize;
         if batch.topic_id != world.topic_id {
-            return Ok(BatchOutcome::Refuse(detail("TOPIC_ID_MISMATCH", false, false)));
+            return Ok(BatchOutcome::Reject(detail("TOPIC_ID_MISMATCH", false, false)));
         }
         if world.logs[partition].leader != self.index {
-            return Ok(BatchOutcome::Refuse(world.not_leader(partition)));
+            return Ok(BatchOutcome::Reject(world.not_leader(partition)));
         }
         let fault = world.produce_faults.pop_front().flatten();
         match fault {
             Some(ProduceFault::BreakBeforeWrite) => return Err(Status::unavailable("broken")),
             Some(ProduceFault::UnknownWithoutWrite) => {
-                return Ok(BatchOutcome::Refuse(detail("OUTCOME_UNKNOWN", true, true)));
+                return Ok(BatchOutcome::Reject(detail("OUTCOME_UNKNOWN", true, true)));
             }
             Some(ProduceFault::Overloaded) => {
-                return Ok(BatchOutcome::Refuse(detail("OVERLOADED", true, false)));
+                return Ok(BatchOutcome::Reject(detail("OVERLOADED", true, false)));
             }
             Some(ProduceFault::Invalid) => {
-                return Ok(BatchOutcome::Refuse(detail("INVALID_BATCH", false, false)));
+                return Ok(BatchOutcome::Reject(detail("INVALID_BATCH", false, false)));
             }
             _ => {}
         }
         let epoch = world.logs[partition].epoch;
         let (base_offset, duplicate) = match world.logs[partition].append(&batch.batch) {
             Ok(appended) => appended,
-            Err(error) => return Ok(BatchOutcome::Refuse(error)),
+            Err(error) => return Ok(BatchOutcome::Reject(error)),
         };
         drop(world);
         self.fake.changed.notify_waiters();
@@ -151,10 +151,10 @@ impl Node {
         match fault {
             Some(ProduceFault::BreakAfterWrite) => Err(Status::unavailable("broken")),
             Some(ProduceFault::WriteThenUnknown) => {
-                Ok(BatchOutcome::Refuse(detail("OUTCOME_UNKNOWN", true, true)))
+                Ok(BatchOutcome::Reject(detail("OUTCOME_UNKNOWN", true, true)))
             }
-            Some(ProduceFault::Swallow) => Ok(BatchOutcome::Nothing),
-            Some(ProduceFault::AnswerLater) => Ok(BatchOutcome::Later(ack)),
+            Some(ProduceFault::DropResponse) => Ok(BatchOutcome::NoResponse),
+            Some(ProduceFault::DelayResponse) => Ok(BatchOutcome::RespondLater(ack)),
             _ => Ok(BatchOutcome::Respond(ack)),
         }
     }
@@ -163,9 +163,9 @@ impl Node {
 /// How to respond to a batch.
 enum BatchOutcome {
     Respond(ProduceReply),
-    Later(ProduceReply),
-    Refuse(v1::ErrorDetail),
-    Nothing,
+    RespondLater(ProduceReply),
+    Reject(v1::ErrorDetail),
+    NoResponse,
 }
 
 #[tonic::async_trait]
@@ -216,13 +216,13 @@ impl Node {
             let changed = self.fake.changed.notified();
             while credit > 0 {
                 match self.next_message(&mut cursors) {
-                    Next::Respond(response, bytes) => {
+                    StreamAction::Respond(response, bytes) => {
                         credit -= bytes;
                         respond(response);
                     }
-                    Next::Idle => break,
-                    Next::Break => return Err(Status::unavailable("broken")),
-                    Next::Silence => std::future::pending().await,
+                    StreamAction::Idle => break,
+                    StreamAction::Break => return Err(Status::unavailable("broken")),
+                    StreamAction::Silence => std::future::pending().await,
                 }
             }
             tokio::select! {
@@ -296,7 +296,7 @@ impl Node {
     }
 
     /// Returns the next message for any partition, and its cost in credit.
-    fn next_message(&self, cursors: &mut BTreeMap<usize, i64>) -> Next {
+    fn next_message(&self, cursors: &mut BTreeMap<usize, i64>) -> StreamAction {
         let mut world = self.fake.world.lock();
         for (number, cursor) in cursors.clone() {
             let topic = crate::fake::TOPIC.to_owned();
@@ -313,7 +313,7 @@ impl Node {
                     leader_address,
                     to_replica: false,
                 };
-                return Next::Respond(SubscribeReply::Redirect(redirect), 0);
+                return StreamAction::Respond(SubscribeReply::Redirect(redirect), 0);
             }
             let log = &world.logs[number];
             let Some((base, _)) = log.batches.range(..=cursor).next_back() else { continue };
@@ -327,24 +327,24 @@ impl Node {
             let next_offset = end.base_offset + i64::from(end.offset_span());
             match world.consume_faults.pop_front().flatten() {
                 None => {}
-                Some(ConsumeFault::Break) => return Next::Break,
-                Some(ConsumeFault::FallSilent) => return Next::Silence,
-                Some(ConsumeFault::LeaveOut) => _ = batches.remove(0),
-                Some(ConsumeFault::RedirectNowhere) => {
+                Some(ConsumeFault::Break) => return StreamAction::Break,
+                Some(ConsumeFault::StopSending) => return StreamAction::Silence,
+                Some(ConsumeFault::SkipBatch) => _ = batches.remove(0),
+                Some(ConsumeFault::RedirectWithoutTarget) => {
                     cursors.remove(&number);
                     let redirect = v1::Redirect { topic, partition, ..Default::default() };
-                    return Next::Respond(SubscribeReply::Redirect(redirect), 0);
+                    return StreamAction::Respond(SubscribeReply::Redirect(redirect), 0);
                 }
-                Some(ConsumeFault::RevokeForNow) => {
+                Some(ConsumeFault::RevokeRetriably) => {
                     cursors.remove(&number);
                     let error = Some(detail("QUARANTINED", true, false));
                     let revoked = v1::Revoked { topic, partition, error };
-                    return Next::Respond(SubscribeReply::Revoked(revoked), 0);
+                    return StreamAction::Respond(SubscribeReply::Revoked(revoked), 0);
                 }
             }
             cursors.insert(number, next_offset);
             let bytes: usize = batches.iter().map(|batch| batch.len()).sum();
-            world.given_bytes += bytes;
+            world.sent_bytes += bytes;
             let message = v1::FetchedBatch {
                 topic,
                 partition,
@@ -353,14 +353,17 @@ impl Node {
                 high_watermark,
                 ..Default::default()
             };
-            return Next::Respond(SubscribeReply::Batch(message), i64::try_from(bytes).unwrap());
+            return StreamAction::Respond(
+                SubscribeReply::Batch(message),
+                i64::try_from(bytes).unwrap(),
+            );
         }
-        Next::Idle
+        StreamAction::Idle
     }
 }
 
 /// The next action on a subscribe stream.
-enum Next {
+enum StreamAction {
     Respond(SubscribeReply, i64),
     Idle,
     Break,

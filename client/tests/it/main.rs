@@ -13,7 +13,7 @@ mod fake_streams;
 mod produce;
 mod real;
 mod registry;
+mod send_futures;
 mod services;
-mod spawned;
 mod transport;
 mod worker;

@@ -33,8 +33,8 @@ fn check(values: &[String], history: &History) {
             }
             Err(error) => {
                 assert!(found.len() <= 1, "{value} is there {} times", found.len());
-                let there = !found.is_empty();
-                assert!(error.may_have_been_written() || !there, "{value}: {error}");
+                let is_stored = !found.is_empty();
+                assert!(error.may_have_been_written() || !is_stored, "{value}: {error}");
             }
         }
     }
@@ -100,7 +100,7 @@ async fn stream_faults_keep_events_once_and_in_order() {
         ProduceFault::WriteThenUnknown,
         ProduceFault::UnknownWithoutWrite,
         ProduceFault::Overloaded,
-        ProduceFault::AnswerLater,
+        ProduceFault::DelayResponse,
     ];
     for fault in faults {
         let fake = Fake::start(1, 1).await;
@@ -115,7 +115,7 @@ async fn stream_faults_keep_events_once_and_in_order() {
 #[tokio::test(flavor = "multi_thread")]
 async fn batch_without_a_response_is_retried_and_deduplicated() {
     let fake = Fake::start(1, 1).await;
-    fake.world.lock().produce_faults = [None, Some(ProduceFault::Swallow)].into();
+    fake.world.lock().produce_faults = [None, Some(ProduceFault::DropResponse)].into();
     let client = fake.client().await;
     let producer = producer_of_small_batches(&client).request_timeout(Duration::from_millis(50));
     let history = outcomes(send_numbered(&producer.build(), 0..8).await).await;
@@ -176,7 +176,7 @@ async fn producer_follows_leader_failure_and_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn producer_leaves_a_silent_leader_once_another_is_elected() {
+async fn producer_leaves_an_unresponsive_leader_once_another_is_elected() {
     let fake = Fake::start(2, 1).await;
     let client = fake.client().await;
     let hour = Duration::from_secs(3600);
@@ -184,13 +184,13 @@ async fn producer_leaves_a_silent_leader_once_another_is_elected() {
     let producer = producer.build();
     let mut sent = send_numbered(&producer, 0..5).await;
     producer.flush().await.unwrap();
-    fake.world.lock().held = Some(0);
+    fake.world.lock().stalled_node = Some(0);
     sent.extend(send_numbered(&producer, 5..15).await);
     fake.lead(0, 1);
     let history = outcomes(sent).await;
     assert!(history.iter().all(|(_, outcome)| outcome.is_ok()), "{history:?}");
     // The old leader finally reads the batches sent to it, and rejects them.
-    fake.world.lock().held = None;
+    fake.world.lock().stalled_node = None;
     let arrived = fake.world.lock().arrivals.len();
     until("old batches arrive", || fake.world.lock().arrivals.len() > arrived).await;
     check(&fake.world.lock().logs[0].values(), &history);
@@ -203,14 +203,14 @@ async fn send_blocks_at_unacked_bytes_max_and_resumes_when_there_is_room() {
     let producer = producer_of_small_batches(&client).unacked_bytes_max(10_000).build();
     let mut sent = send_numbered(&producer, 0..1).await;
     producer.flush().await.unwrap();
-    fake.world.lock().held = Some(0);
+    fake.world.lock().stalled_node = Some(0);
     sent.extend(send_numbered(&producer, 1..11).await);
     let value = "one too many".repeat(80);
     let mut blocked = Box::pin(producer.send(value.clone()));
     assert!(futures::poll!(&mut blocked).is_pending());
     assert!(producer.unacked_bytes() <= 10_000);
     assert!(matches!(producer.try_send(value.clone()), Err(SendError::Full)));
-    fake.world.lock().held = None;
+    fake.world.lock().stalled_node = None;
     sent.push((value, soon(blocked).await.unwrap()));
     let history = outcomes(sent).await;
     check(&fake.world.lock().logs[0].values(), &history);
@@ -235,7 +235,7 @@ async fn timed_out_events_report_their_outcome_and_later_ones_succeed() {
     let producer = producer_of_small_batches(&client).delivery_timeout(timeout).build();
     let mut sent = send_numbered(&producer, 0..3).await;
     producer.flush().await.unwrap();
-    fake.world.lock().held = Some(0);
+    fake.world.lock().stalled_node = Some(0);
     sent.extend(send_numbered(&producer, 3..13).await);
     let mut history = outcomes(sent).await;
     let unknown = |outcome: &Result<Ack, SendError>| {
@@ -248,7 +248,7 @@ async fn timed_out_events_report_their_outcome_and_later_ones_succeed() {
     assert_eq!(maybe_written[3..8], [Some(true); 5]);
     assert!(maybe_written[8..].iter().all(Option::is_some), "{maybe_written:?}");
     assert_eq!(history[3].1.as_ref().unwrap_err().reason(), "OUTCOME_UNKNOWN");
-    fake.world.lock().held = None;
+    fake.world.lock().stalled_node = None;
     until("what was in flight arrives late", || fake.world.lock().arrivals.len() >= 8).await;
     history.extend(outcomes(send_numbered(&producer, 13..20).await).await);
     assert!(history[13..].iter().all(|(_, outcome)| outcome.is_ok()), "{history:?}");
@@ -276,7 +276,8 @@ async fn evicted_producer_fails_batches_with_unknown_outcome_rather_than_duplica
     producer.flush().await.unwrap();
     {
         let mut world = fake.world.lock();
-        world.produce_faults = [Some(ProduceFault::Swallow), Some(ProduceFault::Swallow)].into();
+        world.produce_faults =
+            [Some(ProduceFault::DropResponse), Some(ProduceFault::DropResponse)].into();
     }
     // The third batch is not full, so it stays in the client while the other two are in flight.
     sent.extend(send_numbered(&producer, 5..8).await);
@@ -314,8 +315,8 @@ async fn idle_producer_closes_its_stream_and_reopens_it_on_demand() {
     let producer = fake.client().await.producer(TOPIC).build();
     for value in ["a", "b"] {
         soon(producer.send(value).await.unwrap()).await.unwrap();
-        assert_eq!(fake.world.lock().open_publications, 1);
-        until("no stream", || fake.world.lock().open_publications == 0).await;
+        assert_eq!(fake.world.lock().open_produce_streams, 1);
+        until("no stream", || fake.world.lock().open_produce_streams == 0).await;
     }
     assert_eq!(fake.world.lock().logs[0].values(), ["a", "b"]);
     assert_eq!(fake.world.lock().next_producer_id, 101, "the producer keeps its id");
@@ -402,12 +403,12 @@ async fn keyless_events_share_batches_while_others_are_in_flight() {
     let fake = Fake::start(1, 64).await;
     let producer = fake.client().await.producer(TOPIC).build();
     soon(producer.send("first").await.unwrap()).await.unwrap();
-    fake.world.lock().held = Some(0);
+    fake.world.lock().stalled_node = Some(0);
     let mut sent = Vec::new();
     for n in 0..40 {
         sent.push(producer.send(n.to_string()).await.unwrap());
     }
-    fake.world.lock().held = None;
+    fake.world.lock().stalled_node = None;
     for ticket in sent {
         soon(ticket).await.unwrap();
     }
@@ -419,12 +420,12 @@ async fn keyless_events_share_batches_while_others_are_in_flight() {
 async fn keyless_events_avoid_an_unresponsive_partition() {
     let fake = Fake::start(3, 3).await;
     // The first batch never gets a response, so one is always in flight.
-    fake.world.lock().produce_faults.push_back(Some(ProduceFault::Swallow));
+    fake.world.lock().produce_faults.push_back(Some(ProduceFault::DropResponse));
     let producer = fake.client().await.producer(TOPIC).build();
     let mut sent = vec![producer.send("swallowed").await.unwrap()];
     until("the first batch arriving", || !fake.world.lock().arrivals.is_empty()).await;
     let next = (fake.world.lock().arrivals[0].0 + 1) % 3;
-    fake.world.lock().held = Some(next as usize);
+    fake.world.lock().stalled_node = Some(next as usize);
     soon(async {
         while sent.iter().all(|ticket| ticket.try_result().is_none()) {
             sent.push(producer.send("event").await.unwrap());
@@ -432,9 +433,9 @@ async fn keyless_events_avoid_an_unresponsive_partition() {
         }
     })
     .await;
-    let answered = fake.world.lock().arrivals.iter().any(|(to, _)| *to == (next + 1) % 3);
-    assert!(answered, "the healthy partition must receive events");
-    fake.world.lock().held = None;
+    let has_arrived = fake.world.lock().arrivals.iter().any(|(to, _)| *to == (next + 1) % 3);
+    assert!(has_arrived, "the healthy partition must receive events");
+    fake.world.lock().stalled_node = None;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -458,7 +459,7 @@ async fn soak(seed: u64) {
         ProduceFault::UnknownWithoutWrite,
         ProduceFault::Overloaded,
         ProduceFault::Invalid,
-        ProduceFault::AnswerLater,
+        ProduceFault::DelayResponse,
     ];
     let rate = random.random_range(0.02..0.3);
     let faults = (0..400)

@@ -24,11 +24,11 @@ const TOPIC: &str = "flights";
 
 /// A cluster whose nodes keep their directories and ports across restarts.
 struct Cluster {
-    nodes: Vec<Slot>,
+    nodes: Vec<TestNode>,
     seeds: Vec<String>,
 }
 
-struct Slot {
+struct TestNode {
     broker: Option<Broker>,
     /// A runtime per node, so that shutting it down simulates a crash.
     runtime: Option<tokio::runtime::Runtime>,
@@ -37,7 +37,7 @@ struct Slot {
     internal_address: String,
 }
 
-impl Drop for Slot {
+impl Drop for TestNode {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
@@ -47,14 +47,14 @@ impl Drop for Slot {
 
 impl Cluster {
     async fn start(count: usize) -> Self {
-        let slots = (0..count).map(|_| Slot {
+        let slots = (0..count).map(|_| TestNode {
             broker: None,
             runtime: None,
             dir: tempfile::tempdir().unwrap(),
             client_address: free_address(),
             internal_address: free_address(),
         });
-        let nodes: Vec<Slot> = slots.collect();
+        let nodes: Vec<TestNode> = slots.collect();
         let seeds = nodes.iter().map(|slot| slot.internal_address.clone()).collect();
         let mut cluster = Self { nodes, seeds };
         for index in 0..count {
@@ -118,10 +118,10 @@ impl Cluster {
                 if let Ok(topic) = client.admin().get_topic(TOPIC).await
                     && let Some(leader) = topic.partitions[partition].leader
                 {
-                    let is_it = |slot: &Slot| {
+                    let is_target = |slot: &TestNode| {
                         slot.broker.as_ref().is_some_and(|broker| broker.node().id() == leader)
                     };
-                    if let Some(index) = self.nodes.iter().position(is_it) {
+                    if let Some(index) = self.nodes.iter().position(is_target) {
                         return index;
                     }
                 }
@@ -209,8 +209,8 @@ fn check(histories: &Histories, read: &[Event]) {
                     assert_eq!(log.get(offset), Some(value), "acknowledged at {offset}");
                 }
                 Err(error) => {
-                    let there = log.contains(value);
-                    assert!(error.may_have_been_written() || !there, "{value}: {error}");
+                    let is_stored = log.contains(value);
+                    assert!(error.may_have_been_written() || !is_stored, "{value}: {error}");
                 }
             }
         }
@@ -221,19 +221,19 @@ fn check(histories: &Histories, read: &[Event]) {
 }
 
 /// Publishes and reads while `trouble` runs, then checks the results.
-async fn under_load<T>(client: &Client, partitions: u32, trouble: impl Future<Output = T>) -> T {
+async fn under_load<T>(client: &Client, partitions: u32, disruption: impl Future<Output = T>) -> T {
     let (stop_publishing, stop_reading) = <(Arc<AtomicBool>, Arc<AtomicBool>)>::default();
     let read = Arc::new(Mutex::new(Vec::new()));
     let producer = client.producer(TOPIC).delivery_timeout(Duration::from_secs(45)).build();
     let publishing = publish_until(stop_publishing.clone(), producer, partitions);
     let reading = read_until(stop_reading.clone(), client.clone(), read.clone());
-    let trouble = async {
-        let outcome = trouble.await;
+    let disruption = async {
+        let outcome = disruption.await;
         stop_publishing.store(true, Ordering::Release);
         outcome
     };
     let finishing = async {
-        let (histories, outcome) = futures::join!(publishing, trouble);
+        let (histories, outcome) = futures::join!(publishing, disruption);
         let published: usize = histories.values().map(Vec::len).sum();
         let failed = histories.values().flatten().filter(|(_, outcome)| outcome.is_err()).count();
         assert_eq!(failed, 0, "of {published}");
@@ -348,12 +348,12 @@ async fn three_nodes_keep_events_once_and_in_order_when_a_leader_crashes_and_ano
         tokio::time::sleep(Duration::from_millis(500)).await;
         // The killed node's threads keep its directory locked until this process exits, so it
         // cannot be restarted here. Tests with separate processes cover restart after kill -9.
-        let vanished = cluster.leader_of(&client, 0).await;
-        cluster.kill(vanished);
+        let crashed = cluster.leader_of(&client, 0).await;
+        cluster.kill(crashed);
         let restarted = loop {
             tokio::time::sleep(Duration::from_millis(500)).await;
             let leader = cluster.leader_of(&client, 0).await;
-            if leader != vanished {
+            if leader != crashed {
                 break leader;
             }
         };

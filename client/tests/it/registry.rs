@@ -14,13 +14,13 @@ use tonic::transport::Endpoint;
 const SERVICE: &str = "pricing";
 const LEASE: Duration = Duration::from_secs(2);
 
-fn at(address: &str) -> NewInstance {
+fn instance_at(address: &str) -> NewInstance {
     NewInstance::at(address).attribute("requests", "pricing.requests").lease(LEASE)
 }
 
 async fn announce(client: &Client, address: &str) -> Registration {
     let registry = client.registry();
-    soon("announcing", registry.announce(SERVICE, at(address))).await.unwrap()
+    soon("announcing", registry.announce(SERVICE, instance_at(address))).await.unwrap()
 }
 
 async fn watch(client: &Client) -> Instances {
@@ -29,7 +29,8 @@ async fn watch(client: &Client) -> Instances {
 }
 
 fn addresses(instances: &[Instance]) -> Vec<&str> {
-    let mut addresses: Vec<_> = instances.iter().map(|it| it.address.as_str()).collect();
+    let mut addresses: Vec<_> =
+        instances.iter().map(|instance| instance.address.as_str()).collect();
     addresses.sort_unstable();
     addresses
 }
@@ -56,7 +57,7 @@ async fn instances_are_listed_from_registration_to_deregistration() {
     assert_eq!((found.id.as_str(), found.address.as_str(), found.lease), (first.id(), "h1", LEASE));
     assert_eq!(found.attribute("requests"), Some("pricing.requests"));
     // This lease outlasts the test, so only dropping the registration can remove the instance.
-    let long = at("h2").lease(Duration::from_secs(3_600));
+    let long = instance_at("h2").lease(Duration::from_secs(3_600));
     let second = here.registry().announce(SERVICE, long).await.unwrap();
     wait_for_addresses(&mut seen, &["h1", "h2"]).await;
     // `pick` is round robin.
@@ -90,7 +91,7 @@ async fn crashed_instance_is_removed_when_its_lease_expires() {
     let servers = broker.servers();
     let victim = runtime.spawn(async move {
         let client = Client::connect(&servers).await.unwrap();
-        client.registry().announce(SERVICE, at("victim")).await.unwrap()
+        client.registry().announce(SERVICE, instance_at("victim")).await.unwrap()
     });
     let victim = soon("announcing", victim).await.unwrap();
     wait_for_addresses(&mut seen, &["survivor", "victim"]).await;
@@ -111,7 +112,7 @@ fn record(mut instances: Instances) -> Arc<Mutex<Vec<Vec<String>>>> {
     tokio::spawn(async move {
         loop {
             let list = instances.current();
-            recorded.lock().push(list.iter().map(|it| it.address.clone()).collect());
+            recorded.lock().push(list.iter().map(|instance| instance.address.clone()).collect());
             if instances.changed().await.is_none() {
                 return;
             }
@@ -217,10 +218,13 @@ async fn invalid_arguments_are_permanent_errors_and_connection_failures_retriabl
     let client = builder.request_timeout(Duration::from_millis(300)).connect().await.unwrap();
     let registry = client.registry();
     let bad = [
-        registry.announce("no spaces", at("h")).await.unwrap_err(),
-        registry.announce(SERVICE, at("h").lease(Duration::from_millis(10))).await.unwrap_err(),
-        registry.announce(SERVICE, at("h").lease(Duration::ZERO)).await.unwrap_err(),
-        registry.announce(SERVICE, at(&"h".repeat(300))).await.unwrap_err(),
+        registry.announce("no spaces", instance_at("h")).await.unwrap_err(),
+        registry
+            .announce(SERVICE, instance_at("h").lease(Duration::from_millis(10)))
+            .await
+            .unwrap_err(),
+        registry.announce(SERVICE, instance_at("h").lease(Duration::ZERO)).await.unwrap_err(),
+        registry.announce(SERVICE, instance_at(&"h".repeat(300))).await.unwrap_err(),
         registry.watch("").await.unwrap_err(),
         registry.list(Some("no spaces")).await.unwrap_err(),
     ];
@@ -228,9 +232,9 @@ async fn invalid_arguments_are_permanent_errors_and_connection_failures_retriabl
         assert_eq!(error.reason(), reason::INVALID_ARGUMENT, "{error}");
         assert!(!error.is_retriable() && !error.may_have_been_written(), "{error}");
     }
-    let registration = registry.announce(SERVICE, at("h1")).await.unwrap();
+    let registration = registry.announce(SERVICE, instance_at("h1")).await.unwrap();
     broker.faults().refuse();
-    let announcing = soon("the call failing", registry.announce(SERVICE, at("h2"))).await;
+    let announcing = soon("the call failing", registry.announce(SERVICE, instance_at("h2"))).await;
     assert!(announcing.unwrap_err().is_retriable());
     let error = soon("the call failing", registry.watch(SERVICE)).await.unwrap_err();
     assert!(error.is_retriable() && !error.may_have_been_written(), "{error}");

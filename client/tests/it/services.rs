@@ -78,7 +78,7 @@ async fn flush_reports_failures_to_every_task() {
 #[tokio::test(flavor = "multi_thread")]
 async fn full_disk_fails_immediately_without_wait_for_room() {
     let (broker, client) = one_broker(1).await;
-    let producer = client.producer(TOPIC).delivery_timeout(Duration::MAX).wait_for_room(false);
+    let producer = client.producer(TOPIC).delivery_timeout(Duration::MAX).retry_on_disk_full(false);
     let producer = producer.build();
     broker.inject_error(FaultPoint::Publish, TOPIC, Refusal::DiskFull);
     let tickets = join_all(["a", "b"].map(|value| producer.send(value))).await;
@@ -155,7 +155,7 @@ async fn thousands_of_producers_and_consumers_do_not_block_other_calls() {
     send(&client.producer(TOPIC).build(), "one for all").await.unwrap();
     let producers: Vec<_> = (0..MANY).map(|_| client.producer(TOPIC).build()).collect();
     let sent = join_all(producers.iter().map(|producer| send(producer, "one of many"))).await;
-    assert!(sent.iter().all(Result::is_ok), "{:?}", sent.iter().find(|it| it.is_err()));
+    assert!(sent.iter().all(Result::is_ok), "{:?}", sent.iter().find(|result| result.is_err()));
     let reading = (0..MANY).map(async |_| {
         let mut events = soon("reading", client.consumer(TOPIC).subscribe()).await.unwrap();
         // On a busy machine, opening this many streams is slow and consumers report retriable
@@ -184,8 +184,8 @@ async fn duration_max_disables_timeouts() {
     let client = soon("connecting", builder.connect()).await.unwrap();
     soon("a call", client.admin().get_topic(TOPIC)).await.unwrap();
 
-    let patient = client.producer(TOPIC).delivery_timeout(NEVER).request_timeout(NEVER);
-    send(&patient.build(), "0").await.unwrap();
+    let without_timeouts = client.producer(TOPIC).delivery_timeout(NEVER).request_timeout(NEVER);
+    send(&without_timeouts.build(), "0").await.unwrap();
     let producer = client.producer(TOPIC).linger(NEVER).build();
     drop(producer.send("1").await.unwrap());
     soon("flushing", producer.flush()).await.unwrap();

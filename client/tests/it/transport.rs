@@ -53,7 +53,7 @@ struct Proxy {
     address: SocketAddr,
     script: watch::Sender<Script>,
     /// The number of scripted responses sent.
-    answered: Arc<AtomicUsize>,
+    responses: Arc<AtomicUsize>,
     /// The number of pings received.
     pings: Arc<AtomicUsize>,
 }
@@ -63,8 +63,8 @@ impl Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (script, seen) = watch::channel(Script::Pass);
-        let (answered, pings) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
-        let counts = (Arc::clone(&answered), Arc::clone(&pings));
+        let (responses, pings) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+        let counts = (Arc::clone(&responses), Arc::clone(&pings));
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
                 let (mut seen, counts) = (seen.clone(), counts.clone());
@@ -73,7 +73,7 @@ impl Proxy {
                     let serving = async {
                         // Either side may disconnect at any time.
                         _ = match script {
-                            Script::Pass => pass(client, upstream).await,
+                            Script::Pass => forward(client, upstream).await,
                             script => respond(client, script, &counts).await,
                         };
                     };
@@ -84,16 +84,16 @@ impl Proxy {
                 });
             }
         });
-        Self { address, script, answered, pings }
+        Self { address, script, responses, pings }
     }
 
     /// Closes existing connections and applies `script` to new ones.
-    fn play(&self, script: Script) {
+    fn set_script(&self, script: Script) {
         self.script.send_replace(script);
     }
 }
 
-async fn pass(mut client: TcpStream, upstream: SocketAddr) -> std::io::Result<()> {
+async fn forward(mut client: TcpStream, upstream: SocketAddr) -> std::io::Result<()> {
     let mut broker = TcpStream::connect(upstream).await?;
     tokio::io::copy_bidirectional(&mut client, &mut broker).await.map(drop)
 }
@@ -122,7 +122,7 @@ fn headers(status: u16, is_page: bool) -> Vec<u8> {
 async fn respond(
     mut client: TcpStream,
     script: Script,
-    (answered, pings): &(Arc<AtomicUsize>, Arc<AtomicUsize>),
+    (responses, pings): &(Arc<AtomicUsize>, Arc<AtomicUsize>),
 ) -> std::io::Result<()> {
     let connection = [0; 4];
     client.read_exact(&mut [0; 24]).await?;
@@ -158,7 +158,7 @@ async fn respond(
             Script::Reset(reason) => frame(RST_STREAM, 0, stream, &[0, 0, 0, reason]),
         };
         client.write_all(&reply).await?;
-        answered.fetch_add(1, Ordering::SeqCst);
+        responses.fetch_add(1, Ordering::SeqCst);
     }
 }
 
@@ -194,14 +194,14 @@ async fn proxy_responses_map_to_the_right_errors() {
         cases.push((Script::Bare(status), "CONNECTION", true, true));
     }
     for (script, reason, retriable, may_have_been_written) in cases {
-        proxy.play(script);
+        proxy.set_script(script);
         // The first call may still use a connection that was closed.
         until(format_args!("{script:?} is read as {reason}"), async || {
-            let before = proxy.answered.load(Ordering::SeqCst);
+            let before = proxy.responses.load(Ordering::SeqCst);
             let created = client.admin().create_topic(NewTopic::new(TOPIC)).await;
             let Err(AdminError::Refused(refusal)) = created else { panic!("{created:?}") };
             let is_answer =
-                script == Script::Hang || proxy.answered.load(Ordering::SeqCst) > before;
+                script == Script::Hang || proxy.responses.load(Ordering::SeqCst) > before;
             let actual =
                 (refusal.reason(), refusal.is_retriable(), refusal.may_have_been_written());
             is_answer && actual == (reason, retriable, may_have_been_written)
@@ -224,17 +224,17 @@ async fn calls_and_events_resume_when_the_proxy_recovers() {
     .into_iter()
     .enumerate()
     {
-        proxy.play(script);
-        let before = proxy.answered.load(Ordering::SeqCst);
-        let back = async {
+        proxy.set_script(script);
+        let before = proxy.responses.load(Ordering::SeqCst);
+        let recovery = async {
             until("the proxy's first error response", async || {
-                proxy.answered.load(Ordering::SeqCst) > before
+                proxy.responses.load(Ordering::SeqCst) > before
             })
             .await;
-            proxy.play(Script::Pass);
+            proxy.set_script(Script::Pass);
         };
         let sent = async { producer.send(number.to_string()).await?.await };
-        let (info, sent, ()) = futures::join!(soon(admin.cluster_info()), soon(sent), back);
+        let (info, sent, ()) = futures::join!(soon(admin.cluster_info()), soon(sent), recovery);
         assert_eq!(info.unwrap().nodes.len(), 1);
         assert_eq!(sent.unwrap().offset, i64::try_from(number).unwrap());
     }
@@ -244,11 +244,11 @@ async fn calls_and_events_resume_when_the_proxy_recovers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_connection_sends_no_pings() {
     let (_fake, proxy, client) = behind_a_proxy().await;
-    proxy.play(Script::Bare(503));
-    let before = proxy.answered.load(Ordering::SeqCst);
+    proxy.set_script(Script::Bare(503));
+    let before = proxy.responses.load(Ordering::SeqCst);
     until("a connection", async || {
         _ = client.admin().cluster_info().await;
-        proxy.answered.load(Ordering::SeqCst) > before
+        proxy.responses.load(Ordering::SeqCst) > before
     })
     .await;
     // Slightly longer than the keepalive interval of a connection with open calls.
@@ -265,7 +265,7 @@ async fn stalled_produce_streams_do_not_block_other_calls() {
     for producer in &producers {
         soon(async { producer.send("first").await?.await }).await.unwrap();
     }
-    fake.world.lock().held = Some(0);
+    fake.world.lock().stalled_node = Some(0);
     // Send more than the connection's flow-control window.
     let mut tickets = Vec::new();
     for number in 0..42 {
@@ -276,7 +276,7 @@ async fn stalled_produce_streams_do_not_block_other_calls() {
     soon(client.admin().cluster_info()).await.unwrap();
     let mut events = soon(client.consumer(TOPIC).subscribe()).await.unwrap();
     soon(futures::StreamExt::next(&mut events)).await.unwrap().unwrap();
-    fake.world.lock().held = None;
+    fake.world.lock().stalled_node = None;
     for ticket in tickets {
         soon(ticket).await.unwrap();
     }

@@ -19,19 +19,19 @@ use tower::ServiceBuilder;
 use tower::timeout::TimeoutLayer;
 
 const TOPIC: &str = "orders";
-const DEAD: &str = "billing.dead-letter";
-const DRAIN: Duration = Duration::from_secs(30);
+const DEAD_LETTERS: &str = "billing.dead-letter";
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, Serialize, Deserialize, Event)]
 #[event(name = "order.placed", key = "order")]
-struct Placed {
+struct OrderPlaced {
     order: String,
     number: u32,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, Event)]
 #[event(name = "order.billed", key = "order")]
-struct Billed {
+struct OrderBilled {
     order: String,
 }
 
@@ -44,7 +44,7 @@ struct Log {
 }
 
 impl Log {
-    fn note(&self, event: &Placed) {
+    fn note(&self, event: &OrderPlaced) {
         self.seen.lock().entry(event.order.clone()).or_default().push(event.number);
     }
 
@@ -52,18 +52,18 @@ impl Log {
         self.seen.lock().values().map(Vec::len).sum()
     }
 
-    fn of(&self, order: &str) -> Vec<u32> {
+    fn numbers_of(&self, order: &str) -> Vec<u32> {
         self.seen.lock().get(order).cloned().unwrap_or_default()
     }
 }
 
-struct Case {
+struct Fixture {
     broker: Broker,
     client: Client,
     log: Arc<Log>,
 }
 
-impl Case {
+impl Fixture {
     async fn start() -> Self {
         let broker = Broker::start().await;
         broker.create_topic(TOPIC, 3).await;
@@ -76,7 +76,7 @@ impl Case {
         let producer = self.client.producer(TOPIC).build();
         for number in numbers {
             for order in orders {
-                let placed = Placed { order: (*order).to_owned(), number };
+                let placed = OrderPlaced { order: (*order).to_owned(), number };
                 drop(soon("publishing", producer.publish(&placed)).await.unwrap());
             }
         }
@@ -104,16 +104,16 @@ async fn start(builder: WorkerBuilder<Log>) -> Worker {
     soon("starting a worker", builder.start()).await.unwrap()
 }
 
-async fn note(event: Placed, context: Context<Log>) {
+async fn note(event: OrderPlaced, context: Context<Log>) {
     context.state.note(&event);
 }
 
 #[tokio::test]
 async fn events_with_the_same_key_are_handled_in_order_despite_retries() {
-    let case = Case::start().await;
+    let case = Fixture::start().await;
     let orders = ["a", "b", "c", "d", "e", "f", "g"];
     case.publish(&orders, 0..30).await;
-    let handler = |event: Placed, context: Context<Log>| async move {
+    let handler = |event: OrderPlaced, context: Context<Log>| async move {
         // Odd events are faster, so without per-key ordering they would overtake earlier ones.
         let pause = if event.number.is_multiple_of(2) { 3 } else { 0 };
         tokio::time::sleep(Duration::from_millis(pause)).await;
@@ -127,23 +127,23 @@ async fn events_with_the_same_key_are_handled_in_order_despite_retries() {
     let worker = start(case.builder().on(handler)).await;
     case.handled(orders.len() * 30).await;
     for order in orders {
-        assert_eq!(case.log.of(order), (0..30).collect::<Vec<_>>(), "{order}");
+        assert_eq!(case.log.numbers_of(order), (0..30).collect::<Vec<_>>(), "{order}");
     }
     let retried = worker.stats().retried;
     assert_eq!(retried, 4 * 7, "events 3, 10, 17 and 24 of each key are retried");
-    soon("shutting down", worker.shutdown(DRAIN)).await.unwrap();
+    soon("shutting down", worker.shutdown(DRAIN_TIMEOUT)).await.unwrap();
     assert_eq!(case.lag().await, 0);
 }
 
 #[tokio::test]
 async fn handlers_stay_within_the_concurrency_limit() {
-    let case = Case::start().await;
+    let case = Fixture::start().await;
     let orders: Vec<String> = (0..60).map(|number| format!("o-{number}")).collect();
     let orders: Vec<&str> = orders.iter().map(String::as_str).collect();
     case.publish(&orders, 0..1).await;
     let (running, most) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
     let (now, peak) = (Arc::clone(&running), Arc::clone(&most));
-    let handler = move |event: Placed, context: Context<Log>| {
+    let handler = move |event: OrderPlaced, context: Context<Log>| {
         let (now, peak) = (Arc::clone(&now), Arc::clone(&peak));
         async move {
             peak.fetch_max(now.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
@@ -155,16 +155,16 @@ async fn handlers_stay_within_the_concurrency_limit() {
     let worker = start(case.builder().concurrency(4).on(handler)).await;
     case.handled(60).await;
     assert!((2..=4).contains(&most.load(Ordering::SeqCst)), "{most:?}");
-    assert!(worker.stats().at_hand <= 8);
+    assert!(worker.stats().in_progress() <= 8);
 }
 
 #[tokio::test]
 async fn failed_events_are_dead_lettered_with_the_reason() {
-    let case = Case::start().await;
+    let case = Fixture::start().await;
     case.publish(&["refused", "failing", "fine", "panicking", "foreign"], 7..8).await;
     // One event with no handler, and one whose payload does not match its declared type.
     let producer = case.client.producer(TOPIC).build();
-    let billed = Billed { order: "x".into() };
+    let billed = OrderBilled { order: "x".into() };
     let mut record = Record::of(&billed, &Attributes::new("1", "/t")).unwrap();
     soon("publishing", producer.send(record.clone())).await.unwrap().await.unwrap();
     for header in &mut record.headers {
@@ -174,7 +174,7 @@ async fn failed_events_are_dead_lettered_with_the_reason() {
     }
     soon("publishing", producer.send(record)).await.unwrap().await.unwrap();
 
-    let handler = |event: Placed, context: Context<Log>| async move {
+    let handler = |event: OrderPlaced, context: Context<Log>| async move {
         match event.order.as_str() {
             "refused" => return Outcome::DeadLetter("no such customer".into()),
             "failing" => return Outcome::Retry(format!("try {}", context.attempt)),
@@ -194,17 +194,17 @@ async fn failed_events_are_dead_lettered_with_the_reason() {
     .await;
     let stats = worker.stats();
     assert_eq!((stats.skipped, stats.duplicates), (2, 0));
-    soon("shutting down", worker.shutdown(DRAIN)).await.unwrap();
+    soon("shutting down", worker.shutdown(DRAIN_TIMEOUT)).await.unwrap();
     assert_eq!(case.lag().await, 0);
 
-    let dead = case.broker.records(DEAD).await;
+    let dead = case.broker.records(DEAD_LETTERS).await;
     let find = |key: &str| dead.iter().find(|event| event.key_str() == Some(key)).unwrap();
     let refused = find("refused");
     assert_eq!(refused.header_str(DEAD_LETTER_REASON), Some("no such customer"));
     assert_eq!(refused.header_str(DEAD_LETTER_ATTEMPTS), Some("1"));
     assert_eq!(refused.header_str(DEAD_LETTER_GROUP), Some("billing"));
     assert_eq!(refused.header_str(DEAD_LETTER_TOPIC), Some(TOPIC));
-    assert_eq!(refused.decode::<Placed>().unwrap().number, 7, "the event itself is unchanged");
+    assert_eq!(refused.decode::<OrderPlaced>().unwrap().number, 7, "the event itself is unchanged");
     let origin: i64 = refused.header_str(DEAD_LETTER_OFFSET).unwrap().parse().unwrap();
     let is_origin = |event: &highwater_client::Event| {
         event.offset == origin && event.key_str() == Some("refused")
@@ -221,8 +221,8 @@ async fn failed_events_are_dead_lettered_with_the_reason() {
 
 #[tokio::test]
 async fn returned_dead_letter_is_handled_only_by_its_original_group() {
-    let case = Case::start().await;
-    let placed = Placed { order: "a".into(), number: 7 };
+    let case = Fixture::start().await;
+    let placed = OrderPlaced { order: "a".into(), number: 7 };
     let record = Record::of(&placed, &Attributes::new("1", "/t")).unwrap();
     let record =
         record.with_header(DEAD_LETTER_TOPIC, TOPIC).with_header(DEAD_LETTER_GROUP, "billing");
@@ -239,9 +239,9 @@ async fn returned_dead_letter_is_handled_only_by_its_original_group() {
 
 #[tokio::test]
 async fn fatal_outcome_stops_the_worker_and_the_event_is_redelivered() {
-    let case = Case::start().await;
+    let case = Fixture::start().await;
     case.publish(&["a"], 0..3).await;
-    let handler = |event: Placed, context: Context<Log>| async move {
+    let handler = |event: OrderPlaced, context: Context<Log>| async move {
         if event.number == 1 {
             return Outcome::Fatal("the licence has expired".into());
         }
@@ -250,19 +250,19 @@ async fn fatal_outcome_stops_the_worker_and_the_event_is_redelivered() {
     };
     let worker = start(case.builder().on(handler)).await;
     let never = std::future::pending();
-    let error = soon("failing", worker.run_until(never, DRAIN)).await.unwrap_err();
+    let error = soon("failing", worker.run_until(never, DRAIN_TIMEOUT)).await.unwrap_err();
     assert!(matches!(&error, WorkerError::Fatal { why, .. } if why == "the licence has expired"));
     assert!(!error.is_retriable());
 
     let worker = start(case.builder().on(note)).await;
     case.handled(3).await;
-    assert_eq!(case.log.of("a"), [0, 1, 2], "completed events must not be redelivered");
-    soon("shutting down", worker.shutdown(DRAIN)).await.unwrap();
+    assert_eq!(case.log.numbers_of("a"), [0, 1, 2], "completed events must not be redelivered");
+    soon("shutting down", worker.shutdown(DRAIN_TIMEOUT)).await.unwrap();
 }
 
 #[tokio::test]
 async fn duplicates_are_not_handled_again_with_an_inbox() {
-    let case = Case::start().await;
+    let case = Fixture::start().await;
     case.publish(&["a", "b", "c"], 0..5).await;
     case.broker.publish_again(TOPIC).await;
     let worker = start(case.builder().inbox(MemoryInbox::new(1_000)).on(note)).await;
@@ -270,15 +270,15 @@ async fn duplicates_are_not_handled_again_with_an_inbox() {
         .await;
     assert_eq!(worker.stats().duplicates, 15);
     for order in ["a", "b", "c"] {
-        assert_eq!(case.log.of(order), [0, 1, 2, 3, 4]);
+        assert_eq!(case.log.numbers_of(order), [0, 1, 2, 3, 4]);
     }
 }
 
 #[tokio::test]
 async fn layers_wrap_each_attempt() {
-    let case = Case::start().await;
+    let case = Fixture::start().await;
     case.publish(&["slow", "quick"], 0..1).await;
-    let handler = |event: Placed, context: Context<Log>| async move {
+    let handler = |event: OrderPlaced, context: Context<Log>| async move {
         if event.order == "slow" && context.attempt == 1 {
             std::future::pending::<()>().await;
         }
@@ -298,30 +298,34 @@ async fn layers_wrap_each_attempt() {
 
 #[tokio::test]
 async fn worker_shutdown_finishes_events_in_progress_and_leaves_the_rest() {
-    let case = Case::start().await;
+    let case = Fixture::start().await;
     case.publish(&["a", "b", "c", "d"], 0..100).await;
-    let handler = |event: Placed, context: Context<Log>| async move {
+    let handler = |event: OrderPlaced, context: Context<Log>| async move {
         tokio::time::sleep(Duration::from_millis(2)).await;
         context.state.note(&event);
     };
     let worker = start(case.builder().on(handler)).await;
     case.handled(20).await;
-    soon("shutting down", worker.shutdown(DRAIN)).await.unwrap();
+    soon("shutting down", worker.shutdown(DRAIN_TIMEOUT)).await.unwrap();
     let first = case.log.count();
     assert!(first < 400, "the remaining events are left for the next worker");
     let worker = start(case.builder().on(handler)).await;
     case.handled(400).await;
     for order in ["a", "b", "c", "d"] {
-        assert_eq!(case.log.of(order), (0..100).collect::<Vec<_>>(), "nothing twice, nothing lost");
+        assert_eq!(
+            case.log.numbers_of(order),
+            (0..100).collect::<Vec<_>>(),
+            "nothing twice, nothing lost"
+        );
     }
-    soon("shutting down", worker.shutdown(DRAIN)).await.unwrap();
+    soon("shutting down", worker.shutdown(DRAIN_TIMEOUT)).await.unwrap();
 }
 
 #[tokio::test]
 async fn hung_handler_is_cancelled_at_shutdown_and_its_event_redelivered() {
-    let case = Case::start().await;
+    let case = Fixture::start().await;
     case.publish(&["stuck", "fine"], 0..1).await;
-    let handler = |event: Placed, context: Context<Log>| async move {
+    let handler = |event: OrderPlaced, context: Context<Log>| async move {
         if event.order == "stuck" {
             std::future::pending::<()>().await;
         }
@@ -332,16 +336,16 @@ async fn hung_handler_is_cancelled_at_shutdown_and_its_event_redelivered() {
     soon("shutting down", worker.shutdown(Duration::from_millis(50))).await.unwrap();
     let worker = start(case.builder().on(note)).await;
     case.handled(2).await;
-    assert_eq!((case.log.of("stuck"), case.log.of("fine")), (vec![0], vec![0]));
+    assert_eq!((case.log.numbers_of("stuck"), case.log.numbers_of("fine")), (vec![0], vec![0]));
     drop(worker);
 }
 
 #[tokio::test]
 async fn database_outage_loses_no_events() {
-    let case = Case::start().await;
+    let case = Fixture::start().await;
     case.log.is_down.store(true, Ordering::SeqCst);
     case.publish(&["a", "b", "c", "d", "e"], 0..20).await;
-    let handler = |event: Placed, context: Context<Log>| async move {
+    let handler = |event: OrderPlaced, context: Context<Log>| async move {
         context.state.calls.fetch_add(1, Ordering::SeqCst);
         if context.state.is_down.load(Ordering::SeqCst) {
             return Err("connection refused");
@@ -366,33 +370,33 @@ async fn database_outage_loses_no_events() {
     case.handled(100).await;
     soon("closing", states.wait_for(|state| *state == BreakerState::Closed)).await.unwrap();
     for order in ["a", "b", "c", "d", "e"] {
-        assert_eq!(case.log.of(order), (0..20).collect::<Vec<_>>());
+        assert_eq!(case.log.numbers_of(order), (0..20).collect::<Vec<_>>());
     }
-    soon("shutting down", worker.shutdown(DRAIN)).await.unwrap();
-    assert_eq!(case.broker.records(DEAD).await.len(), 0);
+    soon("shutting down", worker.shutdown(DRAIN_TIMEOUT)).await.unwrap();
+    assert_eq!(case.broker.records(DEAD_LETTERS).await.len(), 0);
 }
 
 #[tokio::test]
 async fn trace_propagates_to_events_that_a_handler_publishes() {
-    let case = Case::start().await;
+    let case = Fixture::start().await;
     case.broker.create_topic("bills", 1).await;
     let mut attributes = Attributes::new("e-1", "/shop");
     let text = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     attributes.trace = text.parse().ok();
-    let placed = Placed { order: "a".into(), number: 0 };
+    let placed = OrderPlaced { order: "a".into(), number: 0 };
     let record = Record::of(&placed, &attributes).unwrap();
     let producer = case.client.producer(TOPIC).build();
     soon("publishing", producer.send(record)).await.unwrap().await.unwrap();
     let bills = case.client.producer("bills").build();
-    let handler = move |event: Placed, _: Context<Log>| {
+    let handler = move |event: OrderPlaced, _: Context<Log>| {
         let bills = bills.clone();
         async move {
-            bills.publish(&Billed { order: event.order }).await?.await?;
+            bills.publish(&OrderBilled { order: event.order }).await?.await?;
             Ok::<(), highwater_client::SendError>(())
         }
     };
     let _worker = start(case.builder().on(handler)).await;
-    let billed: Billed = case.broker.expect_published().await;
+    let billed: OrderBilled = case.broker.expect_published().await;
     assert_eq!(billed.order, "a");
     let trace = case.broker.records("bills").await[0].trace().unwrap();
     assert_eq!(trace.trace_id(), attributes.trace.unwrap().trace_id());
@@ -402,7 +406,7 @@ async fn trace_propagates_to_events_that_a_handler_publishes() {
 
 #[tokio::test]
 async fn invalid_worker_configuration_is_rejected() {
-    let case = Case::start().await;
+    let case = Fixture::start().await;
     let misconfigured = async |builder: WorkerBuilder<Log>| {
         let error = soon("refusing", builder.start()).await.unwrap_err();
         assert!(matches!(error, WorkerError::Misconfigured { .. }), "{error}");

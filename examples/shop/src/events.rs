@@ -39,7 +39,7 @@ pub struct OrderCancelled {
 
 /// The state of a payment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Paid {
+pub enum PaymentState {
     /// The customer was charged.
     Charged,
     /// The customer's bank declined the charge.
@@ -55,12 +55,12 @@ pub struct PaymentChanged {
     /// The ID of the order.
     pub order_id: String,
     /// The new state.
-    pub to: Paid,
+    pub to: PaymentState,
 }
 
 /// The state of an order's stock reservation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Stocked {
+pub enum StockState {
     /// The stock is reserved.
     Reserved,
     /// There is not enough stock.
@@ -76,5 +76,5 @@ pub struct StockChanged {
     /// The ID of the order.
     pub order_id: String,
     /// The new state.
-    pub to: Stocked,
+    pub to: StockState,
 }

@@ -6,7 +6,7 @@ use highwater_client::{Client, Producer};
 use redb::TableDefinition;
 use serde::{Deserialize, Serialize};
 
-use crate::events::{OrderCancelled, OrderPlaced, StockChanged, Stocked};
+use crate::events::{OrderCancelled, OrderPlaced, StockChanged, StockState};
 use crate::run::publish_decision;
 use crate::store::{Rows, Store};
 
@@ -23,7 +23,7 @@ pub struct Reservation {
     /// The number of units.
     pub quantity: u32,
     /// The state of the reservation.
-    pub state: Stocked,
+    pub state: StockState,
 }
 
 /// State shared by the handlers.
@@ -33,7 +33,7 @@ pub struct Inventory {
 }
 
 /// The initial stock of each item.
-pub const PIECES: u32 = 700;
+pub const INITIAL_STOCK: u32 = 700;
 
 /// Starts the service.
 pub async fn start(client: &Client, store: Store) -> Result<Worker, WorkerError> {
@@ -44,14 +44,14 @@ pub async fn start(client: &Client, store: Store) -> Result<Worker, WorkerError>
 async fn reserve(order: OrderPlaced, context: Context<Inventory>) -> Result<()> {
     let (event, order_id) = (EventId::of(&context.event), order.order_id.clone());
     let decide = context.state.store.change(move |store| {
-        if store.is_new(event.as_ref())? {
-            let free = store.get::<u32>(STOCK, &order.item)?.unwrap_or(PIECES);
+        if store.add_to_inbox(event.as_ref())? {
+            let free = store.get::<u32>(STOCK, &order.item)?.unwrap_or(INITIAL_STOCK);
             let state = match free.checked_sub(order.quantity) {
                 Some(rest) => {
                     store.put(STOCK, &order.item, &rest)?;
-                    Stocked::Reserved
+                    StockState::Reserved
                 }
-                None => Stocked::Rejected,
+                None => StockState::Rejected,
             };
             let (item, quantity) = (order.item.clone(), order.quantity);
             store.put(RESERVATIONS, &order.order_id, &Reservation { item, quantity, state })?;
@@ -60,8 +60,8 @@ async fn reserve(order: OrderPlaced, context: Context<Inventory>) -> Result<()> 
     });
     // On redelivery the stock may have been released since. Publish the original decision.
     let to = match decide.await?.map(|reservation| reservation.state) {
-        Some(Stocked::Rejected) => Stocked::Rejected,
-        _ => Stocked::Reserved,
+        Some(StockState::Rejected) => StockState::Rejected,
+        _ => StockState::Reserved,
     };
     publish(&context.state, &order_id, to).await
 }
@@ -69,24 +69,25 @@ async fn reserve(order: OrderPlaced, context: Context<Inventory>) -> Result<()> 
 async fn release(cancelled: OrderCancelled, context: Context<Inventory>) -> Result<()> {
     let order_id = cancelled.order_id.clone();
     let decide = context.state.store.change(move |store| {
-        let Some(mut held) = store.get::<Reservation>(RESERVATIONS, &cancelled.order_id)? else {
+        let Some(mut reservation) = store.get::<Reservation>(RESERVATIONS, &cancelled.order_id)?
+        else {
             return Ok(false);
         };
-        if held.state == Stocked::Reserved {
-            let free = store.get::<u32>(STOCK, &held.item)?.unwrap_or(PIECES);
-            store.put(STOCK, &held.item, &(free + held.quantity))?;
-            held.state = Stocked::Released;
-            store.put(RESERVATIONS, &cancelled.order_id, &held)?;
+        if reservation.state == StockState::Reserved {
+            let free = store.get::<u32>(STOCK, &reservation.item)?.unwrap_or(INITIAL_STOCK);
+            store.put(STOCK, &reservation.item, &(free + reservation.quantity))?;
+            reservation.state = StockState::Released;
+            store.put(RESERVATIONS, &cancelled.order_id, &reservation)?;
         }
-        Ok(held.state == Stocked::Released)
+        Ok(reservation.state == StockState::Released)
     });
     if decide.await? {
-        publish(&context.state, &order_id, Stocked::Released).await?;
+        publish(&context.state, &order_id, StockState::Released).await?;
     }
     Ok(())
 }
 
-async fn publish(service: &Inventory, order_id: &str, to: Stocked) -> Result<()> {
+async fn publish(service: &Inventory, order_id: &str, to: StockState) -> Result<()> {
     let event = StockChanged { order_id: order_id.to_owned(), to };
     publish_decision(&service.events, "/shop/inventory", format!("{order_id}-{to:?}"), &event).await
 }

@@ -29,7 +29,7 @@ async fn cancelled(event: OrderCancelled, context: Context<Store>) -> Result<()>
 async fn send(order_id: String, context: &Context<Store>) -> Result<()> {
     let event = EventId::of(&context.event);
     let send = context.state.change(move |store| {
-        if store.is_new(event.as_ref())? {
+        if store.add_to_inbox(event.as_ref())? {
             store.put(SENT, &format!("{:08}", store.count(SENT)?), &order_id)?;
         }
         Ok(())

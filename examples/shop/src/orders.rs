@@ -18,7 +18,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::events::{
-    OrderCancelled, OrderConfirmed, OrderPlaced, Paid, PaymentChanged, StockChanged, Stocked,
+    OrderCancelled, OrderConfirmed, OrderPlaced, PaymentChanged, PaymentState, StockChanged,
+    StockState,
 };
 use crate::store::{Rows, Store, Transaction};
 
@@ -49,9 +50,9 @@ pub struct Order {
     /// The event that describes the order.
     pub placed: OrderPlaced,
     /// The first result from the payment service.
-    pub paid: Option<Paid>,
+    pub paid: Option<PaymentState>,
     /// The first result from the inventory service.
-    pub stocked: Option<Stocked>,
+    pub stocked: Option<StockState>,
     /// The status derived from the two results.
     pub status: Status,
 }
@@ -207,7 +208,7 @@ async fn record_result(
 ) -> Result<()> {
     let event = EventId::of(&context.event);
     let decide = context.state.store.change(move |store| {
-        if !store.is_new(event.as_ref())? {
+        if !store.add_to_inbox(event.as_ref())? {
             return Ok(());
         }
         let order = store.get::<Order>(ORDERS, &order_id)?;
@@ -219,8 +220,8 @@ async fn record_result(
                 OutboxEvent::Cancelled(OrderCancelled { order_id: order_id.clone(), why })
             };
             let decided = match (order.paid, order.stocked) {
-                (Some(Paid::Declined), _) => Some(cancel("payment declined")),
-                (_, Some(Stocked::Rejected)) => Some(cancel("out of stock")),
+                (Some(PaymentState::Declined), _) => Some(cancel("payment declined")),
+                (_, Some(StockState::Rejected)) => Some(cancel("out of stock")),
                 (Some(_), Some(_)) => {
                     Some(OutboxEvent::Confirmed(OrderConfirmed { order_id: order_id.clone() }))
                 }

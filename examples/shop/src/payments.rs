@@ -5,7 +5,7 @@ use highwater_client::worker::{Context, EventId, Worker, WorkerError};
 use highwater_client::{Client, Producer};
 use redb::TableDefinition;
 
-use crate::events::{OrderCancelled, OrderPlaced, Paid, PaymentChanged};
+use crate::events::{OrderCancelled, OrderPlaced, PaymentChanged, PaymentState};
 use crate::run::publish_decision;
 use crate::store::{Rows, Store};
 
@@ -29,9 +29,10 @@ pub async fn start(client: &Client, store: Store) -> Result<Worker, WorkerError>
 async fn charge(order: OrderPlaced, context: Context<Payments>) -> Result<()> {
     let (event, order_id) = (EventId::of(&context.event), order.order_id.clone());
     let decide = context.state.store.change(move |store| {
-        if store.is_new(event.as_ref())? {
-            let to = if is_declined(&order) { Paid::Declined } else { Paid::Charged };
-            if to == Paid::Charged {
+        if store.add_to_inbox(event.as_ref())? {
+            let to =
+                if is_declined(&order) { PaymentState::Declined } else { PaymentState::Charged };
+            if to == PaymentState::Charged {
                 let number = format!("{:08}", store.count(CHARGES)?);
                 store.put(CHARGES, &number, &order.order_id)?;
             }
@@ -39,11 +40,11 @@ async fn charge(order: OrderPlaced, context: Context<Payments>) -> Result<()> {
         }
         // On redelivery the charge may have been refunded since. The original decision is still the
         // one to publish.
-        store.get::<Paid>(PAYMENTS, &order.order_id)
+        store.get::<PaymentState>(PAYMENTS, &order.order_id)
     });
     let to = match decide.await? {
-        Some(Paid::Declined) => Paid::Declined,
-        _ => Paid::Charged,
+        Some(PaymentState::Declined) => PaymentState::Declined,
+        _ => PaymentState::Charged,
     };
     publish(&context.state, &order_id, to).await
 }
@@ -56,19 +57,19 @@ fn is_declined(order: &OrderPlaced) -> bool {
 async fn refund(cancelled: OrderCancelled, context: Context<Payments>) -> Result<()> {
     let order_id = cancelled.order_id.clone();
     let decide = context.state.store.change(move |store| {
-        let paid = store.get::<Paid>(PAYMENTS, &cancelled.order_id)?;
-        if paid == Some(Paid::Charged) {
-            store.put(PAYMENTS, &cancelled.order_id, &Paid::Refunded)?;
+        let paid = store.get::<PaymentState>(PAYMENTS, &cancelled.order_id)?;
+        if paid == Some(PaymentState::Charged) {
+            store.put(PAYMENTS, &cancelled.order_id, &PaymentState::Refunded)?;
         }
-        Ok(matches!(paid, Some(Paid::Charged | Paid::Refunded)))
+        Ok(matches!(paid, Some(PaymentState::Charged | PaymentState::Refunded)))
     });
     if decide.await? {
-        publish(&context.state, &order_id, Paid::Refunded).await?;
+        publish(&context.state, &order_id, PaymentState::Refunded).await?;
     }
     Ok(())
 }
 
-async fn publish(service: &Payments, order_id: &str, to: Paid) -> Result<()> {
+async fn publish(service: &Payments, order_id: &str, to: PaymentState) -> Result<()> {
     let event = PaymentChanged { order_id: order_id.to_owned(), to };
     publish_decision(&service.events, "/shop/payments", format!("{order_id}-{to:?}"), &event).await
 }

@@ -13,7 +13,7 @@ use crate::TOPICS;
 use crate::store::Store;
 
 /// How long running handlers may take to finish at shutdown.
-const DRAIN: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs one service of the example shop.
 #[derive(Debug, Parser)]
@@ -64,7 +64,7 @@ pub async fn until_stopped(worker: Worker) -> Result<()> {
             _ = tokio::signal::ctrl_c() => {}
         }
     };
-    Ok(worker.run_until(signal, DRAIN).await?)
+    Ok(worker.run_until(signal, DRAIN_TIMEOUT).await?)
 }
 
 /// Publishes a decision and waits for the acknowledgement. Pass the same `id` on every retry, so

@@ -108,7 +108,7 @@ impl Transaction {
 
     /// Adds an event to the inbox. Returns false if it was already there, in which case the caller
     /// must not apply it again.
-    pub fn is_new(&self, event: Option<&EventId>) -> Result<bool> {
+    pub fn add_to_inbox(&self, event: Option<&EventId>) -> Result<bool> {
         let event =
             event.context("the event has no id: its producer must set CloudEvents attributes")?;
         let name = format!("{} {}", event.source, event.id);

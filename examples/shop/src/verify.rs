@@ -7,8 +7,8 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use crate::events::{Paid, Stocked};
-use crate::inventory::{PIECES, RESERVATIONS, Reservation, STOCK};
+use crate::events::{PaymentState, StockState};
+use crate::inventory::{INITIAL_STOCK, RESERVATIONS, Reservation, STOCK};
 use crate::notifications::SENT;
 use crate::orders::{ORDERS, Order, Status};
 use crate::payments::{CHARGES, PAYMENTS};
@@ -56,7 +56,8 @@ impl Stores {
     /// Cross-checks the stores. `expected` is the number of orders placed.
     pub fn verify(&self, expected: usize) -> Result<Report> {
         let orders = self.orders.rows::<Order>(ORDERS)?;
-        let payments: BTreeMap<_, _> = self.payments.rows::<Paid>(PAYMENTS)?.into_iter().collect();
+        let payments: BTreeMap<_, _> =
+            self.payments.rows::<PaymentState>(PAYMENTS)?.into_iter().collect();
         let reservations: BTreeMap<_, _> =
             self.inventory.rows::<Reservation>(RESERVATIONS)?.into_iter().collect();
         let mut report = Report::default();
@@ -68,22 +69,24 @@ impl Stores {
         let mut taken: BTreeMap<&str, u32> = BTreeMap::new();
         for (order_id, order) in &orders {
             let paid = payments.get(order_id).copied();
-            let held = reservations.get(order_id);
-            let stocked = held.map(|held| held.state);
-            if let Some(held) = held.filter(|held| held.state == Stocked::Reserved) {
-                *taken.entry(&held.item).or_default() += held.quantity;
+            let reservation = reservations.get(order_id);
+            let stocked = reservation.map(|reservation| reservation.state);
+            if let Some(reservation) =
+                reservation.filter(|reservation| reservation.state == StockState::Reserved)
+            {
+                *taken.entry(&reservation.item).or_default() += reservation.quantity;
             }
             let is_consistent = match order.status {
                 Status::Open => false,
                 Status::Confirmed => {
                     report.confirmed += 1;
-                    paid == Some(Paid::Charged) && stocked == Some(Stocked::Reserved)
+                    paid == Some(PaymentState::Charged) && stocked == Some(StockState::Reserved)
                 }
                 Status::Cancelled => {
                     report.cancelled += 1;
-                    report.refunded += usize::from(paid == Some(Paid::Refunded));
-                    report.released += usize::from(stocked == Some(Stocked::Released));
-                    paid != Some(Paid::Charged) && stocked != Some(Stocked::Reserved)
+                    report.refunded += usize::from(paid == Some(PaymentState::Refunded));
+                    report.released += usize::from(stocked == Some(StockState::Released));
+                    paid != Some(PaymentState::Charged) && stocked != Some(StockState::Reserved)
                 }
             };
             if !is_consistent {
@@ -95,9 +98,9 @@ impl Stores {
         }
         for (item, free) in self.inventory.rows::<u32>(STOCK)? {
             let taken = taken.get(item.as_str()).copied().unwrap_or(0);
-            if free + taken != PIECES {
+            if free + taken != INITIAL_STOCK {
                 report.problems.push(format!(
-                    "{item}: {free} available and {taken} reserved, but the total must be {PIECES}"
+                    "{item}: {free} available and {taken} reserved, but the total must be {INITIAL_STOCK}"
                 ));
             }
         }
@@ -112,7 +115,7 @@ impl Stores {
     }
 
     /// Returns whether all `expected` orders are decided and the stores agree.
-    pub fn is_settled(&self, expected: usize) -> Result<bool> {
+    pub fn is_complete(&self, expected: usize) -> Result<bool> {
         let orders = self.orders.rows::<Order>(ORDERS)?;
         let is_decided = |(_, order): &(String, Order)| order.status != Status::Open;
         let report = self.verify(expected)?;

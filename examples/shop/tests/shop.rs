@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use anyhow::Result;
 use highwater_client::worker::Worker;
-use highwater_shop::events::{OrderPlaced, Paid, PaymentChanged};
+use highwater_shop::events::{OrderPlaced, PaymentChanged, PaymentState};
 use highwater_shop::orders::Orders;
 use highwater_shop::verify::Stores;
 use highwater_shop::{inventory, notifications, payments, run};
 use highwater_testing::{Broker, soon, until};
 use tempfile::TempDir;
 
-const DRAIN: Duration = Duration::from_secs(20);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn placed(number: u32) -> OrderPlaced {
     OrderPlaced {
@@ -76,7 +76,9 @@ async fn every_order_is_paid_and_reserved_or_neither_despite_failures() -> Resul
         }
         shop.broker.restart().await;
         until("every order being decided", async || {
-            shop.orders.summary().is_ok_and(|it| it.open == 0 && it.confirmed + it.cancelled == 60)
+            shop.orders.summary().is_ok_and(|summary| {
+                summary.open == 0 && summary.confirmed + summary.cancelled == 60
+            })
         })
         .await;
         // Publish every event again. The inboxes must filter out the duplicates.
@@ -84,11 +86,11 @@ async fn every_order_is_paid_and_reserved_or_neither_despite_failures() -> Resul
             shop.broker.publish_again(topic).await;
         }
         until("the services agreeing", async || {
-            shop.stores.is_settled(ORDERS as usize).is_ok_and(|settled| settled)
+            shop.stores.is_complete(ORDERS as usize).is_ok_and(|is_complete| is_complete)
         })
         .await;
         for worker in workers {
-            soon("ending", worker.shutdown(DRAIN)).await?;
+            soon("ending", worker.shutdown(DRAIN_TIMEOUT)).await?;
         }
         anyhow::Ok(())
     };
@@ -112,7 +114,7 @@ async fn declined_payment_is_published() -> Result<()> {
     let _worker = payments::start(&client, shop.stores.payments.clone()).await?;
     client.producer("orders").build().publish(&placed(7)).await?.await?;
     let changed: PaymentChanged = shop.broker.expect_published().await;
-    assert_eq!(changed, PaymentChanged { order_id: "o-7".into(), to: Paid::Declined });
+    assert_eq!(changed, PaymentChanged { order_id: "o-7".into(), to: PaymentState::Declined });
     Ok(())
 }
 

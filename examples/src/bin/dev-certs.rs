@@ -39,14 +39,14 @@ struct Cli {
 }
 
 /// A CA that writes the certificates it issues to a directory.
-struct Authority {
+struct CertificateAuthority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     folder: PathBuf,
     validity: Duration,
     key_mode: u32,
 }
 
-impl Authority {
+impl CertificateAuthority {
     /// Creates a CA and writes its certificate to `NAME.pem`. Its key is not saved, so it cannot
     /// sign anything later.
     fn new(folder: &Path, name: &str, validity: Duration, key_mode: u32) -> anyhow::Result<Self> {
@@ -102,12 +102,12 @@ fn main() -> anyhow::Result<()> {
         .with_context(|| format!("cannot create the directory {}", folder.display()))?;
     let validity = Duration::from_secs(86_400) * days;
     let both = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let nodes_ca = Authority::new(&folder, "nodes-ca", validity, key_mode)?;
+    let nodes_ca = CertificateAuthority::new(&folder, "nodes-ca", validity, key_mode)?;
     for id in 1..=nodes {
         let uri = SanType::URI(format!("highwater://node/{id}").as_str().try_into()?);
         nodes_ca.issue(&format!("node-{id}"), vec![uri], both.clone())?;
     }
-    let clients_ca = Authority::new(&folder, "clients-ca", validity, key_mode)?;
+    let clients_ca = CertificateAuthority::new(&folder, "clients-ca", validity, key_mode)?;
     let local = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
     let hosts: Vec<String> = local.into_iter().chain(hosts).collect();
     let names = CertificateParams::new(hosts)?.subject_alt_names;

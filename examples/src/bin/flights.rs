@@ -21,7 +21,7 @@ use highwater_client::{
 use highwater_examples::check::Checker;
 use highwater_examples::env::{Stopwatch, spawn};
 use highwater_examples::flight::{Departure, departures};
-use highwater_examples::history::{self, Happening, Recorder};
+use highwater_examples::history::{self, HistoryEntry, Recorder};
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::sync::mpsc;
 
@@ -32,7 +32,7 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to wait for a reader that makes no progress.
 const READ_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The polling interval of waiting tasks.
-const POLL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Publishes flights, reads them back, and checks for lost, duplicated or reordered events.
 #[derive(Debug, Parser)]
@@ -49,7 +49,7 @@ enum Command {
     /// Read the topic again from the start, append the reads to the history, and check it.
     Verify {
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
         /// A name for this reader.
         #[arg(long)]
         reader: String,
@@ -62,7 +62,7 @@ enum Command {
 }
 
 #[derive(Debug, Args)]
-struct Common {
+struct CommonArgs {
     /// Brokers, comma separated.
     #[arg(long, env = "HIGHWATER_SERVERS", default_value = "127.0.0.1:7420")]
     servers: String,
@@ -77,7 +77,7 @@ struct Common {
 #[derive(Debug, Args)]
 struct Run {
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
     /// The flights file: CSV, optionally compressed.
     #[arg(long)]
     file: PathBuf,
@@ -98,7 +98,7 @@ struct Run {
 
 /// State shared by the tasks of a run.
 #[derive(Debug)]
-struct Shared {
+struct RunState {
     recorder: Recorder,
     clock: Stopwatch,
     published: AtomicU64,
@@ -110,7 +110,7 @@ struct Shared {
     positions: Mutex<BTreeMap<u32, i64>>,
 }
 
-impl Shared {
+impl RunState {
     fn new(recorder: Recorder) -> Self {
         Self {
             recorder,
@@ -136,12 +136,12 @@ impl Shared {
         ends.iter().all(|(partition, end)| positions.get(partition).is_some_and(|at| at >= end))
     }
 
-    fn note_read(&self, reader: &str, event: &Event) -> anyhow::Result<()> {
+    fn record_read(&self, reader: &str, event: &Event) -> anyhow::Result<()> {
         let value = event.value.as_deref().unwrap_or_default();
         let flight = Departure::from_json(value).with_context(|| {
             format!("partition {}, offset {} is not a valid flight", event.partition, event.offset)
         })?;
-        self.recorder.note(&Happening::Read {
+        self.recorder.append(&HistoryEntry::Read {
             reader: reader.to_owned(),
             partition: event.partition,
             offset: event.offset,
@@ -212,7 +212,7 @@ async fn publish_and_read(options: &Run) -> anyhow::Result<()> {
         .replication_factor(options.replication_factor);
     client.admin().create_topic(topic).await.context("cannot create the topic")?;
 
-    let shared = Arc::new(Shared::new(Recorder::open(&options.common.history, true)?));
+    let shared = Arc::new(RunState::new(Recorder::open(&options.common.history, true)?));
     let events = client.consumer(&options.common.topic).start(Start::Earliest).subscribe().await?;
     let reader = spawn(read(events, "live".to_owned(), Arc::clone(&shared)));
     let progress = spawn(show_progress(Arc::clone(&shared), rows as u64));
@@ -232,7 +232,7 @@ async fn stop(reader: tokio::task::JoinHandle<anyhow::Result<()>>) -> anyhow::Re
     reader.abort();
     match reader.await {
         Err(error) if error.is_cancelled() => Ok(()),
-        ended => ended?,
+        result => result?,
     }
 }
 
@@ -241,7 +241,7 @@ async fn publish(
     client: &Client,
     options: &Run,
     rows: u64,
-    shared: &Arc<Shared>,
+    shared: &Arc<RunState>,
 ) -> anyhow::Result<()> {
     let producer = client
         .producer(&options.common.topic)
@@ -270,7 +270,7 @@ async fn publish(
             }
         }
         let value = flight.to_json()?;
-        shared.recorder.note(&Happening::Published {
+        shared.recorder.append(&HistoryEntry::Published {
             sequence: flight.sequence,
             key: flight.key().to_owned(),
             hash: history::hash(&value),
@@ -291,14 +291,14 @@ async fn publish(
     }
     midway.await??;
     // Failed events are in the history, and the checker reports them.
-    let _refused = producer.close().await;
+    let _failures = producer.close().await;
     Ok(())
 }
 
 /// Awaits tickets in completion order and records the outcomes.
 async fn acknowledge(
     mut tickets: mpsc::Receiver<(u64, Ticket)>,
-    shared: Arc<Shared>,
+    shared: Arc<RunState>,
 ) -> anyhow::Result<()> {
     let mut pending = FuturesUnordered::new();
     let mut open = true;
@@ -310,20 +310,20 @@ async fn acknowledge(
             },
             Some((sequence, outcome)) = pending.next(), if !pending.is_empty() => {
                 let at_ms = shared.clock.elapsed_ms();
-                let happening = match outcome {
+                let entry = match outcome {
                     Ok(ack) => {
                         shared.acknowledged.fetch_add(1, Ordering::Relaxed);
-                        Shared::raise(&shared.ends, ack.partition, ack.offset + 1);
+                        RunState::raise(&shared.ends, ack.partition, ack.offset + 1);
                         let (partition, offset, duplicate) = (ack.partition, ack.offset, ack.duplicate);
-                        Happening::Acknowledged { sequence, partition, offset, duplicate, at_ms }
+                        HistoryEntry::Acknowledged { sequence, partition, offset, duplicate, at_ms }
                     }
                     Err(error) => {
                         let may_have_been_written = error.may_have_been_written();
                         eprintln!("event {sequence}: {error}");
-                        Happening::Refused { sequence, may_have_been_written, at_ms }
+                        HistoryEntry::Refused { sequence, may_have_been_written, at_ms }
                     }
                 };
-                shared.recorder.note(&happening)?;
+                shared.recorder.append(&entry)?;
             }
         }
     }
@@ -336,7 +336,7 @@ async fn midway(
     topic: String,
     command: Option<String>,
     half: u64,
-    shared: Arc<Shared>,
+    shared: Arc<RunState>,
 ) -> anyhow::Result<()> {
     let Some(command) = command else { return Ok(()) };
     while shared.acknowledged.load(Ordering::Relaxed) < half {
@@ -363,10 +363,10 @@ async fn midway(
 }
 
 /// Reads and records events until the task is aborted.
-async fn read(mut events: Events, reader: String, shared: Arc<Shared>) -> anyhow::Result<()> {
+async fn read(mut events: Events, reader: String, shared: Arc<RunState>) -> anyhow::Result<()> {
     while let Some(event) = events.next().await {
         match event {
-            Ok(event) => shared.note_read(&reader, &event)?,
+            Ok(event) => shared.record_read(&reader, &event)?,
             // The consumer retries automatically, so only report the error.
             Err(error) if error.is_retriable() => eprintln!("{reader}: {error}"),
             Err(error) => return Err(error).with_context(|| format!("reader '{reader}'")),
@@ -376,7 +376,7 @@ async fn read(mut events: Events, reader: String, shared: Arc<Shared>) -> anyhow
 }
 
 /// Waits until the reader has read every acknowledged event or stops making progress.
-async fn wait_for_reader(shared: &Shared, reader: &tokio::task::JoinHandle<anyhow::Result<()>>) {
+async fn wait_for_reader(shared: &RunState, reader: &tokio::task::JoinHandle<anyhow::Result<()>>) {
     let mut last = (shared.read.load(Ordering::Relaxed), Stopwatch::start());
     while !shared.reader_is_done() && !reader.is_finished() {
         let read = shared.read.load(Ordering::Relaxed);
@@ -386,26 +386,26 @@ async fn wait_for_reader(shared: &Shared, reader: &tokio::task::JoinHandle<anyho
             eprintln!("the reader has made no progress for {READ_IDLE_TIMEOUT:?}");
             return;
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn read_again(common: &Common, reader: &str) -> anyhow::Result<()> {
+async fn read_again(common: &CommonArgs, reader: &str) -> anyhow::Result<()> {
     let mut ends = BTreeMap::new();
     for line in history::read(&common.history)? {
         match line? {
-            Happening::Acknowledged { partition, offset, .. } => {
+            HistoryEntry::Acknowledged { partition, offset, .. } => {
                 let end = ends.entry(partition).or_insert(0);
                 *end = (offset + 1).max(*end);
             }
-            Happening::Read { reader: earlier, .. } if earlier == reader => {
+            HistoryEntry::Read { reader: earlier, .. } if earlier == reader => {
                 bail!("the history already has a reader '{reader}'; choose another name");
             }
             _ => {}
         }
     }
     let client = connect(&common.servers).await?;
-    let shared = Arc::new(Shared::new(Recorder::open(&common.history, false)?));
+    let shared = Arc::new(RunState::new(Recorder::open(&common.history, false)?));
     *shared.ends.lock().unwrap_or_else(PoisonError::into_inner) = ends;
     let events = client.consumer(&common.topic).start(Start::Earliest).subscribe().await?;
     let task = spawn(read(events, reader.to_owned(), Arc::clone(&shared)));
@@ -415,7 +415,7 @@ async fn read_again(common: &Common, reader: &str) -> anyhow::Result<()> {
     read
 }
 
-async fn show_progress(shared: Arc<Shared>, rows: u64) {
+async fn show_progress(shared: Arc<RunState>, rows: u64) {
     let bar = ProgressBar::new(rows);
     if let Ok(style) = ProgressStyle::with_template("{bar:40} {pos}/{len} acknowledged, {msg}") {
         bar.set_style(style);
@@ -427,6 +427,6 @@ async fn show_progress(shared: Arc<Shared>, rows: u64) {
             "{published} published, {} read",
             shared.read.load(Ordering::Relaxed)
         ));
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

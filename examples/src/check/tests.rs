@@ -2,42 +2,42 @@
 
 use super::*;
 
-fn published(sequence: u64, key: &str) -> Happening {
+fn published(sequence: u64, key: &str) -> HistoryEntry {
     let hash = u32::try_from(sequence).unwrap();
-    Happening::Published { sequence, key: key.to_owned(), hash, at_ms: sequence }
+    HistoryEntry::Published { sequence, key: key.to_owned(), hash, at_ms: sequence }
 }
 
-fn acknowledged(sequence: u64, partition: u32, offset: i64) -> Happening {
+fn acknowledged(sequence: u64, partition: u32, offset: i64) -> HistoryEntry {
     let at_ms = 10 * (sequence + 1);
-    Happening::Acknowledged { sequence, partition, offset, duplicate: false, at_ms }
+    HistoryEntry::Acknowledged { sequence, partition, offset, duplicate: false, at_ms }
 }
 
-fn read(sequence: u64, partition: u32, offset: i64, key: &str) -> Happening {
+fn read(sequence: u64, partition: u32, offset: i64, key: &str) -> HistoryEntry {
     read_by("live", sequence, partition, offset, key)
 }
 
-fn read_by(reader: &str, sequence: u64, partition: u32, offset: i64, key: &str) -> Happening {
+fn read_by(reader: &str, sequence: u64, partition: u32, offset: i64, key: &str) -> HistoryEntry {
     let hash = u32::try_from(sequence).unwrap();
     let (reader, key) = (reader.to_owned(), key.to_owned());
-    Happening::Read { reader, partition, offset, sequence, key, hash, at_ms: 0 }
+    HistoryEntry::Read { reader, partition, offset, sequence, key, hash, at_ms: 0 }
 }
 
 /// Returns a history of three acknowledged events with two keys.
-fn three() -> Vec<Happening> {
+fn three_events() -> Vec<HistoryEntry> {
     let mut lines = vec![published(0, "a"), published(1, "b"), published(2, "a")];
     lines.extend([acknowledged(0, 0, 0), acknowledged(1, 1, 0), acknowledged(2, 0, 1)]);
     lines
 }
 
-fn check(lines: impl IntoIterator<Item = Happening>) -> Verdict {
+fn check(lines: impl IntoIterator<Item = HistoryEntry>) -> Verdict {
     let mut checker = Checker::default();
-    for line in three().into_iter().chain(lines) {
+    for line in three_events().into_iter().chain(lines) {
         checker.add(line);
     }
     checker.finish()
 }
 
-fn live(verdict: &Verdict) -> &Reading {
+fn live(verdict: &Verdict) -> &ReaderCounts {
     &verdict.readers["live"]
 }
 
@@ -95,7 +95,7 @@ fn event_at_an_unacknowledged_offset_is_altered() {
 #[test]
 fn event_with_different_bytes_is_altered() {
     let mut other = read(1, 1, 0, "b");
-    if let Happening::Read { hash, .. } = &mut other {
+    if let HistoryEntry::Read { hash, .. } = &mut other {
         *hash += 1;
     }
     let verdict = check([read(0, 0, 0, "a"), other, read(2, 0, 1, "a")]);
@@ -122,7 +122,7 @@ fn offset_that_differs_between_readers_is_altered() {
 #[test]
 fn an_unacknowledged_event_may_be_read_once_but_the_run_is_not_clean() {
     let mut lines = vec![published(3, "b")];
-    lines.push(Happening::Refused { sequence: 3, may_have_been_written: true, at_ms: 99 });
+    lines.push(HistoryEntry::Refused { sequence: 3, may_have_been_written: true, at_ms: 99 });
     lines.extend([read(0, 0, 0, "a"), read(1, 1, 0, "b"), read(2, 0, 1, "a"), read(3, 1, 1, "b")]);
     let verdict = check(lines);
     assert_eq!((verdict.unacknowledged, live(&verdict).duplicated), (1, 0));

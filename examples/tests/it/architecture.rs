@@ -66,20 +66,21 @@ pub(crate) fn root() -> PathBuf {
 
 /// Returns every file with one of these suffixes, skipping build output, generated code and hidden
 /// directories.
-pub(crate) fn files(endings: &[&str]) -> Vec<File> {
+pub(crate) fn files(suffixes: &[&str]) -> Vec<File> {
     let root = root();
     let mut found = Vec::new();
-    let mut folders = vec![root.clone()];
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(&folder).expect("the repository can be read") {
+    let mut directories = vec![root.clone()];
+    while let Some(directory) = directories.pop() {
+        for entry in std::fs::read_dir(&directory).expect("the repository can be read") {
             let path = entry.expect("the repository can be read").path();
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             if path.is_dir() {
-                let is_ours = !["target", "generated"].contains(&name) && path != root.join("data");
-                if is_ours && !name.starts_with('.') {
-                    folders.push(path);
+                let is_source =
+                    !["target", "generated"].contains(&name) && path != root.join("data");
+                if is_source && !name.starts_with('.') {
+                    directories.push(path);
                 }
-            } else if endings.iter().any(|ending| name.ends_with(ending)) {
+            } else if suffixes.iter().any(|suffix| name.ends_with(suffix)) {
                 let text = std::fs::read_to_string(&path).expect("source files are UTF-8");
                 let path = path.strip_prefix(&root).expect("below the root");
                 found.push(File { path: path.to_string_lossy().into_owned(), text });
@@ -218,13 +219,13 @@ fn broker_layers(file: &File) -> Vec<String> {
             "service/ must not use a protocol module",
         );
         let copies =
-            [".view()", ".member_view()", ".watch_view()"].map(|it| code(line).contains(it));
+            [".view()", ".member_view()", ".watch_view()"].map(|call| code(line).contains(call));
         forbid(
             copies.contains(&true) && !["main.rs", "cluster/copied_view.rs"].contains(&path),
             "this copies all topics and leaders; use the shared view",
         );
-        let by_hand = is_http && has_word(code(line), "PreEscaped");
-        forbid(by_hand, "use a template, which escapes user input");
+        let is_unescaped = is_http && has_word(code(line), "PreEscaped");
+        forbid(is_unescaped, "use a template, which escapes user input");
         let raft = names("raft") || names("protobuf");
         forbid(
             raft && !replica && !metadata_group,

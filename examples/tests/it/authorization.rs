@@ -29,10 +29,10 @@ const UNCHECKED: &[(&str, &[&str])] = &[
         &[
             "begin_scram",
             "finish_scram",
-            "identify_connection",
-            "identify_on",
-            "identify_token",
-            "identify_user",
+            "authenticate_connection",
+            "authenticate_request",
+            "authenticate_token",
+            "authenticate_user",
             "audit_failed_login",
             "audit_tolerated_login",
             "accepts_secrets",
@@ -41,7 +41,7 @@ const UNCHECKED: &[(&str, &[&str])] = &[
     (
         "they only reject or end a request",
         &[
-            "check_confirmed",
+            "check_access_is_current",
             "check_authenticated",
             "must_authenticate",
             "access_revoked",
@@ -54,7 +54,7 @@ const UNCHECKED: &[(&str, &[&str])] = &[
     ),
     (
         "they continue an operation that is already authorized",
-        &["deregister_responder", "keep_registered", "wait_for_append"],
+        &["deregister_responder", "renew_lease_forever", "wait_for_append"],
     ),
     (
         "`VisibleCluster` keeps the principal and filters each read",
@@ -134,7 +134,7 @@ fn checking(functions: &[Function]) -> BTreeSet<&str> {
 /// Returns whether the file implements a client protocol. `rpc/peers/` is excluded: it serves other
 /// nodes, which the internal listener authenticates.
 fn is_protocol(path: &str) -> bool {
-    let within = |folder: &str| path.starts_with(&format!("broker/src/{folder}/"));
+    let within = |directory: &str| path.starts_with(&format!("broker/src/{directory}/"));
     (within("rpc") || within("kafka") || within("web")) && !within("rpc/peers")
 }
 
@@ -216,7 +216,10 @@ fn each_authorization_bypass_is_reported() {
     assert_eq!(problems(&method("authorize", principal, ""), ""), 1);
     assert_eq!(problems("pub(crate) struct Service {\n    pub(crate) node: Node,\n}\n", ""), 1);
     assert_eq!(
-        problems(&checked, "service.read(&Principal::authenticated(name, Proof::Socket))"),
+        problems(
+            &checked,
+            "service.read(&Principal::authenticated(name, AuthMethod::AdminSocket))"
+        ),
         1
     );
 }

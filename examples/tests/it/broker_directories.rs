@@ -52,7 +52,7 @@ fn violations(file: &File) -> Vec<String> {
     for (number, line) in before_tests(&file.text) {
         for rest in code(line).split("crate::").skip(1) {
             let module = rest.split(|c: char| !c.is_alphanumeric() && c != '_').next();
-            let other = module.filter(|it| *it != directory && allowed_imports(it).is_some());
+            let other = module.filter(|name| *name != directory && allowed_imports(name).is_some());
             if let Some(other) = other.filter(|other| !allowed.contains(other)) {
                 problems.push(format!("{}:{number}: {directory} must not use {other}", file.path));
             }

@@ -72,13 +72,13 @@ fn anchors(text: &str) -> Vec<String> {
 /// Resolves `target` on the page `from` to a path from the root. Returns `None` if it leaves the
 /// repository.
 fn resolve(from: &str, target: &str) -> Option<String> {
-    let folder = from.rsplit_once('/').map_or("", |(folder, _)| folder);
-    let (folder, target) = match target.strip_prefix('/') {
+    let directory = from.rsplit_once('/').map_or("", |(directory, _)| directory);
+    let (directory, target) = match target.strip_prefix('/') {
         Some(from_root) => ("", from_root),
-        None => (folder, target),
+        None => (directory, target),
     };
     let mut parts = Vec::new();
-    for part in folder.split('/').chain(target.split('/')) {
+    for part in directory.split('/').chain(target.split('/')) {
         match part {
             "" | "." => {}
             ".." => _ = parts.pop()?,

@@ -122,10 +122,12 @@ fn defining_module(path: &[String], modules: &BTreeMap<Path, Module>) -> Path {
 fn cycles(sources: &[(&str, &str)]) -> Vec<String> {
     let modules = modules(sources);
     let needs = |module: &Path| -> BTreeSet<Path> {
-        let homes = modules[module].imports.iter().map(|path| defining_module(path, &modules));
-        homes.filter(|to| !to.starts_with(module) && !module.starts_with(to)).collect()
+        let defining_modules =
+            modules[module].imports.iter().map(|path| defining_module(path, &modules));
+        defining_modules.filter(|to| !to.starts_with(module) && !module.starts_with(to)).collect()
     };
-    let needs: BTreeMap<&Path, BTreeSet<Path>> = modules.keys().map(|it| (it, needs(it))).collect();
+    let needs: BTreeMap<&Path, BTreeSet<Path>> =
+        modules.keys().map(|module| (module, needs(module))).collect();
     let reached = |from: &Path| {
         let (mut reached, mut next) = (BTreeSet::new(), vec![from.clone()]);
         while let Some(module) = next.pop() {
@@ -134,7 +136,7 @@ fn cycles(sources: &[(&str, &str)]) -> Vec<String> {
         reached
     };
     let reached: BTreeMap<&Path, BTreeSet<Path>> =
-        modules.keys().map(|it| (it, reached(it))).collect();
+        modules.keys().map(|module| (module, reached(module))).collect();
     let cycle = |module: &Path| -> BTreeSet<String> {
         let both = reached[module].iter().filter(|other| reached[other].contains(module));
         both.map(|other| other.join("::")).collect()
@@ -145,8 +147,8 @@ fn cycles(sources: &[(&str, &str)]) -> Vec<String> {
 }
 
 fn sources<'a>(files: &'a [File], name: &str) -> Vec<(&'a str, &'a str)> {
-    let folder = format!("{name}/src/");
-    let ours = files.iter().filter_map(|file| Some((file.path.strip_prefix(&folder)?, file)));
+    let directory = format!("{name}/src/");
+    let ours = files.iter().filter_map(|file| Some((file.path.strip_prefix(&directory)?, file)));
     // Test-only code may import anything.
     let is_product =
         |path: &str| !["test", "simulation", "fuzzing"].iter().any(|word| path.contains(word));

@@ -69,10 +69,10 @@ fn collect_queries(value: &Value, expressions: &mut Vec<String>) {
     }
 }
 
-fn deployed(ending: &str) -> Vec<File> {
-    let mut found = files(&[ending]);
+fn deployed(suffix: &str) -> Vec<File> {
+    let mut found = files(&[suffix]);
     found.retain(|file| file.path.starts_with("deploy/"));
-    assert!(!found.is_empty(), "no {ending} in deploy/");
+    assert!(!found.is_empty(), "no {suffix} in deploy/");
     found
 }
 
@@ -115,13 +115,13 @@ fn documented() -> BTreeSet<String> {
 fn rules_and_dashboards_query_existing_series() {
     let rules = rules();
     let mut expressions: Vec<(String, String)> =
-        values(&rules, "expr").map(|it| (rules.path.clone(), it.to_owned())).collect();
+        values(&rules, "expr").map(|expr| (rules.path.clone(), expr.to_owned())).collect();
     assert!(!expressions.is_empty(), "no rules were found");
     for (path, dashboard) in dashboards() {
         let mut found = Vec::new();
         collect_queries(&dashboard, &mut found);
         assert!(!found.is_empty(), "{path} has no queries");
-        expressions.extend(found.into_iter().map(|it| (path.clone(), it)));
+        expressions.extend(found.into_iter().map(|expr| (path.clone(), expr)));
     }
     let known = documented();
     let mut problems = Vec::new();
@@ -157,9 +157,10 @@ fn each_alert_has_a_runbook_entry() {
 fn job_is_the_only_required_dashboard_variable() {
     for (path, dashboard) in dashboards() {
         let variables = dashboard["templating"]["list"].as_array().expect("a list");
-        let required =
-            variables.iter().filter(|it| it["type"] == "query" && it["includeAll"] != true);
-        let names: Vec<&str> = required.filter_map(|it| it["name"].as_str()).collect();
+        let required = variables
+            .iter()
+            .filter(|variable| variable["type"] == "query" && variable["includeAll"] != true);
+        let names: Vec<&str> = required.filter_map(|variable| variable["name"].as_str()).collect();
         assert_eq!(names, ["job"], "{path}");
     }
 }

@@ -36,8 +36,8 @@ fn internal_dev_dependencies_are_path_only() {
 fn every_package_includes_its_licence_and_a_readme() {
     let licence = std::fs::read_to_string(root().join("LICENSE")).expect("a licence");
     for name in PACKAGES {
-        let brought = std::fs::read_to_string(root().join(name).join("LICENSE"));
-        assert_eq!(brought.ok().as_ref(), Some(&licence), "{name}");
+        let packaged = std::fs::read_to_string(root().join(name).join("LICENSE"));
+        assert_eq!(packaged.ok().as_ref(), Some(&licence), "{name}");
         let package = &manifest(name)["package"];
         assert_eq!(package["readme"]["workspace"].as_bool(), Some(true), "{name}");
     }

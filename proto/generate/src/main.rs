@@ -38,13 +38,14 @@ fn main() -> ExitCode {
 /// Returns whether the committed files are up to date after the run.
 fn run(is_check: bool) -> Outcome<bool> {
     // Read at run time, so that a binary built in another checkout does not write there.
-    let here = std::env::var("CARGO_MANIFEST_DIR")?;
-    let proto = Path::new(&here).parent().ok_or("CARGO_MANIFEST_DIR must be proto/generate")?;
+    let manifest_dir = std::env::var("CARGO_MANIFEST_DIR")?;
+    let proto =
+        Path::new(&manifest_dir).parent().ok_or("CARGO_MANIFEST_DIR must be proto/generate")?;
     let committed = proto.join("src/generated");
     let mut is_current = true;
     for (name, contents) in generate(&proto.join("protos"))? {
         let path = committed.join(&name);
-        if std::fs::read(&path).is_ok_and(|there| there == contents) {
+        if std::fs::read(&path).is_ok_and(|existing| existing == contents) {
             continue;
         }
         if is_check {
@@ -97,13 +98,17 @@ fn generate(protos: &Path) -> Outcome<Vec<(String, Vec<u8>)>> {
 
 /// Returns a checksum line for each input and output file. `proto/tests/it/generated.rs` uses them
 /// to detect stale code without running the generator.
-fn checksums(protos: &Path, sources: &[String], made: &[(String, Vec<u8>)]) -> Outcome<String> {
+fn checksums(
+    protos: &Path,
+    sources: &[String],
+    generated: &[(String, Vec<u8>)],
+) -> Outcome<String> {
     let mut lines = String::new();
     for source in sources {
         let contents = std::fs::read(protos.join(source))?;
         lines.push_str(&format!("{:08x} protos/{source}\n", crc32c::crc32c(&contents)));
     }
-    for (name, contents) in made {
+    for (name, contents) in generated {
         lines.push_str(&format!("{:08x} src/generated/{name}\n", crc32c::crc32c(contents)));
     }
     Ok(lines)

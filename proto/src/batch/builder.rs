@@ -149,9 +149,10 @@ impl BatchBuilder {
             let headers_max = RECORD_HEADERS_MAX;
             return Err(BatchError::TooManyHeaders { index, headers: headers.len(), headers_max });
         }
-        let of = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
-        let in_headers: usize = headers.iter().map(|&(key, value)| key.len() + of(value)).sum();
-        let bytes = of(key) + of(value) + in_headers;
+        let len_or_zero = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+        let in_headers: usize =
+            headers.iter().map(|&(key, value)| key.len() + len_or_zero(value)).sum();
+        let bytes = len_or_zero(key) + len_or_zero(value) + in_headers;
         let bytes_max = self.limits.record_bytes_max;
         if bytes > bytes_max {
             return Err(BatchError::RecordTooLarge { index, bytes, bytes_max });
@@ -297,8 +298,8 @@ fn nullable_bytes(bytes: Option<&[u8]>) -> usize {
 /// Returns the encoded size of the header count and the headers.
 #[inline]
 fn headers_bytes(headers: &[(&str, Option<&[u8]>)]) -> usize {
-    let each = |&(key, value): &(&str, Option<&[u8]>)| {
+    let header_bytes = |&(key, value): &(&str, Option<&[u8]>)| {
         nullable_bytes(Some(key.as_bytes())) + nullable_bytes(value)
     };
-    varint::encoded_bytes(length(headers.len())) + headers.iter().map(each).sum::<usize>()
+    varint::encoded_bytes(length(headers.len())) + headers.iter().map(header_bytes).sum::<usize>()
 }

@@ -28,7 +28,7 @@ pub(super) fn compress(
     data: &[u8],
     out: &mut Vec<u8>,
 ) -> Result<(), BatchError> {
-    let done = match compression {
+    let outcome = match compression {
         Compression::None => {
             out.extend_from_slice(data);
             Ok(())
@@ -38,7 +38,7 @@ pub(super) fn compress(
         Compression::Lz4 => compress_lz4(data, out),
         Compression::Zstd => compress_zstd(data, out),
     };
-    done.map_err(|source| BatchError::Compress { compression, source })
+    outcome.map_err(|source| BatchError::Compress { compression, source })
 }
 
 fn compress_gzip(data: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
@@ -104,8 +104,8 @@ pub(super) fn decompress(
         .ok_or(BatchError::DecompressedTooLarge { bytes_max })
 }
 
-fn damaged(what: &'static str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
+fn invalid_data(message: &'static str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
 /// Reads to the end, or returns `None` beyond `bytes_max` bytes. Allocates only as data arrives.
@@ -118,12 +118,12 @@ fn read_bounded(reader: &mut impl Read, bytes_max: usize) -> io::Result<Option<V
 fn decompress_lz4(data: &[u8], bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
     // The decoder would also accept the legacy LZ4 format, which Kafka never used.
     if !data.starts_with(&LZ4_FRAME_MAGIC) {
-        return Err(damaged("not an lz4 frame"));
+        return Err(invalid_data("not an lz4 frame"));
     }
     let mut decoder = lz4_flex::frame::FrameDecoder::new(data);
     let out = read_bounded(&mut decoder, bytes_max)?;
     if out.is_some() && !decoder.get_ref().is_empty() {
-        return Err(damaged("bytes follow the lz4 frame"));
+        return Err(invalid_data("bytes follow the lz4 frame"));
     }
     Ok(out)
 }
@@ -140,7 +140,7 @@ fn decompress_zstd(data: &[u8], bytes_max: usize) -> io::Result<Option<Vec<u8>>>
             Err(ZSTD_OUTPUT_TOO_SMALL) if capacity == bytes_max => return Ok(None),
             // Growing by a factor of four keeps the discarded work below a third of the total.
             Err(ZSTD_OUTPUT_TOO_SMALL) => capacity = capacity.saturating_mul(4).min(bytes_max),
-            Err(code) => return Err(damaged(zstd::zstd_safe::get_error_name(code))),
+            Err(code) => return Err(invalid_data(zstd::zstd_safe::get_error_name(code))),
         }
     }
 }
@@ -152,13 +152,14 @@ fn decompress_snappy(data: &[u8], bytes_max: usize) -> io::Result<Option<Vec<u8>
         return Ok(fits.then_some(out));
     }
     let mut rest =
-        data.get(XERIAL_HEADER.len()..).ok_or(damaged("the snappy header is truncated"))?;
+        data.get(XERIAL_HEADER.len()..).ok_or(invalid_data("the snappy header is truncated"))?;
     while !rest.is_empty() {
         let (length, remainder) =
-            rest.split_first_chunk().ok_or(damaged("a snappy length is truncated"))?;
+            rest.split_first_chunk().ok_or(invalid_data("a snappy length is truncated"))?;
         let length = u32::from_be_bytes(*length) as usize;
-        let (block, remainder) =
-            remainder.split_at_checked(length).ok_or(damaged("a snappy block is truncated"))?;
+        let (block, remainder) = remainder
+            .split_at_checked(length)
+            .ok_or(invalid_data("a snappy block is truncated"))?;
         if !append_snappy_block(block, bytes_max, &mut out)? {
             return Ok(None);
         }
@@ -170,15 +171,15 @@ fn decompress_snappy(data: &[u8], bytes_max: usize) -> io::Result<Option<Vec<u8>
 /// Decompresses one raw block and appends it to `out`. Returns false if `out` would exceed
 /// `bytes_max`.
 fn append_snappy_block(block: &[u8], bytes_max: usize, out: &mut Vec<u8>) -> io::Result<bool> {
-    let stated = snap::raw::decompress_len(block)?;
-    if stated > block.len().saturating_mul(SNAPPY_EXPANSION_MAX) {
-        return Err(damaged("a snappy block declares an impossible size"));
+    let declared = snap::raw::decompress_len(block)?;
+    if declared > block.len().saturating_mul(SNAPPY_EXPANSION_MAX) {
+        return Err(invalid_data("a snappy block declares an impossible size"));
     }
     let start = out.len();
-    if stated > bytes_max - start {
+    if declared > bytes_max - start {
         return Ok(false);
     }
-    out.resize(start + stated, 0);
+    out.resize(start + declared, 0);
     let bytes = snap::raw::Decoder::new().decompress(block, &mut out[start..])?;
     out.truncate(start + bytes);
     Ok(true)

@@ -68,15 +68,15 @@ impl BatchView {
         let mut has_tombstone = false;
         for record in RawRecords::new(self.header(), &data) {
             let record = record?.summary;
-            let stays = keep(record);
-            has_tombstone |= stays && record.is_tombstone;
-            kept.push(stays);
+            let is_kept = keep(record);
+            has_tombstone |= is_kept && record.is_tombstone;
+            kept.push(is_kept);
         }
         if !kept.contains(&true) {
             return Ok(Compacted::Empty);
         }
-        let unstamped = self.header().delete_horizon_ms().is_none();
-        let horizon = delete_horizon_ms.filter(|_| has_tombstone && unstamped);
+        let has_no_horizon = self.header().delete_horizon_ms().is_none();
+        let horizon = delete_horizon_ms.filter(|_| has_tombstone && has_no_horizon);
         if let Some(horizon) = horizon
             && let Some(batch) = self.rebuild(&data, &kept, Some(horizon))?
         {
@@ -106,7 +106,8 @@ impl BatchView {
         let mut data = Vec::with_capacity(records.len());
         let mut record_count = 0;
         let mut max_timestamp_ms = i64::MIN;
-        for (record, _) in RawRecords::new(&old, records).zip(kept).filter(|(_, stays)| **stays) {
+        for (record, _) in RawRecords::new(&old, records).zip(kept).filter(|(_, is_kept)| **is_kept)
+        {
             let record = record?;
             record_count += 1;
             let Some(timestamp_ms) = old.base_timestamp_ms.checked_add(record.timestamp_delta)
@@ -115,7 +116,7 @@ impl BatchView {
             };
             max_timestamp_ms = max_timestamp_ms.max(timestamp_ms);
             if horizon_ms.is_none() {
-                data.extend_from_slice(record.whole);
+                data.extend_from_slice(record.encoded);
                 continue;
             }
             let Some(delta) = timestamp_ms.checked_sub(base_timestamp_ms) else { return Ok(None) };
@@ -146,7 +147,7 @@ pub(super) struct RawRecord<'a> {
     attributes: u8,
     pub(super) offset_delta: i32,
     /// The whole encoded record, including its length prefix.
-    pub(super) whole: &'a [u8],
+    pub(super) encoded: &'a [u8],
     /// The encoded key, value and headers.
     payload: &'a [u8],
 }
@@ -175,19 +176,19 @@ pub(super) struct RawRecords<'a> {
     cursor: Cursor<'a>,
     index: u32,
     last_offset_delta: i32,
-    ended: bool,
+    is_done: bool,
 }
 
 impl<'a> RawRecords<'a> {
     pub(super) fn new(header: &BatchHeader, data: &'a [u8]) -> Self {
         let cursor = Cursor::new(data);
-        Self { header: *header, cursor, index: 0, last_offset_delta: -1, ended: false }
+        Self { header: *header, cursor, index: 0, last_offset_delta: -1, is_done: false }
     }
 
     fn read(&mut self) -> Result<RawRecord<'a>, &'static str> {
         let before = self.cursor.rest();
         let record = RecordRef::read(&mut self.cursor)?;
-        let whole = &before[..before.len() - self.cursor.rest().len()];
+        let encoded = &before[..before.len() - self.cursor.rest().len()];
         if record.offset_delta <= self.last_offset_delta
             || record.offset_delta > self.header.last_offset_delta
         {
@@ -195,7 +196,7 @@ impl<'a> RawRecords<'a> {
         }
         self.last_offset_delta = record.offset_delta;
         self.index += 1;
-        let mut body = Cursor::new(whole);
+        let mut body = Cursor::new(encoded);
         body.varint()?;
         body.byte()?;
         body.varlong()?;
@@ -210,7 +211,7 @@ impl<'a> RawRecords<'a> {
             timestamp_delta: record.timestamp_delta,
             attributes: record.attributes,
             offset_delta: record.offset_delta,
-            whole,
+            encoded,
             payload: body.rest(),
         })
     }
@@ -220,17 +221,17 @@ impl<'a> Iterator for RawRecords<'a> {
     type Item = Result<RawRecord<'a>, BatchError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.ended {
+        if self.is_done {
             return None;
         }
         if i64::from(self.index) == i64::from(self.header.record_count) {
-            self.ended = true;
+            self.is_done = true;
             let extra = self.cursor.rest().len();
             return (extra > 0).then_some(Err(BatchError::TrailingRecordBytes { extra }));
         }
         let index = self.index;
         let record = self.read();
-        self.ended = record.is_err();
+        self.is_done = record.is_err();
         Some(record.map_err(|problem| BatchError::InvalidRecord { index, problem }))
     }
 }

@@ -30,7 +30,7 @@ impl BatchView {
             if record.summary.offset < base_offset {
                 continue;
             }
-            if new.record_count > 0 && batch.len() + record.whole.len() > bytes_max {
+            if new.record_count > 0 && batch.len() + record.encoded.len() > bytes_max {
                 new.last_offset_delta = last_delta;
                 break;
             }
@@ -84,8 +84,8 @@ mod tests {
             bytes_max in 0..5_000_usize,
         ) {
             let whole = stored(Compression::None, &records);
-            let mut stays = records.iter().map(|record| record.2);
-            let whole = match whole.compact(|_| stays.next().unwrap(), None).unwrap() {
+            let mut is_kept = records.iter().map(|record| record.2);
+            let whole = match whole.compact(|_| is_kept.next().unwrap(), None).unwrap() {
                 Compacted::Rebuilt(batch) => BatchView::parse(batch).unwrap(),
                 Compacted::Unchanged | Compacted::Empty => whole,
             };

@@ -30,9 +30,10 @@ pub struct RecordView {
 impl RecordView {
     /// Returns the total size of the key, value, header keys and header values.
     pub fn payload_bytes(&self) -> usize {
-        let of = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-        let headers: usize = self.headers.iter().map(|(key, value)| key.len() + of(value)).sum();
-        of(&self.key) + of(&self.value) + headers
+        let len_or_zero = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+        let headers: usize =
+            self.headers.iter().map(|(key, value)| key.len() + len_or_zero(value)).sum();
+        len_or_zero(&self.key) + len_or_zero(&self.value) + headers
     }
 }
 
@@ -61,14 +62,14 @@ impl<'a> RecordRef<'a> {
         let count = body.varint()?;
         let count = u32::try_from(count).map_err(|_| "its header count is negative")?;
         if count == 0 && !body.rest().is_empty() {
-            return Err(BYTES_LEFT);
+            return Err(TRAILING_BYTES);
         }
         let headers = HeaderRefs { left: count, body };
         Ok(Self { attributes, timestamp_delta, offset_delta, key, value, headers })
     }
 }
 
-const BYTES_LEFT: Problem = "bytes follow its last header";
+const TRAILING_BYTES: Problem = "bytes follow its last header";
 
 /// Iterates over a record's headers. Yields an error if they are malformed or have trailing bytes.
 pub(super) struct HeaderRefs<'a> {
@@ -78,7 +79,7 @@ pub(super) struct HeaderRefs<'a> {
 
 impl HeaderRefs<'_> {
     /// Returns the header count that the record declares.
-    pub(super) fn stated_count(&self) -> u32 {
+    pub(super) fn declared_count(&self) -> u32 {
         self.left
     }
 }
@@ -93,7 +94,7 @@ impl<'a> Iterator for HeaderRefs<'a> {
         self.left -= 1;
         let header = read_header(&mut self.body).and_then(|header| {
             if self.left == 0 && !self.body.rest().is_empty() {
-                Err(BYTES_LEFT)
+                Err(TRAILING_BYTES)
             } else {
                 Ok(header)
             }
@@ -122,19 +123,19 @@ fn nullable<'a>(body: &mut Cursor<'a>) -> Result<Option<&'a [u8]>, Problem> {
     }
 }
 
-/// Reads all headers as slices of `whole`, which must contain them. The list is not preallocated,
+/// Reads all headers as slices of `buffer`, which must contain them. The list is not preallocated,
 /// because the declared count is untrusted.
 pub(super) fn owned_headers(
-    whole: &Bytes,
+    buffer: &Bytes,
     headers: HeaderRefs<'_>,
 ) -> Result<Vec<(Bytes, Option<Bytes>)>, Problem> {
-    if headers.stated_count() > RECORD_HEADERS_MAX {
+    if headers.declared_count() > RECORD_HEADERS_MAX {
         return Err("it has too many headers");
     }
     let mut owned = Vec::new();
     for header in headers {
         let (key, value) = header?;
-        owned.push((whole.slice_ref(key), value.map(|value| whole.slice_ref(value))));
+        owned.push((buffer.slice_ref(key), value.map(|value| buffer.slice_ref(value))));
     }
     Ok(owned)
 }

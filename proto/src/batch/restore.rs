@@ -43,7 +43,10 @@ fn check_header(header: &BatchHeader, limits: &BatchLimits) -> Result<(), BatchE
 ///
 /// # Errors
 /// Returns the first problem found, as [`validate`](super::validate()) does.
-pub fn take_back(batch: Bytes, limits: &BatchLimits) -> Result<(Bytes, BatchHeader), BatchError> {
+pub fn prepare_restore(
+    batch: Bytes,
+    limits: &BatchLimits,
+) -> Result<(Bytes, BatchHeader), BatchError> {
     validate::check_size(&batch, limits)?;
     let view = BatchView::parse(batch.clone())?;
     let stated = *view.header();
@@ -58,6 +61,12 @@ pub fn take_back(batch: Bytes, limits: &BatchLimits) -> Result<(Bytes, BatchHead
     let corrected =
         BatchHeader { producer_id: -1, producer_epoch: -1, base_sequence: -1, ..stated };
     header::replace_header(batch, stated, corrected)
+}
+
+/// Former name of [`prepare_restore`].
+#[deprecated(note = "renamed to `prepare_restore`")]
+pub fn take_back(batch: Bytes, limits: &BatchLimits) -> Result<(Bytes, BatchHeader), BatchError> {
+    prepare_restore(batch, limits)
 }
 
 /// Returns an empty batch that occupies `offsets` offsets, which must be in `1..=i32::MAX`.
@@ -108,15 +117,18 @@ mod tests {
                 let Compacted::Rebuilt(compacted) = compacted else { panic!("{compacted:?}") };
                 let limits = BatchLimits::default();
                 validate(&compacted, ValidateDepth::Structure, &limits).unwrap_err();
-                let (again, header) = take_back(compacted.clone(), &limits).unwrap();
+                let (restored, header) = prepare_restore(compacted.clone(), &limits).unwrap();
                 assert!(header.is_compacted() && !header.is_idempotent());
                 assert_eq!((header.record_count, header.offset_span()), (2, 4));
                 let records = |batch: Bytes| -> Vec<_> {
                     let view = BatchView::parse(batch).unwrap();
                     view.records().unwrap().map(Result::unwrap).collect()
                 };
-                assert_eq!(records(again.clone()), records(compacted));
-                assert_eq!(take_back(again.clone(), &limits).unwrap().0.as_ptr(), again.as_ptr());
+                assert_eq!(records(restored.clone()), records(compacted));
+                assert_eq!(
+                    prepare_restore(restored.clone(), &limits).unwrap().0.as_ptr(),
+                    restored.as_ptr()
+                );
             }
         }
     }
@@ -124,7 +136,7 @@ mod tests {
     #[test]
     fn gap_occupies_offsets_and_has_no_records() {
         for offsets in [1, 500, i32::MAX.unsigned_abs()] {
-            let (gap, header) = take_back(gap(offsets), &BatchLimits::default()).unwrap();
+            let (gap, header) = prepare_restore(gap(offsets), &BatchLimits::default()).unwrap();
             assert_eq!((header.offset_span(), header.record_count), (offsets, 0));
             assert!(header.is_compacted());
             assert_eq!(BatchView::parse(gap).unwrap().records().unwrap().count(), 0);
@@ -134,18 +146,18 @@ mod tests {
     #[test]
     fn inconsistent_headers_and_transaction_flags_are_rejected() {
         let whole = stored(Compression::None);
-        let with = |change: fn(&mut BatchHeader)| {
+        let restore_with = |change: fn(&mut BatchHeader)| {
             let mut header = *whole.header();
             change(&mut header);
             let mut bytes = whole.bytes().to_vec();
             header::seal(&mut bytes, &header);
-            take_back(bytes.into(), &BatchLimits::default()).map(|(_, header)| header)
+            prepare_restore(bytes.into(), &BatchLimits::default()).map(|(_, header)| header)
         };
-        with(|header| header.last_offset_delta = 9).unwrap();
-        with(|header| header.last_offset_delta = 2).unwrap_err();
-        with(|header| header.record_count = 3).unwrap_err();
+        restore_with(|header| header.last_offset_delta = 9).unwrap();
+        restore_with(|header| header.last_offset_delta = 2).unwrap_err();
+        restore_with(|header| header.record_count = 3).unwrap_err();
         // Transactional and control batches.
-        with(|header| header.attributes |= 1 << 4).unwrap_err();
-        with(|header| header.attributes |= 1 << 5).unwrap_err();
+        restore_with(|header| header.attributes |= 1 << 4).unwrap_err();
+        restore_with(|header| header.attributes |= 1 << 5).unwrap_err();
     }
 }

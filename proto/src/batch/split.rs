@@ -202,7 +202,8 @@ mod tests {
 
     #[test]
     fn splitting_stops_at_the_decompression_limit() {
-        for compression in Compression::ALL.into_iter().filter(|it| *it != Compression::None) {
+        for compression in Compression::ALL.into_iter().filter(|codec| *codec != Compression::None)
+        {
             let error = batch(compression, &[(0, 10_000)]).split(100, 5_000).unwrap_err();
             assert!(matches!(error, BatchError::DecompressedTooLarge { bytes_max: 5_000 }));
         }

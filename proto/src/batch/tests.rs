@@ -154,8 +154,8 @@ fn compression_is_used_only_if_it_reduces_the_size() {
 fn rejected_push_leaves_the_builder_unchanged() {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(0, Some(b"a"), Some(b"1"), &[]).unwrap();
-    let mut twin = BatchBuilder::new(Compression::None);
-    twin.push(0, Some(b"a"), Some(b"1"), &[]).unwrap();
+    let mut reference = BatchBuilder::new(Compression::None);
+    reference.push(0, Some(b"a"), Some(b"1"), &[]).unwrap();
 
     let too_large = vec![0; RECORD_BYTES_MAX + 1];
     let result = builder.push(9, None, Some(&too_large), &[]);
@@ -164,11 +164,11 @@ fn rejected_push_leaves_the_builder_unchanged() {
     let result = builder.push(9, None, None, &headers);
     assert!(matches!(result, Err(BatchError::TooManyHeaders { index: 1, headers: 4097, .. })));
     builder.push(i64::MAX, None, None, &[]).unwrap();
-    twin.push(i64::MAX, None, None, &[]).unwrap();
+    reference.push(i64::MAX, None, None, &[]).unwrap();
     let result = builder.push(i64::MIN, None, None, &[]);
     assert!(result.is_ok(), "a delta of i64::MIN from a base of 0 can be written");
-    twin.push(i64::MIN, None, None, &[]).unwrap();
-    assert_eq!(builder.build().unwrap(), twin.build().unwrap());
+    reference.push(i64::MIN, None, None, &[]).unwrap();
+    assert_eq!(builder.build().unwrap(), reference.build().unwrap());
 
     builder.push(1, None, None, &[]).unwrap();
     let result = builder.push(i64::MIN, None, None, &[]);
@@ -248,7 +248,7 @@ fn attributes_that_clients_may_not_set_are_rejected() {
     }
     for codec in 5..8 {
         let changed = with_header(&batch, |header| header.attributes = codec);
-        assert!(matches!(check(&changed), Err(BatchError::UnknownCompression(it)) if it == codec));
+        assert!(matches!(check(&changed), Err(BatchError::UnknownCompression(n)) if n == codec));
         let view = BatchView::parse(Bytes::from(changed)).unwrap();
         assert!(matches!(view.records(), Err(BatchError::UnknownCompression(_))));
     }
@@ -323,7 +323,9 @@ fn input_must_be_exactly_one_batch() {
     let batch = one_record(b"v");
     let two = [&batch[..], &batch[..]].concat();
     let extra = batch.len();
-    assert!(matches!(check(&two), Err(BatchError::TrailingBytes { extra: it }) if it == extra));
+    assert!(
+        matches!(check(&two), Err(BatchError::TrailingBytes { extra: actual }) if actual == extra)
+    );
     // A header can be read from the start of several concatenated batches.
     assert_eq!(BatchHeader::read(&two).unwrap().total_bytes(), batch.len());
     assert!(matches!(check(b""), Err(BatchError::Truncated { have: 0, need: HEADER_BYTES })));
@@ -335,9 +337,7 @@ fn unsupported_magic_is_reported_for_input_shorter_than_a_header() {
         let mut old = vec![0; 34];
         old[16] = magic;
         let result = check(&old);
-        assert!(
-            matches!(result, Err(BatchError::UnsupportedMagic(it)) if it == magic.cast_signed())
-        );
+        assert!(matches!(result, Err(BatchError::UnsupportedMagic(n)) if n == magic.cast_signed()));
     }
 }
 

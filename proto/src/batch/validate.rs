@@ -75,7 +75,7 @@ pub fn validate(
         });
     }
     if depth == ValidateDepth::Structure {
-        let actual = check_body(bytes, &header, limits, HeaderKeys::Text)?;
+        let actual = check_body(bytes, &header, limits, HeaderKeys::Utf8)?;
         if actual != header.max_timestamp_ms {
             let stated = header.max_timestamp_ms;
             return Err(BatchError::MaxTimestampMismatch { stated, actual });
@@ -96,8 +96,8 @@ pub(super) fn check_size(bytes: &[u8], limits: &BatchLimits) -> Result<(), Batch
 /// Whether header keys must be UTF-8.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HeaderKeys {
-    Text,
-    Anything,
+    Utf8,
+    AnyBytes,
 }
 
 /// Checks the records of a batch with a valid header, and returns their largest timestamp.
@@ -214,7 +214,7 @@ fn check_payload(
     keys: HeaderKeys,
 ) -> Result<(), BatchError> {
     let mut bytes = record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
-    let headers = record.headers.stated_count();
+    let headers = record.headers.declared_count();
     if headers > RECORD_HEADERS_MAX {
         let headers = headers as usize;
         let headers_max = RECORD_HEADERS_MAX;
@@ -223,7 +223,7 @@ fn check_payload(
     for header in record.headers {
         let malformed = |problem| BatchError::InvalidRecord { index, problem };
         let (key, value) = header.map_err(malformed)?;
-        if keys == HeaderKeys::Text && std::str::from_utf8(key).is_err() {
+        if keys == HeaderKeys::Utf8 && std::str::from_utf8(key).is_err() {
             return Err(malformed("a header key is not UTF-8"));
         }
         bytes += key.len() + value.map_or(0, <[u8]>::len);

@@ -71,12 +71,12 @@ pub struct Records {
     /// How many records have been read.
     index: u32,
     last_offset_delta: i32,
-    ended: bool,
+    is_done: bool,
 }
 
 impl Records {
     pub(super) fn new(header: BatchHeader, data: Bytes) -> Self {
-        Self { header, data, position: 0, index: 0, last_offset_delta: -1, ended: false }
+        Self { header, data, position: 0, index: 0, last_offset_delta: -1, is_done: false }
     }
 
     fn read_next(&mut self) -> Result<RecordView, Problem> {
@@ -111,17 +111,17 @@ impl Iterator for Records {
     type Item = Result<RecordView, BatchError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.ended {
+        if self.is_done {
             return None;
         }
         if i64::from(self.index) == i64::from(self.header.record_count) {
-            self.ended = true;
+            self.is_done = true;
             let extra = self.data.len() - self.position;
             return (extra > 0).then_some(Err(BatchError::TrailingRecordBytes { extra }));
         }
         let index = self.index;
         let record = self.read_next();
-        self.ended = record.is_err();
+        self.is_done = record.is_err();
         Some(record.map_err(|problem| BatchError::InvalidRecord { index, problem }))
     }
 }

@@ -16,7 +16,7 @@ use proptest::prelude::*;
 
 /// A record as plain test data.
 #[derive(Clone, Debug, PartialEq)]
-struct Plain {
+struct TestRecord {
     timestamp_ms: i64,
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
@@ -40,11 +40,11 @@ fn payloads(bytes_max: usize) -> impl Strategy<Value = Option<Vec<u8>>> {
 
 /// Generates records with unordered timestamps, whose deltas fit the 31 bits that the other
 /// implementation can write.
-fn records() -> impl Strategy<Value = Vec<Plain>> {
+fn records() -> impl Strategy<Value = Vec<TestRecord>> {
     let headers = prop::collection::btree_map("[a-zäß☃]{0,6}", payloads(40), 0..4);
     let record = (-1_000_000_000_i64..1_000_000_000, payloads(300), payloads(3000), headers);
     (0..4_000_000_000_000_i64, prop::collection::vec(record, 1..40)).prop_map(|(base, records)| {
-        let plain = |(delta, key, value, headers): (i64, _, _, _)| Plain {
+        let plain = |(delta, key, value, headers): (i64, _, _, _)| TestRecord {
             timestamp_ms: base + delta,
             key,
             value,
@@ -63,7 +63,11 @@ fn compressions() -> impl Strategy<Value = Compression> {
 }
 
 /// Encodes `records` with the codec under test.
-fn build(compression: Compression, (id, epoch, sequence): Producer, records: &[Plain]) -> Bytes {
+fn build(
+    compression: Compression,
+    (id, epoch, sequence): Producer,
+    records: &[TestRecord],
+) -> Bytes {
     let mut builder = BatchBuilder::new(compression);
     builder.set_producer(id, epoch, sequence);
     for record in records {
@@ -86,7 +90,7 @@ fn reseal(batch: &mut [u8]) {
 
 /// Wraps an arbitrary `body`, already encoded and compressed, in a batch header that declares
 /// `count` records. All timestamps are 0.
-fn batch_around(compression: Compression, count: u32, body: &[u8]) -> Vec<u8> {
+fn batch_with_body(compression: Compression, count: u32, body: &[u8]) -> Vec<u8> {
     let mut batch = vec![0; HEADER_BYTES];
     batch[16] = 2;
     batch[22] = Compression::ALL.iter().position(|&it| it == compression).unwrap() as u8;

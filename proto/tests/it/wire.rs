@@ -42,7 +42,7 @@ fn contract() -> BTreeSet<String> {
         }
         for service in &file.service {
             for call in &service.method {
-                let way = |streams, kind: &str| match streams {
+                let describe_type = |streams, kind: &str| match streams {
                     true => format!("stream {kind}"),
                     false => kind.to_owned(),
                 };
@@ -51,8 +51,8 @@ fn contract() -> BTreeSet<String> {
                     file.package(),
                     service.name(),
                     call.name(),
-                    way(call.client_streaming(), call.input_type()),
-                    way(call.server_streaming(), call.output_type()),
+                    describe_type(call.client_streaming(), call.input_type()),
+                    describe_type(call.server_streaming(), call.output_type()),
                 ));
             }
         }
@@ -223,7 +223,7 @@ fn instance() -> v1::ServiceInstance {
 }
 
 /// The commands added in feature level 2, and the resulting snapshot.
-fn level_two() -> Vec<Sample> {
+fn level_2_samples() -> Vec<Sample> {
     let grant = GrantLease { instance: Some(instance()) };
     let ended = EndedLease { service: "pricing".into(), id: "5ca1ab1e".into(), granted_index: 78 };
     let end = EndLeases { leases: vec![ended] };
@@ -295,7 +295,7 @@ fn quiesce_batch() -> PeerBatch {
 }
 
 /// The messages added in feature level 3.
-fn level_three() -> Vec<Sample> {
+fn level_3_samples() -> Vec<Sample> {
     let replace = ReplaceMetadataReplica { node_id: 3, incarnation: "b7f3".into(), replica_id: 8 };
     let join = JoinClusterRequest { node: Some(member()), replaces_metadata_replica_id: 8 };
     vec![
@@ -305,7 +305,7 @@ fn level_three() -> Vec<Sample> {
 }
 
 /// The messages added in feature level 4: users and permissions.
-fn level_four() -> Vec<Sample> {
+fn level_4_samples() -> Vec<Sample> {
     let scram = ScramImage {
         bits: 256,
         salt: vec![1, 2].into(),
@@ -345,8 +345,8 @@ fn level_four() -> Vec<Sample> {
         requests_per_s: 3,
         ..v1::Quota::default()
     };
-    let slow_down = ChangeAccess { quotas: vec![quota.clone()], ..ChangeAccess::default() };
-    let bounded = AccessImage { quotas: vec![quota], ..AccessImage::default() };
+    let set_quota = ChangeAccess { quotas: vec![quota.clone()], ..ChangeAccess::default() };
+    let with_quota = AccessImage { quotas: vec![quota], ..AccessImage::default() };
     let access = AccessImage {
         state: v1::AuthState::On.into(),
         users: vec![user],
@@ -359,8 +359,8 @@ fn level_four() -> Vec<Sample> {
         sample("change_access", command(Command::ChangeAccess(change))),
         sample("image_with_users", image),
         sample("founding_with_rights", founding),
-        sample("change_of_a_quota", command(Command::ChangeAccess(slow_down))),
-        sample("access_with_a_quota", bounded),
+        sample("change_of_a_quota", command(Command::ChangeAccess(set_quota))),
+        sample("access_with_a_quota", with_quota),
     ]
 }
 
@@ -525,10 +525,10 @@ fn samples() -> Vec<Sample> {
     all.push(sample("group_key", key));
     all.push(sample("group_value", value.clone()));
     all.push(sample("group_value_of_kafkas", OffsetValue { leader_epoch: Some(6), ..value }));
-    all.extend(level_two());
+    all.extend(level_2_samples());
     all.push(sample("sleeping", exchange(exchange_request::Message::Batch(quiesce_batch()))));
-    all.extend(level_three());
-    all.extend(level_four());
+    all.extend(level_3_samples());
+    all.extend(level_4_samples());
     all.extend(replicas());
     all
 }
@@ -549,12 +549,12 @@ fn unhex(text: &str) -> Vec<u8> {
 
 #[test]
 fn fields_of_the_first_release_keep_their_number_and_type() {
-    let now = contract();
+    let current = contract();
     let text = std::fs::read_to_string(fixture("wire-1.txt")).unwrap();
-    let gone: Vec<&str> = text.lines().filter(|line| !now.contains(*line)).collect();
+    let missing: Vec<&str> = text.lines().filter(|line| !current.contains(*line)).collect();
     assert!(
-        gone.is_empty(),
-        "released fields were changed or removed; restore them and use new field numbers: {gone:#?}"
+        missing.is_empty(),
+        "released fields were changed or removed; restore them and use new field numbers: {missing:#?}"
     );
     assert!(text.lines().count() > 300, "the fixture is truncated");
 }
@@ -562,13 +562,13 @@ fn fields_of_the_first_release_keep_their_number_and_type() {
 #[test]
 fn messages_of_the_first_release_round_trip_unchanged() {
     let text = std::fs::read_to_string(fixture("messages-1.txt")).unwrap();
-    let kept: BTreeMap<&str, &str> =
+    let recorded: BTreeMap<&str, &str> =
         text.lines().map(|line| line.split_once(' ').unwrap()).collect();
     let samples = samples();
-    assert_eq!(kept.len(), samples.len(), "every fixture line needs a sample");
+    assert_eq!(recorded.len(), samples.len(), "every fixture line needs a sample");
     for sample in samples {
-        let kept = unhex(kept[sample.name.as_str()]);
-        assert_eq!(hex(&(sample.round_trip)(&kept)), hex(&kept), "{}", sample.name);
+        let recorded = unhex(recorded[sample.name.as_str()]);
+        assert_eq!(hex(&(sample.round_trip)(&recorded)), hex(&recorded), "{}", sample.name);
     }
 }
 

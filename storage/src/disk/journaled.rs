@@ -67,11 +67,11 @@ struct Shared {
     /// Signalled when a half fills up or is checkpointed, or a sync fails.
     changed: Condvar,
     /// The files in each half. This lock is never held during I/O. Lock order: `journal`, then
-    /// `names`.
-    names: Mutex<[Names; 2]>,
+    /// `journaled_files`.
+    journaled_files: Mutex<[JournaledFiles; 2]>,
     /// The error of the first failed sync.
-    failed: OnceLock<String>,
-    buffers: Buffers,
+    first_sync_error: OnceLock<String>,
+    buffers: BufferPool,
     /// The journal's file system. Files on other file systems are not journaled.
     file_system: Option<u64>,
 }
@@ -81,7 +81,7 @@ struct Shared {
 ///
 /// The handle used for writing is kept until the file is removed, because the kernel remembers a
 /// write error only while the file is open.
-type Names = BTreeMap<Arc<OsStr>, Option<Arc<dyn DiskFile>>>;
+type JournaledFiles = BTreeMap<Arc<OsStr>, Option<Arc<dyn DiskFile>>>;
 
 /// The two halves, and which of them is live (receives new records).
 ///
@@ -91,7 +91,7 @@ type Names = BTreeMap<Arc<OsStr>, Option<Arc<dyn DiskFile>>>;
 struct Journal {
     halves: [Half; 2],
     live: usize,
-    settling: bool,
+    is_checkpointing: bool,
 }
 
 #[derive(Debug)]
@@ -121,7 +121,7 @@ impl Half {
 pub struct Unsynced {
     path: Arc<OsStr>,
     file: Arc<dyn DiskFile>,
-    written: Mutex<DirtyRange>,
+    dirty: Mutex<DirtyRange>,
     /// The last journal generation in which this file was registered.
     registered_in: AtomicU64,
 }
@@ -135,25 +135,25 @@ struct DirtyRange {
     /// would cost a system call or page fault per file.
     copy: Option<Vec<u8>>,
     /// Number of syncs in progress.
-    taken: u32,
+    syncs_in_progress: u32,
     /// Whether the last sync covered only this file.
-    alone: bool,
+    is_single_file_sync: bool,
 }
 
 impl DirtyRange {
-    fn add(&mut self, offset: u64, parts: &[&[u8]], buffers: &Buffers) {
+    fn add(&mut self, offset: u64, parts: &[&[u8]], buffers: &BufferPool) {
         let bytes: usize = parts.iter().map(|part| part.len()).sum();
         let end = offset + bytes as u64;
         let is_first = self.range.is_empty();
         if is_first {
             self.range = offset..offset;
         }
-        let follows = self.range.end == offset && end - self.range.start <= COPY_BYTES_MAX;
-        if is_first && follows {
+        let can_copy = self.range.end == offset && end - self.range.start <= COPY_BYTES_MAX;
+        if is_first && can_copy {
             self.copy = Some(buffers.take());
         }
         match &mut self.copy {
-            Some(copy) if follows => {
+            Some(copy) if can_copy => {
                 copy.reserve(bytes);
                 parts.iter().for_each(|part| copy.extend_from_slice(part));
             }
@@ -164,33 +164,33 @@ impl DirtyRange {
 }
 
 impl Unsynced {
-    /// Takes the unsynced writes for a sync. `alone` is true if that sync covers only this file.
-    /// The caller must then call `done`.
-    fn take(&self, alone: bool) -> PendingSync {
-        let mut written = self.written.lock();
-        written.taken += 1;
-        written.alone = alone;
+    /// Takes the unsynced writes for a sync. `is_single_file_sync` is true if that sync covers only
+    /// this file. The caller must then call `finish_sync`.
+    fn begin_sync(&self, is_single_file_sync: bool) -> PendingSync {
+        let mut dirty = self.dirty.lock();
+        dirty.syncs_in_progress += 1;
+        dirty.is_single_file_sync = is_single_file_sync;
         PendingSync {
-            range: std::mem::take(&mut written.range),
-            copy: written.copy.take(),
-            is_all: written.taken == 1,
+            range: std::mem::take(&mut dirty.range),
+            copy: dirty.copy.take(),
+            covers_all_writes: dirty.syncs_in_progress == 1,
         }
     }
 
-    /// Completes a `take`. If the writes are durable, returns their buffer for reuse; otherwise
-    /// marks them unsynced again.
-    fn done(&self, taken: PendingSync, is_durable: bool) -> Option<Vec<u8>> {
-        let mut written = self.written.lock();
-        written.taken -= 1;
-        if is_durable || taken.range.is_empty() {
-            return taken.copy;
+    /// Completes a `begin_sync`. If the writes are durable, returns their buffer for reuse;
+    /// otherwise marks them unsynced again.
+    fn finish_sync(&self, pending: PendingSync, is_durable: bool) -> Option<Vec<u8>> {
+        let mut dirty = self.dirty.lock();
+        dirty.syncs_in_progress -= 1;
+        if is_durable || pending.range.is_empty() {
+            return pending.copy;
         }
-        if written.range.is_empty() {
-            (written.range, written.copy) = (taken.range, taken.copy);
+        if dirty.range.is_empty() {
+            (dirty.range, dirty.copy) = (pending.range, pending.copy);
         } else {
-            let start = taken.range.start.min(written.range.start);
-            let end = taken.range.end.max(written.range.end);
-            (written.range, written.copy) = (start..end, None);
+            let start = pending.range.start.min(dirty.range.start);
+            let end = pending.range.end.max(dirty.range.end);
+            (dirty.range, dirty.copy) = (start..end, None);
         }
         None
     }
@@ -198,21 +198,21 @@ impl Unsynced {
 
 /// A pool of copy buffers. Reuse is cheaper than fresh pages, which the kernel must zero.
 #[derive(Debug, Default)]
-struct Buffers(Mutex<Vec<Vec<u8>>>);
+struct BufferPool(Mutex<Vec<Vec<u8>>>);
 
-impl Buffers {
+impl BufferPool {
     fn take(&self) -> Vec<u8> {
         self.0.lock().pop().unwrap_or_default()
     }
 
-    fn give_back(&self, mut spent: Vec<Vec<u8>>) {
-        spent.retain_mut(|buffer| {
+    fn recycle(&self, mut used: Vec<Vec<u8>>) {
+        used.retain_mut(|buffer| {
             buffer.clear();
             buffer.capacity() <= BUFFER_BYTES_MAX
         });
         let mut buffers = self.0.lock();
-        spent.truncate(BUFFERS_MAX.saturating_sub(buffers.len()));
-        buffers.append(&mut spent);
+        used.truncate(BUFFERS_MAX.saturating_sub(buffers.len()));
+        buffers.append(&mut used);
     }
 }
 
@@ -222,7 +222,7 @@ struct PendingSync {
     range: Range<u64>,
     copy: Option<Vec<u8>>,
     /// Whether this sync covers all unsynced writes, because no other sync was in progress.
-    is_all: bool,
+    covers_all_writes: bool,
 }
 
 impl JournaledDisk {
@@ -257,71 +257,87 @@ impl JournaledDisk {
         inner.sync_dir(root).io_context("sync directory", root)?;
         let shared = Shared {
             file_system: halves[0].file.file_system(),
-            journal: Mutex::new(Journal { halves, live: 0, settling: false }),
+            journal: Mutex::new(Journal { halves, live: 0, is_checkpointing: false }),
             changed: Condvar::new(),
-            names: Mutex::default(),
-            buffers: Buffers::default(),
-            failed: OnceLock::new(),
+            journaled_files: Mutex::default(),
+            buffers: BufferPool::default(),
+            first_sync_error: OnceLock::new(),
         };
         Ok(Self { inner, root: root.to_path_buf(), half_bytes, shared: Arc::new(shared) })
     }
 
-    /// Waits up to `patience` for a half to fill up, and checkpoints it so that appending threads
+    /// Waits up to `timeout` for a half to fill up, and checkpoints it so that appending threads
     /// do not have to.
     ///
     /// After an error, which may come from another thread's sync, the durability of appends is
     /// unknown and the caller must stop acknowledging them.
-    pub fn settle_full_half(&self, patience: Duration) -> io::Result<()> {
+    pub fn checkpoint_full_half(&self, timeout: Duration) -> io::Result<()> {
         let mut journal = self.shared.journal.lock();
-        if !journal.waits_for_settling() {
-            self.shared.check()?;
-            self.shared.changed.wait_for(&mut journal, patience);
+        if !journal.needs_checkpoint() {
+            self.shared.check_no_sync_failed()?;
+            self.shared.changed.wait_for(&mut journal, timeout);
         }
-        self.shared.check()?;
-        if journal.waits_for_settling() { self.settle_other(journal).map(drop) } else { Ok(()) }
+        self.shared.check_no_sync_failed()?;
+        if journal.needs_checkpoint() {
+            self.checkpoint_inactive_half(journal).map(drop)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Former name of [`Self::checkpoint_full_half`].
+    #[deprecated(note = "renamed to `checkpoint_full_half`")]
+    pub fn settle_full_half(&self, timeout: Duration) -> io::Result<()> {
+        self.checkpoint_full_half(timeout)
     }
 
     /// Checkpoints both halves, so that the next startup has nothing to replay.
-    pub fn settle_all(&self) -> io::Result<()> {
-        let mut journal = self.settle_other(self.shared.journal.lock())?;
-        if journal.half().is_empty() {
+    pub fn checkpoint_all(&self) -> io::Result<()> {
+        let mut journal = self.checkpoint_inactive_half(self.shared.journal.lock())?;
+        if journal.live_half().is_empty() {
             return Ok(());
         }
         journal.live = 1 - journal.live;
-        self.settle_other(journal).map(drop)
+        self.checkpoint_inactive_half(journal).map(drop)
+    }
+
+    /// Former name of [`Self::checkpoint_all`].
+    #[deprecated(note = "renamed to `checkpoint_all`")]
+    pub fn settle_all(&self) -> io::Result<()> {
+        self.checkpoint_all()
     }
 
     /// Checkpoints the inactive half, or waits for the thread that is already doing so.
-    fn settle_other<'a>(
+    fn checkpoint_inactive_half<'a>(
         &'a self,
         mut journal: MutexGuard<'a, Journal>,
     ) -> io::Result<MutexGuard<'a, Journal>> {
-        while journal.settling {
+        while journal.is_checkpointing {
             self.shared.changed.wait(&mut journal);
         }
-        self.shared.check()?;
+        self.shared.check_no_sync_failed()?;
         let other = 1 - journal.live;
         if journal.halves[other].is_empty() {
             return Ok(journal);
         }
-        journal.settling = true;
+        journal.is_checkpointing = true;
         // Higher than both halves' generations, so that replay applies newer bytes last.
-        let generation = journal.half().id.generation + 1;
+        let generation = journal.live_half().id.generation + 1;
         let file = Arc::clone(&journal.halves[other].file);
         drop(journal);
-        let settled = self.sync_in_place(other).and_then(|()| {
-            self.shared.check()?;
+        let new_half = self.sync_in_place(other).and_then(|()| {
+            self.shared.check_no_sync_failed()?;
             self.shared.record_failure(Half::begin(file, generation))
         });
-        if settled.is_ok() {
+        if new_half.is_ok() {
             // No files are added until the half is live again.
-            let done = std::mem::take(&mut self.shared.names.lock()[other]);
-            drop(done);
+            let released = std::mem::take(&mut self.shared.journaled_files.lock()[other]);
+            drop(released);
         }
         let mut journal = self.shared.journal.lock();
-        journal.settling = false;
+        journal.is_checkpointing = false;
         self.shared.changed.notify_all();
-        journal.halves[other] = settled?;
+        journal.halves[other] = new_half?;
         Ok(journal)
     }
 
@@ -330,21 +346,24 @@ impl JournaledDisk {
             return Ok(());
         }
         // Removed files need no sync.
-        let files: Vec<_> = self.shared.names.lock()[half].values().flatten().cloned().collect();
+        let files: Vec<_> =
+            self.shared.journaled_files.lock()[half].values().flatten().cloned().collect();
         files.iter().try_for_each(|file| self.shared.record_failure(file.sync()))
     }
 
     /// Drops the handles of a removed file or directory tree, so that its space is freed. The paths
     /// stay registered until the half is checkpointed.
     fn release_handles(&self, path: &Path) {
-        let Ok(gone) = path.strip_prefix(&self.root) else { return };
-        let text = gone.as_os_str();
-        let begins = |name: &OsStr| name.as_encoded_bytes().starts_with(text.as_encoded_bytes());
+        let Ok(relative) = path.strip_prefix(&self.root) else { return };
+        let prefix = relative.as_os_str();
+        let has_prefix =
+            |name: &OsStr| name.as_encoded_bytes().starts_with(prefix.as_encoded_bytes());
         let mut removed = Vec::new();
-        for names in &mut *self.shared.names.lock() {
-            let from = names.range_mut::<OsStr, _>((Bound::Included(text), Bound::Unbounded));
-            for (name, file) in from.take_while(|(name, _)| begins(name)) {
-                if Path::new(&**name).starts_with(gone) {
+        for journaled_files in &mut *self.shared.journaled_files.lock() {
+            let from =
+                journaled_files.range_mut::<OsStr, _>((Bound::Included(prefix), Bound::Unbounded));
+            for (name, file) in from.take_while(|(name, _)| has_prefix(name)) {
+                if Path::new(&**name).starts_with(relative) {
                     removed.extend(file.take());
                 }
             }
@@ -353,8 +372,8 @@ impl JournaledDisk {
 
     /// Checkpoints the journal if it refers to `path`, so that replay cannot write into a different
     /// file of that name.
-    fn free_name(&self, path: &Path) -> io::Result<()> {
-        if self.is_name_kept(path) { self.settle_all() } else { Ok(()) }
+    fn checkpoint_if_journaled(&self, path: &Path) -> io::Result<()> {
+        if self.is_path_journaled(path) { self.checkpoint_all() } else { Ok(()) }
     }
 
     /// Makes the writes to `files` durable through the journal. Returns false, and does nothing, if
@@ -366,47 +385,49 @@ impl JournaledDisk {
         let Some(unsynced) = files.iter().map(|f| f.unsynced()).collect::<Option<Vec<_>>>() else {
             return Ok(false);
         };
-        let taken: Vec<PendingSync> =
-            unsynced.iter().map(|unsynced| unsynced.take(false)).collect();
-        let bytes: u64 = taken.iter().map(|taken| taken.range.end - taken.range.start).sum();
+        let pending: Vec<PendingSync> =
+            unsynced.iter().map(|unsynced| unsynced.begin_sync(false)).collect();
+        let bytes: u64 =
+            pending.iter().map(|pending| pending.range.end - pending.range.start).sum();
         // Writes taken by a concurrent sync are not durable until that sync completes.
-        let is_small = taken
-            .iter()
-            .all(|taken| taken.is_all && (taken.copy.is_some() || taken.range.is_empty()));
-        let done = if is_small && bytes <= self.half_bytes / 4 {
-            let pieces = unsynced.iter().zip(&taken).filter_map(|(unsynced, taken)| {
-                let (path, offset) = (Path::new(&*unsynced.path), taken.range.start);
-                Some(Piece { path, offset, bytes: taken.copy.as_deref()? })
+        let is_small = pending.iter().all(|pending| {
+            pending.covers_all_writes && (pending.copy.is_some() || pending.range.is_empty())
+        });
+        let outcome = if is_small && bytes <= self.half_bytes / 4 {
+            let pieces = unsynced.iter().zip(&pending).filter_map(|(unsynced, pending)| {
+                let (path, offset) = (Path::new(&*unsynced.path), pending.range.start);
+                Some(Piece { path, offset, bytes: pending.copy.as_deref()? })
             });
             self.append(&unsynced, &pieces.collect::<Vec<_>>())
         } else {
             Ok(false)
         };
-        let is_durable = matches!(done, Ok(true));
-        let taken = unsynced.iter().zip(taken);
-        let spent = taken.filter_map(|(unsynced, taken)| unsynced.done(taken, is_durable));
-        self.shared.buffers.give_back(spent.collect());
-        done
+        let is_durable = matches!(outcome, Ok(true));
+        let pending = unsynced.iter().zip(pending);
+        let used =
+            pending.filter_map(|(unsynced, pending)| unsynced.finish_sync(pending, is_durable));
+        self.shared.buffers.recycle(used.collect());
+        outcome
     }
 
     /// Appends a record and syncs it. Returns false if it does not fit or cannot be written.
     fn append(&self, files: &[&Unsynced], pieces: &[Piece<'_>]) -> io::Result<bool> {
-        let bytes = record::bytes_of(pieces);
+        let bytes = record::encoded_len(pieces);
         let mut journal = self.shared.journal.lock();
-        self.shared.check()?;
-        while journal.half().position + bytes > self.half_bytes {
-            if journal.half().is_empty() {
+        self.shared.check_no_sync_failed()?;
+        while journal.live_half().position + bytes > self.half_bytes {
+            if journal.live_half().is_empty() {
                 return Ok(false);
             }
-            if journal.settling || journal.waits_for_settling() {
-                journal = self.settle_other(journal)?;
+            if journal.is_checkpointing || journal.needs_checkpoint() {
+                journal = self.checkpoint_inactive_half(journal)?;
             } else {
                 journal.live = 1 - journal.live;
                 self.shared.changed.notify_all();
             }
         }
         let live = journal.live;
-        let half = journal.half();
+        let half = journal.live_half();
         let end = half.position + bytes;
         let grown = end.next_multiple_of(STEP_BYTES).min(self.half_bytes).max(end);
         if half.file.len() < end {
@@ -434,8 +455,9 @@ impl JournaledDisk {
         };
         let mut new = files.iter().filter(is_new).peekable();
         if new.peek().is_some() {
-            let mut names = self.shared.names.lock();
-            names[half].extend(new.map(|it| (Arc::clone(&it.path), Some(Arc::clone(&it.file)))));
+            let mut journaled_files = self.shared.journaled_files.lock();
+            journaled_files[half]
+                .extend(new.map(|new| (Arc::clone(&new.path), Some(Arc::clone(&new.file)))));
         }
     }
 
@@ -446,7 +468,7 @@ impl JournaledDisk {
         let unsynced = path.map(|path| Unsynced {
             path: path.as_os_str().into(),
             file: Arc::clone(&file),
-            written: Mutex::default(),
+            dirty: Mutex::default(),
             registered_in: AtomicU64::new(0),
         });
         Arc::new(JournaledFile { inner: file, unsynced, shared: Arc::clone(&self.shared) })
@@ -459,18 +481,18 @@ impl Shared {
         outcome.inspect_err(|error| {
             // A file that was removed in the meantime needs no sync.
             if error.kind() != io::ErrorKind::NotFound {
-                self.failed.get_or_init(|| error.to_string());
+                self.first_sync_error.get_or_init(|| error.to_string());
                 self.changed.notify_all();
             }
         })
     }
 
     /// Returns an error if any sync has failed.
-    fn check(&self) -> io::Result<()> {
-        match self.failed.get() {
+    fn check_no_sync_failed(&self) -> io::Result<()> {
+        match self.first_sync_error.get() {
             // Include the cause: the process may exit before the thread whose sync failed logs it.
-            Some(why) => Err(io::Error::other(format!(
-                "another sync has failed: {why}; later writes may be lost"
+            Some(cause) => Err(io::Error::other(format!(
+                "another sync has failed: {cause}; later writes may be lost"
             ))),
             None => Ok(()),
         }
@@ -478,12 +500,12 @@ impl Shared {
 }
 
 impl Journal {
-    fn half(&mut self) -> &mut Half {
+    fn live_half(&mut self) -> &mut Half {
         &mut self.halves[self.live]
     }
 
-    fn waits_for_settling(&self) -> bool {
-        !self.settling && !self.halves[1 - self.live].is_empty()
+    fn needs_checkpoint(&self) -> bool {
+        !self.is_checkpointing && !self.halves[1 - self.live].is_empty()
     }
 }
 
@@ -502,9 +524,9 @@ fn replay(disk: &dyn Disk, root: &Path) -> Result<u64, StorageError> {
         by_file.entry(piece.path).or_default().push(piece);
     }
     let by_file: Vec<_> = by_file.into_iter().collect();
-    for some in by_file.chunks(OPEN_FILES_MAX) {
+    for chunk in by_file.chunks(OPEN_FILES_MAX) {
         let mut files = Vec::new();
-        for (path, pieces) in some {
+        for (path, pieces) in chunk {
             files.extend(replay_file(disk, root, path, pieces)?);
         }
         disk.sync_many(&files, &[]).io_context("sync files below", root)?;
@@ -519,10 +541,10 @@ fn replay_file(
     path: &Path,
     pieces: &[Piece<'_>],
 ) -> Result<Option<Arc<dyn DiskFile>>, StorageError> {
-    let is_plain = path.components().all(|part| matches!(part, Component::Normal(_)));
+    let is_below_root = path.components().all(|part| matches!(part, Component::Normal(_)));
     let path = root.join(path);
     // A missing file was removed after its bytes had been synced.
-    if !is_plain || !disk.exists(&path) {
+    if !is_below_root || !disk.exists(&path) {
         return Ok(None);
     }
     let file = disk.open(&path, 0).io_context("open", &path)?;
@@ -554,7 +576,7 @@ impl Disk for JournaledDisk {
     fn create(&self, path: &Path, mapped_len: u64) -> io::Result<Arc<dyn DiskFile>> {
         // Only mapped files are journaled.
         if mapped_len > 0 {
-            self.free_name(path)?;
+            self.checkpoint_if_journaled(path)?;
         }
         Ok(self.wrap(self.inner.create(path, mapped_len)?, path, mapped_len))
     }
@@ -566,8 +588,8 @@ impl Disk for JournaledDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         // After a crash the file may have both names, so replay must not reach it through the old
         // one either.
-        self.free_name(from)?;
-        self.free_name(to)?;
+        self.checkpoint_if_journaled(from)?;
+        self.checkpoint_if_journaled(to)?;
         self.inner.rename(from, to)
     }
 
@@ -595,18 +617,19 @@ impl Disk for JournaledDisk {
         if dirs.is_empty() && self.sync_by_journal(files)? {
             return Ok(());
         }
-        self.shared.check()?;
-        let alone = files.len() == 1;
+        self.shared.check_no_sync_failed()?;
+        let is_single_file_sync = files.len() == 1;
         let unsynced: Vec<&Unsynced> = files.iter().filter_map(|file| file.unsynced()).collect();
-        let taken: Vec<PendingSync> =
-            unsynced.iter().map(|unsynced| unsynced.take(alone)).collect();
+        let pending: Vec<PendingSync> =
+            unsynced.iter().map(|unsynced| unsynced.begin_sync(is_single_file_sync)).collect();
         let outcome = self.shared.record_failure(self.inner.sync_many(files, dirs));
         // The kernel reports a write error only once. If another thread received it, this sync's
         // success does not prove durability.
-        let outcome = outcome.and_then(|()| self.shared.check());
-        let taken = unsynced.iter().zip(taken);
-        let spent = taken.filter_map(|(unsynced, taken)| unsynced.done(taken, outcome.is_ok()));
-        self.shared.buffers.give_back(spent.collect());
+        let outcome = outcome.and_then(|()| self.shared.check_no_sync_failed());
+        let pending = unsynced.iter().zip(pending);
+        let used = pending
+            .filter_map(|(unsynced, pending)| unsynced.finish_sync(pending, outcome.is_ok()));
+        self.shared.buffers.recycle(used.collect());
         outcome
     }
 
@@ -614,24 +637,32 @@ impl Disk for JournaledDisk {
         self.inner.file_system_name(dir)
     }
 
+    fn free_bytes_if_unreservable(&self, dir: &Path) -> io::Result<Option<u64>> {
+        self.inner.free_bytes_if_unreservable(dir)
+    }
+
     fn room(&self, dir: &Path) -> io::Result<Option<u64>> {
-        self.inner.room(dir)
+        self.free_bytes_if_unreservable(dir)
     }
 
     fn space(&self, dir: &Path) -> io::Result<Option<DiskSpace>> {
         self.inner.space(dir)
     }
 
-    fn is_name_kept(&self, path: &Path) -> bool {
+    fn is_path_journaled(&self, path: &Path) -> bool {
         let Ok(name) = path.strip_prefix(&self.root) else { return false };
         // The prefix of all paths below the directory.
         let below = name.join("");
         let from = (Bound::Included(below.as_os_str()), Bound::Unbounded);
-        self.shared.names.lock().iter().any(|names| {
-            let first = names.range::<OsStr, _>(from).next();
-            names.contains_key(name.as_os_str())
+        self.shared.journaled_files.lock().iter().any(|journaled_files| {
+            let first = journaled_files.range::<OsStr, _>(from).next();
+            journaled_files.contains_key(name.as_os_str())
                 || first.is_some_and(|(found, _)| Path::new(&**found).starts_with(name))
         })
+    }
+
+    fn is_name_kept(&self, path: &Path) -> bool {
+        self.is_path_journaled(path)
     }
 }
 
@@ -657,7 +688,7 @@ impl DiskFile for JournaledFile {
     fn write_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
         self.inner.write_at(offset, parts)?;
         if let Some(unsynced) = &self.unsynced {
-            unsynced.written.lock().add(offset, parts, &self.shared.buffers);
+            unsynced.dirty.lock().add(offset, parts, &self.shared.buffers);
         }
         Ok(())
     }
@@ -665,7 +696,7 @@ impl DiskFile for JournaledFile {
     fn fill(&self, offset: u64, bytes: u64) {
         // Zero-filling speeds up only in-place syncs, which are rare for a file that is synced
         // through the journal.
-        if self.unsynced.as_ref().is_none_or(|unsynced| unsynced.written.lock().alone) {
+        if self.unsynced.as_ref().is_none_or(|unsynced| unsynced.dirty.lock().is_single_file_sync) {
             self.inner.fill(offset, bytes);
         }
     }
@@ -683,12 +714,12 @@ impl DiskFile for JournaledFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        let taken = self.unsynced.as_ref().map(|unsynced| (unsynced, unsynced.take(true)));
+        let pending = self.unsynced.as_ref().map(|unsynced| (unsynced, unsynced.begin_sync(true)));
         let outcome = self.shared.record_failure(self.inner.sync());
-        if let Some((unsynced, taken)) = taken {
+        if let Some((unsynced, pending)) = pending {
             self.shared
                 .buffers
-                .give_back(unsynced.done(taken, outcome.is_ok()).into_iter().collect());
+                .recycle(unsynced.finish_sync(pending, outcome.is_ok()).into_iter().collect());
         }
         outcome
     }

@@ -36,13 +36,13 @@ struct FileSystem {
     supports_syncfs: bool,
     /// Whether preallocated space can be overwritten without using more. Copy-on-write file systems
     /// need new space for each write, and ZFS preallocates nothing.
-    keeps_space: bool,
+    reliable_preallocation: bool,
 }
 
 impl FileSystem {
     /// Looks up a file system by its `statfs` magic number.
-    fn of(magic: i64) -> Self {
-        let (name, supports_syncfs, keeps_space) = match magic {
+    fn from_magic(magic: i64) -> Self {
+        let (name, supports_syncfs, reliable_preallocation) = match magic {
             0xEF53 => ("ext4", true, true),
             0x5846_5342 => ("xfs", true, true),
             0x0102_1994 => ("tmpfs", false, true),
@@ -54,7 +54,7 @@ impl FileSystem {
             0x6969 => ("nfs", false, false),
             _ => ("unknown", false, false),
         };
-        Self { name, supports_syncfs, keeps_space }
+        Self { name, supports_syncfs, reliable_preallocation }
     }
 }
 
@@ -82,9 +82,9 @@ impl SyncfsAnchor {
     }
 
     fn space(&self) -> io::Result<DiskSpace> {
-        let now = rustix::fs::fstatvfs(&self.dir)?;
-        let bytes = |blocks: u64| blocks.saturating_mul(now.f_frsize);
-        Ok(DiskSpace { free_bytes: bytes(now.f_bavail), total_bytes: bytes(now.f_blocks) })
+        let stats = rustix::fs::fstatvfs(&self.dir)?;
+        let bytes = |blocks: u64| blocks.saturating_mul(stats.f_frsize);
+        Ok(DiskSpace { free_bytes: bytes(stats.f_bavail), total_bytes: bytes(stats.f_blocks) })
     }
 }
 
@@ -125,13 +125,13 @@ impl RealDisk {
             return Ok(Arc::clone(anchor));
         }
         let dir = open_dir(dir)?;
-        let kind = FileSystem::of(rustix::fs::fstatfs(&dir)?.f_type & 0xFFFF_FFFF);
+        let kind = FileSystem::from_magic(rustix::fs::fstatfs(&dir)?.f_type & 0xFFFF_FFFF);
         let anchor = Arc::new(SyncfsAnchor { device, dir, kind, sync_latch: SyncLatch::default() });
         anchors.push(Arc::clone(&anchor));
         Ok(anchor)
     }
 
-    fn anchor_of(&self, dir: &Path) -> io::Result<Arc<SyncfsAnchor>> {
+    fn anchor_for_dir(&self, dir: &Path) -> io::Result<Arc<SyncfsAnchor>> {
         self.anchor(open_dir(dir)?.metadata()?.dev(), dir)
     }
 
@@ -157,7 +157,7 @@ impl RealDisk {
             syncfs_targets.push(Arc::clone(anchor));
         }
         for dir in dirs {
-            let anchor = self.anchor_of(dir)?;
+            let anchor = self.anchor_for_dir(dir)?;
             if !syncfs_targets.iter().any(|known| known.device == anchor.device) {
                 syncfs_targets.push(anchor);
             }
@@ -236,7 +236,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_tree(&self, root: &Path) -> io::Result<bool> {
-        let anchor = self.anchor_of(root)?;
+        let anchor = self.anchor_for_dir(root)?;
         if !self.supports_syncfs(&anchor) {
             return Ok(false);
         }
@@ -255,19 +255,23 @@ impl Disk for RealDisk {
     }
 
     fn file_system_name(&self, dir: &Path) -> Option<&'static str> {
-        Some(self.anchor_of(dir).ok()?.kind.name)
+        Some(self.anchor_for_dir(dir).ok()?.kind.name)
     }
 
-    fn room(&self, dir: &Path) -> io::Result<Option<u64>> {
-        let anchor = self.anchor_of(dir)?;
-        if anchor.kind.keeps_space {
+    fn free_bytes_if_unreservable(&self, dir: &Path) -> io::Result<Option<u64>> {
+        let anchor = self.anchor_for_dir(dir)?;
+        if anchor.kind.reliable_preallocation {
             return Ok(None);
         }
         Ok(Some(anchor.space()?.free_bytes))
     }
 
+    fn room(&self, dir: &Path) -> io::Result<Option<u64>> {
+        self.free_bytes_if_unreservable(dir)
+    }
+
     fn space(&self, dir: &Path) -> io::Result<Option<DiskSpace>> {
-        self.anchor_of(dir)?.space().map(Some)
+        self.anchor_for_dir(dir)?.space().map(Some)
     }
 }
 
@@ -322,8 +326,8 @@ impl DiskFile for RealFile {
             parts.iter().filter(|part| !part.is_empty()).map(|part| IoSlice::new(part)).collect();
         let mut slices = &mut all[..];
         while !slices.is_empty() {
-            let now = slices.len().min(IO_SLICES_MAX);
-            match rustix::io::pwritev(&self.file, &slices[..now], position) {
+            let chunk_len = slices.len().min(IO_SLICES_MAX);
+            match rustix::io::pwritev(&self.file, &slices[..chunk_len], position) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(written) => {
                     IoSlice::advance_slices(&mut slices, written);
@@ -338,7 +342,7 @@ impl DiskFile for RealFile {
     }
 
     fn fill(&self, offset: u64, bytes: u64) {
-        if !self.anchor.kind.keeps_space {
+        if !self.anchor.kind.reliable_preallocation {
             // Later writes would need new blocks anyway.
             return;
         }
@@ -399,9 +403,9 @@ fn write_zeroes(file: &File, from: u64, to: u64) -> io::Result<()> {
     let zeroes = &[0_u8; 64 << 10];
     let mut position = from;
     while position < to {
-        let now = usize::try_from(to - position).unwrap_or(usize::MAX).min(zeroes.len());
-        file.write_all_at(&zeroes[..now], position)?;
-        position += now as u64;
+        let chunk_len = usize::try_from(to - position).unwrap_or(usize::MAX).min(zeroes.len());
+        file.write_all_at(&zeroes[..chunk_len], position)?;
+        position += chunk_len as u64;
     }
     Ok(())
 }
@@ -503,13 +507,17 @@ mod tests {
 
     #[test]
     fn file_system_guarantees_follow_the_type() {
-        let of = |magic| FileSystem::of(magic);
-        assert!(of(0xEF53).supports_syncfs && of(0x5846_5342).supports_syncfs);
+        let lookup = |magic| FileSystem::from_magic(magic);
+        assert!(lookup(0xEF53).supports_syncfs && lookup(0x5846_5342).supports_syncfs);
         // Tmpfs, btrfs, ZFS, overlayfs, FUSE, and an unknown type.
         let others = [0x0102_1994, 0x9123_683E, 0x2FC1_2FC1, 0x794C_7630, 0x6573_5546, 1];
-        assert!(others.iter().all(|magic| !of(*magic).supports_syncfs));
-        assert!(others[1..].iter().all(|magic| !of(*magic).keeps_space));
-        assert!([0xEF53, 0x5846_5342, 0x0102_1994].iter().all(|magic| of(*magic).keeps_space));
+        assert!(others.iter().all(|magic| !lookup(*magic).supports_syncfs));
+        assert!(others[1..].iter().all(|magic| !lookup(*magic).reliable_preallocation));
+        assert!(
+            [0xEF53, 0x5846_5342, 0x0102_1994]
+                .iter()
+                .all(|magic| lookup(*magic).reliable_preallocation)
+        );
     }
 
     #[test]
@@ -524,7 +532,11 @@ mod tests {
             .collect();
         assert!(disk.syncfs_targets(&files, &[dir.path().to_owned()]).unwrap().is_none());
         disk.sync_many(&files, &[dir.path().to_owned()]).unwrap();
-        assert_eq!(disk.room(dir.path()).unwrap(), None, "preallocation is reliable on tmpfs");
+        assert_eq!(
+            disk.free_bytes_if_unreservable(dir.path()).unwrap(),
+            None,
+            "preallocation is reliable on tmpfs"
+        );
     }
 
     #[test]

@@ -62,9 +62,9 @@ impl SimDisk {
                 files_to_free_at: 0,
                 failures: Vec::new(),
                 capacity: None,
-                syncs_as_a_whole: true,
-                has_failed: false,
-                keeps_space: true,
+                supports_sync_tree: true,
+                has_writeback_error: false,
+                reliable_preallocation: true,
             })),
         }
     }
@@ -97,28 +97,40 @@ impl SimDisk {
         let mut state = self.state.lock();
         let inodes: Vec<u64> = state.files.keys().copied().collect();
         for inode in inodes {
-            let stays = state.coin();
+            let stays_dirty = state.random_bool();
             let Some(file) = state.files.get_mut(&inode).filter(|file| !file.dirty.is_empty())
             else {
                 continue;
             };
-            file.has_failed = file.open > 0;
-            if !stays {
+            file.has_writeback_error = file.open > 0;
+            if !stays_dirty {
                 file.dirty.clear();
             }
-            state.has_failed = true;
+            state.has_writeback_error = true;
         }
     }
 
     /// Enables or disables support for `sync_tree`.
-    pub fn set_syncs_as_a_whole(&self, can: bool) {
-        self.state.lock().syncs_as_a_whole = can;
+    pub fn set_supports_sync_tree(&self, is_supported: bool) {
+        self.state.lock().supports_sync_tree = is_supported;
+    }
+
+    /// Former name of [`Self::set_supports_sync_tree`].
+    #[deprecated(note = "renamed to `set_supports_sync_tree`")]
+    pub fn set_syncs_as_a_whole(&self, is_supported: bool) {
+        self.set_supports_sync_tree(is_supported);
     }
 
     /// Sets whether preallocation is reliable. If not, every write uses new space, as with
     /// copy-on-write, and a full disk fails `write_at`.
-    pub fn set_keeps_space(&self, keeps: bool) {
-        self.state.lock().keeps_space = keeps;
+    pub fn set_reliable_preallocation(&self, is_reliable: bool) {
+        self.state.lock().reliable_preallocation = is_reliable;
+    }
+
+    /// Former name of [`Self::set_reliable_preallocation`].
+    #[deprecated(note = "renamed to `set_reliable_preallocation`")]
+    pub fn set_keeps_space(&self, is_reliable: bool) {
+        self.set_reliable_preallocation(is_reliable);
     }
 
     /// Limits the total size of all files. Growing beyond it fails with `StorageFull`.
@@ -171,10 +183,10 @@ struct State {
     files_to_free_at: usize,
     failures: Vec<(SimOp, u32, io::ErrorKind)>,
     capacity: Option<u64>,
-    syncs_as_a_whole: bool,
+    supports_sync_tree: bool,
     /// A writeback failed, and `sync_tree` has not reported it yet.
-    has_failed: bool,
-    keeps_space: bool,
+    has_writeback_error: bool,
+    reliable_preallocation: bool,
 }
 
 #[derive(Debug, Default)]
@@ -186,8 +198,8 @@ struct FileState {
     /// Number of open handles.
     open: usize,
     /// A writeback failed, and no sync has reported it yet.
-    has_failed: bool,
-    /// Total bytes ever written: the space used when `keeps_space` is off.
+    has_writeback_error: bool,
+    /// Total bytes ever written: the space used when `reliable_preallocation` is off.
     written: u64,
 }
 
@@ -202,10 +214,11 @@ struct Image {
 }
 
 impl Image {
-    fn note_written(&mut self, offset: u64, len: usize) {
+    fn mark_written(&mut self, offset: u64, len: usize) {
         for_each_page(offset, len, |page, at, range| {
             let sectors = at / SECTOR..=(at + range.len() - 1) / SECTOR;
-            *self.written.entry(page).or_default() |= sectors.fold(0, |all, it| all | 1 << it);
+            *self.written.entry(page).or_default() |=
+                sectors.fold(0, |all, sector| all | 1 << sector);
         });
     }
 
@@ -244,9 +257,9 @@ fn for_each_page(
         let position = offset + done as u64;
         #[expect(clippy::cast_possible_truncation, reason = "a remainder of PAGE is below PAGE")]
         let at = (position % PAGE as u64) as usize;
-        let now = (PAGE - at).min(len - done);
-        each(position / PAGE as u64, at, done..done + now);
-        done += now;
+        let chunk_len = (PAGE - at).min(len - done);
+        each(position / PAGE as u64, at, done..done + chunk_len);
+        done += chunk_len;
     }
 }
 
@@ -257,7 +270,7 @@ impl State {
         crate::log::mix(self.random)
     }
 
-    fn coin(&mut self) -> bool {
+    fn random_bool(&mut self) -> bool {
         self.next_random() & 1 == 0
     }
 
@@ -279,8 +292,8 @@ impl State {
         let outcome = self.check_failure(SimOp::Sync);
         if outcome.is_err() {
             for inode in inodes {
-                let stays = self.coin();
-                if let Some(file) = self.files.get_mut(inode).filter(|_| !stays) {
+                let stays_dirty = self.random_bool();
+                if let Some(file) = self.files.get_mut(inode).filter(|_| !stays_dirty) {
                     file.dirty.clear();
                 }
             }
@@ -292,7 +305,7 @@ impl State {
         self.volatile
             .values()
             .filter_map(|node| match node {
-                Node::File(inode) if self.keeps_space => {
+                Node::File(inode) if self.reliable_preallocation => {
                     self.files.get(inode).map(|file| file.volatile.len)
                 }
                 Node::File(inode) => self.files.get(inode).map(|file| file.written),
@@ -311,12 +324,12 @@ impl State {
     }
 
     fn dir_exists(&self, dir: &Path) -> bool {
-        is_root(dir) || self.volatile.get(text(dir)) == Some(&Node::Dir)
+        is_root(dir) || self.volatile.get(path_key(dir)) == Some(&Node::Dir)
     }
 
     /// Sets or removes a directory entry; not yet durable.
-    fn name(&mut self, path: &Path, node: Option<Node>) {
-        let path = text(path);
+    fn set_entry(&mut self, path: &Path, node: Option<Node>) {
+        let path = path_key(path);
         match node {
             Some(node) => self.volatile.insert(path.to_owned(), node),
             None => self.volatile.remove(path),
@@ -325,7 +338,7 @@ impl State {
     }
 
     fn file_at(&self, path: &Path) -> io::Result<u64> {
-        match self.volatile.get(text(path)) {
+        match self.volatile.get(path_key(path)) {
             Some(Node::File(inode)) => Ok(*inode),
             _ => Err(io::ErrorKind::NotFound.into()),
         }
@@ -355,7 +368,7 @@ impl State {
 
     fn crash(&mut self) -> u64 {
         self.boot += 1;
-        self.has_failed = false;
+        self.has_writeback_error = false;
         self.failures.clear();
         let inodes: Vec<u64> = self.files.keys().copied().collect();
         let lost = inodes.into_iter().map(|inode| self.crash_file(inode)).sum();
@@ -366,10 +379,10 @@ impl State {
     /// Crashes one file and returns the number of its pages that lost writes.
     fn crash_file(&mut self, inode: u64) -> u64 {
         let Some(mut file) = self.files.remove(&inode) else { return 0 };
-        (file.open, file.has_failed) = (0, false);
+        (file.open, file.has_writeback_error) = (0, false);
         let mut lost = 0;
         let grew = file.volatile.len > file.durable.len;
-        let len = if grew && self.coin() { file.volatile.len } else { file.durable.len };
+        let len = if grew && self.random_bool() { file.volatile.len } else { file.durable.len };
         for page in std::mem::take(&mut file.dirty) {
             let Some(new) = file.volatile.pages.get(&page) else { continue };
             let written = file.durable.written.get(&page).copied().unwrap_or_default();
@@ -389,7 +402,7 @@ impl State {
                             && old.iter().all(|byte| *byte == 0);
                         if sectors >> sector & 1 == 1 {
                             old.copy_from_slice(new);
-                        } else if is_fresh && (page, sector) != (0, 0) && self.coin() {
+                        } else if is_fresh && (page, sector) != (0, 0) && self.random_bool() {
                             old.iter_mut()
                                 .for_each(|byte| *byte = self.next_random().to_le_bytes()[0]);
                         }
@@ -420,7 +433,7 @@ impl State {
         let mut kept = std::mem::take(&mut self.durable);
         for path in unsynced {
             let (new, old) = (self.volatile.get(&path).copied(), kept.get(&path).copied());
-            if new != old && self.coin() {
+            if new != old && self.random_bool() {
                 match new {
                     Some(node) => kept.insert(path, node),
                     None => kept.remove(&path),
@@ -450,13 +463,13 @@ fn inodes_of(names: &Names) -> impl Iterator<Item = u64> {
 }
 
 /// A path as the key of [`Names`].
-fn text(path: &Path) -> &str {
+fn path_key(path: &Path) -> &str {
     path.to_str().unwrap_or_default()
 }
 
 /// Returns the common prefix of the paths below `dir`.
 fn prefix(dir: &Path) -> String {
-    let mut prefix = text(dir).to_owned();
+    let mut prefix = path_key(dir).to_owned();
     if !prefix.is_empty() && !prefix.ends_with('/') {
         prefix.push('/');
     }
@@ -477,11 +490,11 @@ impl Disk for SimDisk {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.state.lock();
         for ancestor in dir.ancestors().filter(|ancestor| !is_root(ancestor)) {
-            match state.volatile.get(text(ancestor)) {
+            match state.volatile.get(path_key(ancestor)) {
                 Some(Node::File(_)) => return Err(io::ErrorKind::AlreadyExists.into()),
                 Some(Node::Dir) => {}
                 None => {
-                    state.name(ancestor, Some(Node::Dir));
+                    state.set_entry(ancestor, Some(Node::Dir));
                 }
             }
         }
@@ -493,19 +506,19 @@ impl Disk for SimDisk {
         let prefix = prefix(dir);
         let from = state.volatile.range(prefix.clone()..).map(|(path, _)| path);
         let below = from.take_while(|path| path.starts_with(&prefix));
-        let here = below.filter(|path| is_child(path, &prefix));
-        Ok(here.map(|path| path[prefix.len()..].to_owned()).collect())
+        let children = below.filter(|path| is_child(path, &prefix));
+        Ok(children.map(|path| path[prefix.len()..].to_owned()).collect())
     }
 
     fn exists(&self, path: &Path) -> bool {
         let state = self.state.lock();
-        is_root(path) || state.volatile.contains_key(text(path))
+        is_root(path) || state.volatile.contains_key(path_key(path))
     }
 
     fn create(&self, path: &Path, _mapped_len: u64) -> io::Result<Arc<dyn DiskFile>> {
         let mut state = self.state.lock();
         state.check_failure(SimOp::Create)?;
-        if state.volatile.contains_key(text(path)) {
+        if state.volatile.contains_key(path_key(path)) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
         if !path.parent().is_some_and(|parent| state.dir_exists(parent)) {
@@ -515,7 +528,7 @@ impl Disk for SimDisk {
         let inode = state.next_inode;
         state.next_inode += 1;
         state.files.insert(inode, FileState::default());
-        state.name(path, Some(Node::File(inode)));
+        state.set_entry(path, Some(Node::File(inode)));
         Ok(self.handle(&mut state, inode))
     }
 
@@ -530,11 +543,11 @@ impl Disk for SimDisk {
         let mut state = self.state.lock();
         state.check_failure(SimOp::Rename)?;
         let inode = state.file_at(from)?;
-        if state.volatile.get(text(to)) == Some(&Node::Dir) {
+        if state.volatile.get(path_key(to)) == Some(&Node::Dir) {
             return Err(io::ErrorKind::IsADirectory.into());
         }
-        state.name(from, None);
-        state.name(to, Some(Node::File(inode)));
+        state.set_entry(from, None);
+        state.set_entry(to, Some(Node::File(inode)));
         Ok(())
     }
 
@@ -542,7 +555,7 @@ impl Disk for SimDisk {
         let mut state = self.state.lock();
         state.check_failure(SimOp::Remove)?;
         state.file_at(path)?;
-        state.name(path, None);
+        state.set_entry(path, None);
         Ok(())
     }
 
@@ -552,14 +565,14 @@ impl Disk for SimDisk {
         if !state.dir_exists(dir) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        let gone: Vec<String> = state
+        let removed: Vec<String> = state
             .volatile
             .keys()
             .filter(|path| Path::new(path).starts_with(dir))
             .cloned()
             .collect();
-        for path in gone {
-            state.name(Path::new(&path), None);
+        for path in removed {
+            state.set_entry(Path::new(&path), None);
         }
         Ok(())
     }
@@ -572,12 +585,12 @@ impl Disk for SimDisk {
         }
         let prefix = prefix(dir);
         let from = state.unsynced_names.range(prefix.clone()..);
-        let now: Vec<String> = from
+        let children: Vec<String> = from
             .take_while(|path| path.starts_with(&prefix))
             .filter(|path| is_child(path, &prefix))
             .cloned()
             .collect();
-        for path in now {
+        for path in children {
             state.unsynced_names.remove(&path);
             match state.volatile.get(&path).copied() {
                 Some(node) => state.durable.insert(path, node),
@@ -589,12 +602,12 @@ impl Disk for SimDisk {
 
     fn sync_tree(&self, _root: &Path) -> io::Result<bool> {
         let mut state = self.state.lock();
-        if !state.syncs_as_a_whole {
+        if !state.supports_sync_tree {
             return Ok(false);
         }
         let inodes: Vec<u64> = state.files.keys().copied().collect();
         state.check_sync_failure(&inodes)?;
-        if std::mem::take(&mut state.has_failed) {
+        if std::mem::take(&mut state.has_writeback_error) {
             return Err(io::Error::other("simulated failure to write back"));
         }
         // Like `syncfs`, sync all files and directories.
@@ -604,10 +617,15 @@ impl Disk for SimDisk {
         Ok(true)
     }
 
-    fn room(&self, _dir: &Path) -> io::Result<Option<u64>> {
+    fn free_bytes_if_unreservable(&self, _dir: &Path) -> io::Result<Option<u64>> {
         let state = self.state.lock();
-        let room = || state.capacity.map_or(u64::MAX, |all| all.saturating_sub(state.used_bytes()));
-        Ok((!state.keeps_space).then(room))
+        let free_bytes =
+            || state.capacity.map_or(u64::MAX, |all| all.saturating_sub(state.used_bytes()));
+        Ok((!state.reliable_preallocation).then(free_bytes))
+    }
+
+    fn room(&self, dir: &Path) -> io::Result<Option<u64>> {
+        self.free_bytes_if_unreservable(dir)
     }
 
     fn space(&self, _dir: &Path) -> io::Result<Option<DiskSpace>> {
@@ -658,7 +676,7 @@ impl Drop for SimFile {
     fn drop(&mut self) {
         if let Ok(file) = self.disk.lock().handle(self.boot, self.inode) {
             file.open -= 1;
-            file.has_failed &= file.open > 0;
+            file.has_writeback_error &= file.open > 0;
         }
     }
 }
@@ -685,7 +703,7 @@ impl DiskFile for SimFile {
         let mut state = self.disk.lock();
         state.check_failure(SimOp::Allocate)?;
         let old = state.handle(self.boot, self.inode)?.volatile.len;
-        if state.keeps_space {
+        if state.reliable_preallocation {
             state.check_capacity(len.saturating_sub(old))?;
         }
         state.handle(self.boot, self.inode)?.volatile.len = old.max(len);
@@ -698,7 +716,7 @@ impl DiskFile for SimFile {
         let mut bytes = parts.concat();
         let old = state.handle(self.boot, self.inode)?.volatile.len;
         let written = bytes.len() as u64;
-        match state.keeps_space {
+        match state.reliable_preallocation {
             true => state.check_capacity((offset + written).saturating_sub(old))?,
             false => state.check_capacity(written)?,
         }
@@ -706,13 +724,13 @@ impl DiskFile for SimFile {
         if failure.is_err() {
             // A failed write keeps either a prefix that ends at a sector boundary, or all bytes.
             let end = (offset + state.next_random() % (bytes.len() as u64 + 1)) / SECTOR as u64;
-            let some = (end * SECTOR as u64).saturating_sub(offset);
-            let kept = if state.coin() { some } else { bytes.len() as u64 };
+            let prefix_len = (end * SECTOR as u64).saturating_sub(offset);
+            let kept = if state.random_bool() { prefix_len } else { bytes.len() as u64 };
             bytes.truncate(usize::try_from(kept).unwrap_or(0));
         }
         let file = state.handle(self.boot, self.inode)?;
         file.volatile.write(offset, &bytes);
-        file.volatile.note_written(offset, bytes.len());
+        file.volatile.mark_written(offset, bytes.len());
         for_each_page(offset, bytes.len(), |page, _, _| {
             file.dirty.insert(page);
         });
@@ -747,7 +765,7 @@ impl DiskFile for SimFile {
         let mut state = self.disk.lock();
         state.handle(self.boot, self.inode)?;
         state.check_sync_failure(&[self.inode])?;
-        if std::mem::take(&mut state.handle(self.boot, self.inode)?.has_failed) {
+        if std::mem::take(&mut state.handle(self.boot, self.inode)?.has_writeback_error) {
             return Err(io::Error::other("simulated failure to write back"));
         }
         state.sync_inode(self.inode);
@@ -756,129 +774,4 @@ impl DiskFile for SimFile {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn disk_with_file(seed: u64) -> (SimDisk, Arc<dyn DiskFile>) {
-        let disk = SimDisk::new(seed);
-        disk.create_dir_all(Path::new("d")).unwrap();
-        disk.sync_dir(Path::new("")).unwrap();
-        let file = disk.create(Path::new("d/f"), 0).unwrap();
-        (disk, file)
-    }
-
-    #[test]
-    fn synced_bytes_and_names_survive_every_crash() {
-        for seed in 0..50 {
-            let (disk, file) = disk_with_file(seed);
-            file.write_at(5000, &[b"kept"]).unwrap();
-            file.sync().unwrap();
-            disk.sync_dir(Path::new("d")).unwrap();
-            file.write_at(9000, &[b"maybe"]).unwrap();
-            disk.crash();
-            assert!(file.read(0, 1).is_err(), "handles opened before the crash are stale");
-            let file = disk.open(Path::new("d/f"), 0).unwrap();
-            assert_eq!(&file.read(5000, 4).unwrap()[..], b"kept");
-        }
-    }
-
-    #[test]
-    fn removed_file_is_freed_unless_open_or_restorable_by_a_crash() {
-        let (disk, open) = disk_with_file(1);
-        open.write_at(0, &[b"open"]).unwrap();
-        open.sync().unwrap();
-        disk.remove_file(Path::new("d/f")).unwrap();
-        disk.create(Path::new("durable"), 0).unwrap();
-        disk.sync_dir(Path::new("")).unwrap();
-        disk.remove_file(Path::new("durable")).unwrap();
-        for _ in 0..100 {
-            disk.create(Path::new("d/short"), 0).unwrap();
-            disk.remove_file(Path::new("d/short")).unwrap();
-        }
-        assert_eq!(&open.read(0, 4).unwrap()[..], b"open");
-        let state = disk.state.lock();
-        assert!(inodes_of(&state.durable).all(|inode| state.files.contains_key(&inode)));
-        assert!(state.files.len() <= 4, "{} files", state.files.len());
-    }
-
-    #[test]
-    fn unsynced_bytes_and_names_are_lost_in_some_crashes_and_kept_in_others() {
-        let (mut lost_name, mut kept_name, mut lost_byte, mut kept_byte) = (0, 0, 0, 0);
-        for seed in 0..50 {
-            let (disk, file) = disk_with_file(seed);
-            file.allocate(4096).unwrap();
-            file.sync().unwrap();
-            file.write_at(0, &[b"x"]).unwrap();
-            disk.crash();
-            match disk.open(Path::new("d/f"), 0) {
-                Err(_) => lost_name += 1,
-                Ok(file) if file.read(0, 1).unwrap()[0] == b'x' => (kept_name, kept_byte) = (1, 1),
-                Ok(_) => lost_byte += 1,
-            }
-        }
-        assert!(lost_name > 0 && kept_name > 0 && lost_byte > 0 && kept_byte > 0);
-    }
-
-    #[test]
-    fn synced_zeroes_survive_a_torn_write_after_them() {
-        for seed in 0..200 {
-            let (disk, file) = disk_with_file(seed);
-            disk.sync_dir(Path::new("d")).unwrap();
-            file.write_at(SECTOR as u64 - 1, &[&[7, 0]]).unwrap();
-            file.sync().unwrap();
-            file.write_at(SECTOR as u64 + 1, &[b"the next entry"]).unwrap();
-            disk.crash();
-            let file = disk.open(Path::new("d/f"), 0).unwrap();
-            assert_eq!(file.read(SECTOR as u64 - 1, 2).unwrap()[..], [7, 0], "{seed}");
-        }
-    }
-
-    #[test]
-    fn a_page_may_be_torn_between_sectors_and_hold_garbage() {
-        let page = |seed| {
-            let (disk, file) = disk_with_file(seed);
-            disk.sync_dir(Path::new("d")).unwrap();
-            file.allocate(4096).unwrap();
-            file.sync().unwrap();
-            file.write_at(0, &[&[7; PAGE]]).unwrap();
-            disk.crash();
-            disk.open(Path::new("d/f"), 0).unwrap().read(0, PAGE).unwrap()
-        };
-        let sectors = |bytes: &Bytes, byte: u8| bytes.chunks(SECTOR).any(|s| s == [byte; SECTOR]);
-        assert!((0..50).any(|seed| sectors(&page(seed), 0) && sectors(&page(seed), 7)));
-        let is_garbage = |byte: &u8| ![0, 7].contains(byte);
-        assert!((0..50).any(|seed| page(seed).iter().any(is_garbage)));
-        assert!(!(0..50).any(|seed| page(seed)[..SECTOR].iter().any(is_garbage)));
-    }
-
-    #[test]
-    fn injected_failures_and_a_full_disk_are_temporary() {
-        let (disk, file) = disk_with_file(1);
-        disk.fail_after(SimOp::Sync, 1, io::ErrorKind::Other);
-        file.sync().unwrap();
-        file.sync().unwrap_err();
-        file.sync().unwrap();
-        disk.set_capacity(Some(100));
-        let full = file.allocate(101).unwrap_err();
-        assert_eq!(full.kind(), io::ErrorKind::StorageFull);
-        let space = disk.space(Path::new("d")).unwrap();
-        assert_eq!(space, Some(DiskSpace { free_bytes: 100, total_bytes: 100 }));
-        disk.set_capacity(None);
-        file.allocate(101).unwrap();
-        assert_eq!(disk.used_bytes(), 101);
-    }
-
-    #[test]
-    fn crashes_are_deterministic_for_a_seed() {
-        let run = || {
-            let (disk, file) = disk_with_file(42);
-            disk.sync_dir(Path::new("d")).unwrap();
-            file.allocate(64 << 10).unwrap();
-            file.sync().unwrap();
-            file.write_at(0, &[&[9; 64 << 10]]).unwrap();
-            disk.crash();
-            disk.open(Path::new("d/f"), 0).unwrap().read(0, 64 << 10).unwrap()
-        };
-        assert_eq!(run(), run());
-    }
-}
+mod tests;

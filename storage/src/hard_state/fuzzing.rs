@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::{
-    FILE_NAMES, HEADER_BYTES, HardState, HardStateJournal, Kind, encode_header, encode_record,
+    FILE_NAMES, HEADER_BYTES, HardState, HardStateJournal, RecordKind, encode_header, encode_record,
 };
 use crate::disk::{Disk, SimDisk};
 use crate::fuzzing::Input;
@@ -33,39 +33,39 @@ pub fn hard_state(data: &[u8]) {
 }
 
 fn file(input: &mut Input<'_>) -> Vec<u8> {
-    let shape = input.byte();
+    let layout = input.byte();
     let generation = input.number();
-    let mut bytes = match shape & 3 {
-        0 => return input.bytes(usize::from(shape)).to_vec(),
+    let mut bytes = match layout & 3 {
+        0 => return input.bytes(usize::from(layout)).to_vec(),
         1 => vec![0; 24],
         _ => encode_header(generation).to_vec(),
     };
     debug_assert_eq!(bytes.len() as u64, HEADER_BYTES);
     let mut sequence = input.number();
     // An interrupted compaction leaves a blank header and at most the snapshot.
-    let records = if shape & 3 == 1 { (shape >> 4).min(1) } else { shape >> 4 };
+    let records = if layout & 3 == 1 { (layout >> 4).min(1) } else { layout >> 4 };
     for at in 0..records {
-        let what = input.byte();
-        let kind = match what & 7 {
-            0 => Kind::Snapshot,
-            1 => Kind::Remove,
-            _ if at == 0 => Kind::Snapshot,
-            _ => Kind::Put,
+        let flags = input.byte();
+        let kind = match flags & 7 {
+            0 => RecordKind::Snapshot,
+            1 => RecordKind::Remove,
+            _ if at == 0 => RecordKind::Snapshot,
+            _ => RecordKind::Put,
         };
-        let states: Vec<(u64, HardState)> = (0..what >> 6)
+        let states: Vec<(u64, HardState)> = (0..flags >> 6)
             .map(|_| {
                 let (group, term, vote) = (input.number(), input.number(), input.number());
                 (group, HardState { term, vote, commit: input.number() })
             })
             .collect();
-        let durable = if what & 8 == 0 { 0 } else { input.number() };
+        let durable = if flags & 8 == 0 { 0 } else { input.number() };
         let mut record = encode_record(kind, &states, generation, sequence, durable);
-        if what & 48 == 48 {
+        if flags & 48 == 48 {
             let byte = usize::from(input.byte()) % record.len();
             record[byte] ^= input.byte();
         }
         bytes.extend_from_slice(&record);
-        sequence = if what & 48 == 32 { input.number() } else { sequence.wrapping_add(1) };
+        sequence = if flags & 48 == 32 { input.number() } else { sequence.wrapping_add(1) };
     }
     bytes
 }

@@ -8,7 +8,7 @@ fn state(term: u64) -> HardState {
 }
 
 /// Returns states for ten groups, so that a few thousand records fill a file.
-fn many(term: u64) -> [(u64, HardState); 10] {
+fn ten_groups(term: u64) -> [(u64, HardState); 10] {
     std::array::from_fn(|group| (group as u64, state(term)))
 }
 
@@ -17,7 +17,7 @@ fn many(term: u64) -> [(u64, HardState); 10] {
 fn header_and_record_match_golden_bytes() {
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     assert_eq!(hex(&encode_header(3)), "485748415244000103000000000000007fd5909900000000");
-    let record = encode_record(Kind::Put, &[(7, state(5))], 3, 9, 8);
+    let record = encode_record(RecordKind::Put, &[(7, state(5))], 3, 9, 8);
     assert_eq!(
         hex(&record),
         concat!(
@@ -62,16 +62,18 @@ fn puts_and_removals_survive_reopening() {
 fn progress_is_monotonic_keeps_votes_and_is_removed_with_its_group() {
     let (_, disk) = sim(1);
     let (mut journal, _) = open(&disk);
-    let reached =
-        |commit, sequence, index| Reached { commit, promised: Some(Promised { sequence, index }) };
-    journal.note(&[(1, reached(5, 1, 9))]).unwrap();
-    assert_eq!(journal.saved(1), Saved::default(), "a group without a hard state is skipped");
+    let progress = |commit, sequence, index| ReplicaProgress {
+        commit,
+        promised: Some(DurablePosition { sequence, index }),
+    };
+    journal.record_progress(&[(1, progress(5, 1, 9))]).unwrap();
+    assert_eq!(journal.saved(1), SavedState::default(), "a group without a hard state is skipped");
     journal.put(&[(1, state(1)), (2, state(2))]).unwrap();
-    journal.note(&[(1, reached(12, 3, 9)), (2, reached(3, 1, 4))]).unwrap();
-    journal.note(&[(1, reached(11, 2, 20))]).unwrap();
-    let known = Saved {
+    journal.record_progress(&[(1, progress(12, 3, 9)), (2, progress(3, 1, 4))]).unwrap();
+    journal.record_progress(&[(1, progress(11, 2, 20))]).unwrap();
+    let known = SavedState {
         state: Some(HardState { commit: 12, ..state(1) }),
-        promised: Some(Promised { sequence: 3, index: 9 }),
+        promised: Some(DurablePosition { sequence: 3, index: 9 }),
     };
     assert_eq!(journal.saved(1), known);
     drop(journal);
@@ -81,10 +83,10 @@ fn progress_is_monotonic_keeps_votes_and_is_removed_with_its_group() {
     journal.remove(1).unwrap();
     drop(journal);
     let (mut journal, _) = open(&disk);
-    assert_eq!(journal.saved(1), Saved::default());
+    assert_eq!(journal.saved(1), SavedState::default());
     // A late update for the removed group is ignored.
-    journal.note(&[(1, reached(50, 9, 90))]).unwrap();
-    assert_eq!(journal.saved(1), Saved::default());
+    journal.record_progress(&[(1, progress(50, 9, 90))]).unwrap();
+    assert_eq!(journal.saved(1), SavedState::default());
 }
 
 #[test]
@@ -120,11 +122,11 @@ fn journal_size_stays_bounded() {
     let (mut journal, _) = open(&disk);
     let generation = journal.generation;
     for term in 1..=5_000 {
-        journal.put(&many(term)).unwrap();
+        journal.put(&ten_groups(term)).unwrap();
     }
     assert!(journal.generation > generation);
     assert_eq!(sim.used_bytes(), 2 * FILE_BYTES_MIN);
-    assert_eq!(open(&disk).1, BTreeMap::from(many(5_000)));
+    assert_eq!(open(&disk).1, BTreeMap::from(ten_groups(5_000)));
 }
 
 #[test]
@@ -153,7 +155,7 @@ fn a_full_disk_does_not_stop_the_journal() {
     sim.set_capacity(Some(sim.used_bytes()));
     let generation = journal.generation;
     for term in 1..=5_000 {
-        journal.put(&many(term)).unwrap();
+        journal.put(&ten_groups(term)).unwrap();
     }
     assert!(journal.generation > generation);
     assert_eq!(open(&disk).1[&1], state(5_000));

@@ -25,7 +25,7 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 
 pub use manifest::{CompactedManifest, CompactedSegment};
-pub use receive::{CompactedReceiver, Wanted};
+pub use receive::{CompactedReceiver, FileRange};
 pub use writer::{CompactedWriter, StagedCompaction};
 
 use super::frame::{DecodedSegmentHeader, SEGMENT_HEADER_BYTES, SegmentHeader};
@@ -100,14 +100,14 @@ impl Compacted {
     ) -> Result<Self, StorageError> {
         let dir = log_dir.join(DIR_NAME);
         let manifest = CompactedManifest::load(&*disk, &dir)?;
-        let named = |file: u64| {
+        let is_listed = |file: u64| {
             manifest.as_ref().is_some_and(|m| m.segments.iter().any(|segment| segment.file == file))
         };
         let mut next_file = 1;
         for name in disk.list(&dir).io_context("list", &dir)? {
             let file = parse_file_name(&name);
             next_file = next_file.max(file.map_or(0, |file| file.saturating_add(1)));
-            if name != manifest::FILE_NAME && !file.is_some_and(named) {
+            if name != manifest::FILE_NAME && !file.is_some_and(is_listed) {
                 let path = dir.join(&name);
                 disk.remove_file(&path).io_context("remove", &path)?;
             }
@@ -117,7 +117,7 @@ impl Compacted {
             .iter()
             .map(|info| open_segment(&*disk, &dir, info))
             .collect::<Result<Vec<_>, StorageError>>()?;
-        let is_there = manifest.is_some();
+        let has_manifest = manifest.is_some();
         let state = State { version: 0, manifest, segments };
         let shared = Shared {
             disk,
@@ -127,10 +127,10 @@ impl Compacted {
             open,
             is_closed: AtomicBool::new(false),
         };
-        if is_there {
+        if has_manifest {
             // A process crash may have left the manifest's directory entry unsynced, and the log is
             // about to drop the entries that it covers.
-            shared.sync_names()?;
+            shared.sync_dirs()?;
         }
         Ok(Self { shared: Arc::new(shared) })
     }
@@ -160,10 +160,10 @@ impl Compacted {
             let mut hasher = crc32fast::Hasher::new();
             let mut from = 0;
             while from < info.bytes {
-                let now = (info.bytes - from).min(VERIFY_BYTES);
-                let len = usize::try_from(now).unwrap_or(usize::MAX);
+                let chunk_len = (info.bytes - from).min(VERIFY_BYTES);
+                let len = usize::try_from(chunk_len).unwrap_or(usize::MAX);
                 hasher.update(&file.read(from, len).io_context("read", &path)?);
-                from += now;
+                from += chunk_len;
             }
             if hasher.finalize() != info.checksum {
                 let detail = "its checksum does not match the manifest";
@@ -176,14 +176,17 @@ impl Compacted {
     /// Returns whether `staged` belongs to this instance and no other replacement was installed
     /// since.
     pub fn accepts(&self, staged: &StagedCompaction) -> bool {
-        staged.is_of(&self.shared) && staged.is_current()
+        staged.belongs_to(&self.shared) && staged.is_current()
     }
 
     /// Installs a staged replacement, atomically and durably. Data that readers hold stays valid.
     /// After an error the call can be retried, and the replacement may take effect on reopening.
     pub fn install(&mut self, staged: &mut StagedCompaction) -> Result<(), StorageError> {
         let shared = &self.shared;
-        assert!(staged.is_of(shared), "the replacement was staged for a different compacted part");
+        assert!(
+            staged.belongs_to(shared),
+            "the replacement was staged for a different compacted part"
+        );
         let manifest = staged.manifest().clone();
         let segments = manifest
             .segments
@@ -191,7 +194,7 @@ impl Compacted {
             .map(|info| open_segment(&*shared.disk, &shared.dir, info))
             .collect::<Result<Vec<_>, StorageError>>()?;
         // Even if the write fails, the manifest may list these files from here on.
-        staged.keep();
+        staged.keep_files();
         manifest.store(&*shared.disk, &shared.dir)?;
         let old = {
             let mut state = shared.state.write();
@@ -271,7 +274,7 @@ impl Shared {
     }
 
     /// Syncs the directory and its parent.
-    fn sync_names(&self) -> Result<(), StorageError> {
+    fn sync_dirs(&self) -> Result<(), StorageError> {
         if !self.disk.exists(&self.dir) {
             self.disk.create_dir_all(&self.dir).io_context("create", &self.dir)?;
         }
@@ -304,8 +307,8 @@ impl CompactedReader {
     }
 
     /// Starts receiving the segments in another replica's manifest.
-    pub fn receiver(&self, theirs: CompactedManifest) -> CompactedReceiver {
-        CompactedReceiver::new(Arc::clone(&self.shared), theirs)
+    pub fn receiver(&self, remote: CompactedManifest) -> CompactedReceiver {
+        CompactedReceiver::new(Arc::clone(&self.shared), remote)
     }
 
     /// Reads a chunk of a file for another replica. Returns `None` if the manifest does not list
@@ -317,8 +320,8 @@ impl CompactedReader {
         bytes_max: u64,
     ) -> Result<Option<Bytes>, StorageError> {
         let state = self.shared.state();
-        let found = state.infos().iter().zip(&state.segments).find(|(info, _)| info.file == file);
-        let Some((info, segment)) = found.filter(|(info, _)| from < info.bytes) else {
+        let listed = state.infos().iter().zip(&state.segments).find(|(info, _)| info.file == file);
+        let Some((info, segment)) = listed.filter(|(info, _)| from < info.bytes) else {
             return Ok(None);
         };
         let bytes = usize::try_from(bytes_max.min(info.bytes - from)).unwrap_or(usize::MAX);
@@ -345,17 +348,17 @@ impl CompactedReader {
             let first = infos.partition_point(|info| info.end_offset <= from);
             let (mut out, mut left) = (Vec::new(), bytes_max);
             for (info, segment) in infos.iter().zip(&state.segments).skip(first) {
-                let mut walk = self.walk(info, segment, |points| points.before_offset(from))?;
-                while let Some(found) = walk.next()? {
-                    if found.header.end_offset() <= from {
+                let mut frames = self.frames(info, segment, |points| points.before_offset(from))?;
+                while let Some(frame) = frames.next()? {
+                    if frame.header.end_offset() <= from {
                         continue;
                     }
-                    let bytes = u64::from(found.header.payload_len);
-                    if found.header.end_offset() > to || (bytes > left && !out.is_empty()) {
+                    let bytes = u64::from(frame.header.payload_len);
+                    if frame.header.end_offset() > to || (bytes > left && !out.is_empty()) {
                         return Ok(out);
                     }
                     left = left.saturating_sub(bytes);
-                    out.push(walk.verified(found)?);
+                    out.push(frames.verified(frame)?);
                 }
                 if left == 0 {
                     break;
@@ -382,13 +385,13 @@ impl CompactedReader {
                 if info.max_timestamp_ms < timestamp_ms || info.end_offset <= from {
                     continue;
                 }
-                let mut walk = self.walk(info, segment, |points| {
+                let mut frames = self.frames(info, segment, |points| {
                     points.before_time(timestamp_ms).max(points.before_offset(from))
                 })?;
-                while let Some(found) = walk.next()? {
-                    let is_late = found.header.meta.max_timestamp_ms >= timestamp_ms;
-                    if is_late && found.header.end_offset() > from {
-                        return walk.verified(found).map(Some);
+                while let Some(frame) = frames.next()? {
+                    let matches_time = frame.header.meta.max_timestamp_ms >= timestamp_ms;
+                    if matches_time && frame.header.end_offset() > from {
+                        return frames.verified(frame).map(Some);
                     }
                 }
             }
@@ -415,36 +418,36 @@ impl CompactedReader {
         }
     }
 
-    fn walk<'a>(
+    fn frames<'a>(
         &self,
         info: &'a CompactedSegment,
         segment: &'a Arc<Segment>,
         seek: impl Fn(&SparseIndex) -> Option<u64>,
-    ) -> Result<Walk<'a>, StorageError> {
+    ) -> Result<FrameIter<'a>, StorageError> {
         let file = segment.file(&*self.shared.disk)?;
         self.shared.open.register(segment);
         let begin = SEGMENT_HEADER_BYTES as u64;
-        let at = |position| {
+        let frames_at = |position| {
             let cursor = Cursor::new(Arc::clone(&file), segment.identity(), position, info.bytes);
-            Walk { info, segment, cursor }
+            FrameIter { info, segment, cursor }
         };
         let points = match segment.points() {
             Some(points) => points,
-            None => segment.set_points(at(begin).points()?),
+            None => segment.set_points(frames_at(begin).points()?),
         };
         let position = seek(&points.read()).unwrap_or(begin);
-        Ok(at(position))
+        Ok(frames_at(position))
     }
 }
 
 /// An iterator over the frames of one compacted segment.
-struct Walk<'a> {
+struct FrameIter<'a> {
     info: &'a CompactedSegment,
     segment: &'a Segment,
     cursor: Cursor,
 }
 
-impl Walk<'_> {
+impl FrameIter<'_> {
     /// Returns the next frame, or `None` at the end. An invalid frame is corruption, because the
     /// whole file had been durable.
     fn next(&mut self) -> Result<Option<ScannedFrame>, StorageError> {
@@ -452,18 +455,18 @@ impl Walk<'_> {
             return Ok(None);
         }
         let path = &self.segment.path;
-        let found = self.cursor.next().io_context("read", path)?;
+        let frame = self.cursor.next().io_context("read", path)?;
         let detail = || format!("no valid frame at byte {}", self.cursor.position());
-        found.map(Some).ok_or_else(|| StorageError::corrupt(path, self.info.first_index, detail()))
+        frame.map(Some).ok_or_else(|| StorageError::corrupt(path, self.info.first_index, detail()))
     }
 
-    fn verified(&self, found: ScannedFrame) -> Result<StoredEntry, StorageError> {
-        let meta = found.header.meta;
-        if !found.payload_is_intact() {
+    fn verified(&self, frame: ScannedFrame) -> Result<StoredEntry, StorageError> {
+        let meta = frame.header.meta;
+        if !frame.payload_is_intact() {
             let detail = "wrong payload checksum";
             return Err(StorageError::corrupt(&self.segment.path, meta.index, detail));
         }
-        Ok(StoredEntry { meta, base_offset: found.header.base_offset, payload: found.payload })
+        Ok(StoredEntry { meta, base_offset: frame.header.base_offset, payload: frame.payload })
     }
 
     /// Builds the sparse index from the frames.
@@ -471,15 +474,15 @@ impl Walk<'_> {
         let interval = LogOptions::default().index_interval_bytes;
         let mut points = SparseIndex::default();
         let mut max_timestamp_before_ms = i64::MIN;
-        while let Some(found) = self.next()? {
-            let meta = &found.header.meta;
+        while let Some(frame) = self.next()? {
+            let meta = &frame.header.meta;
             let point = SparsePoint {
-                position: found.position,
+                position: frame.position,
                 index: meta.index,
-                base_offset: found.header.base_offset,
+                base_offset: frame.header.base_offset,
                 max_timestamp_before_ms,
             };
-            points.note(interval, found.position, point);
+            points.add_if_due(interval, frame.position, point);
             max_timestamp_before_ms = max_timestamp_before_ms.max(meta.max_timestamp_ms);
         }
         Ok(points)

@@ -19,7 +19,7 @@ use super::types::{EntryMeta, LogStart, StoredEntry};
 use crate::disk::{Disk, DiskFile, SimDisk};
 use crate::error::StorageError;
 use crate::fuzzing::Input;
-use crate::small_file::write_small_file_lazily;
+use crate::small_file::write_small_file_unsynced;
 
 const DIR: &str = "log";
 const LOG_IDENTITY: u64 = 77;
@@ -42,32 +42,35 @@ pub fn frame_decode(data: &[u8]) {
     let mut input = Input::new(data);
     let identity = input.number();
     let bytes = input.bytes(usize::MAX);
-    let accepted = |bytes: &[u8]| {
+    let check_round_trip = |bytes: &[u8]| {
         let header = FrameHeader::decode(bytes, identity)?;
         assert_eq!(FrameHeader::decode(&header.encode(), identity), Some(header));
         assert!(header.end_offset() >= header.base_offset);
         assert!(header.frame_bytes() >= FRAME_HEADER_BYTES as u64 && header.frame_bytes() % 8 == 0);
         Some(header)
     };
-    accepted(bytes);
-    let mut sealed = [0; FRAME_HEADER_BYTES];
+    check_round_trip(bytes);
+    let mut checksummed = [0; FRAME_HEADER_BYTES];
     let len = bytes.len().min(FRAME_HEADER_BYTES);
-    sealed[..len].copy_from_slice(&bytes[..len]);
-    sealed[..4].copy_from_slice(b"HWfr");
-    sealed[4] = 1 + (sealed[4] & 1);
-    sealed[8..16].copy_from_slice(&identity.to_le_bytes());
-    let crc = crc32fast::hash(&sealed[..76]);
-    sealed[76..].copy_from_slice(&crc.to_le_bytes());
-    assert!(accepted(&sealed).is_some(), "a header with a corrected checksum is valid");
+    checksummed[..len].copy_from_slice(&bytes[..len]);
+    checksummed[..4].copy_from_slice(b"HWfr");
+    checksummed[4] = 1 + (checksummed[4] & 1);
+    checksummed[8..16].copy_from_slice(&identity.to_le_bytes());
+    let crc = crc32fast::hash(&checksummed[..76]);
+    checksummed[76..].copy_from_slice(&crc.to_le_bytes());
+    assert!(
+        check_round_trip(&checksummed).is_some(),
+        "a header with a corrected checksum is valid"
+    );
 
     SegmentHeader::decode(bytes);
-    let mut sealed = [0; SEGMENT_HEADER_BYTES];
+    let mut checksummed = [0; SEGMENT_HEADER_BYTES];
     let len = bytes.len().min(SEGMENT_HEADER_BYTES);
-    sealed[..len].copy_from_slice(&bytes[..len]);
-    sealed[..8].copy_from_slice(b"HWSEGMT\0");
-    let crc = crc32fast::hash(&sealed[..124]);
-    sealed[124..].copy_from_slice(&crc.to_le_bytes());
-    if let DecodedSegmentHeader::Valid(header) = SegmentHeader::decode(&sealed) {
+    checksummed[..len].copy_from_slice(&bytes[..len]);
+    checksummed[..8].copy_from_slice(b"HWSEGMT\0");
+    let crc = crc32fast::hash(&checksummed[..124]);
+    checksummed[124..].copy_from_slice(&crc.to_le_bytes());
+    if let DecodedSegmentHeader::Valid(header) = SegmentHeader::decode(&checksummed) {
         assert_eq!(SegmentHeader::decode(&header.encode()), DecodedSegmentHeader::Valid(header));
     }
 }
@@ -78,7 +81,7 @@ fn create(disk: &SimDisk, path: &Path) -> Option<Arc<dyn DiskFile>> {
 
 /// Builds a segment file from the input: a header (usually valid), then frames and garbage.
 fn write_segment(disk: &SimDisk, sequence: u64, input: &mut Input<'_>) {
-    let shape = input.byte();
+    let layout = input.byte();
     let mut next = FrameHeader {
         identity: 0,
         meta: EntryMeta {
@@ -103,20 +106,20 @@ fn write_segment(disk: &SimDisk, sequence: u64, input: &mut Input<'_>) {
             next_offset: next.base_offset,
         },
         durable_index: next.durable_index,
-        resets: sequence == 1 || shape & 1 == 1,
-        recycled: shape & 0x0e == 0x0c,
+        resets: sequence == 1 || layout & 1 == 1,
+        recycled: layout & 0x0e == 0x0c,
     };
     next.meta.index = header.start.first_index;
     next.identity = header.identity();
     let path = Path::new(DIR).join(file_name(sequence, header.start.first_index));
     let Some(file) = create(disk, &path) else { return };
-    let mut bytes = match shape >> 1 & 7 {
+    let mut bytes = match layout >> 1 & 7 {
         0 => input.bytes(SEGMENT_HEADER_BYTES).to_vec(),
         1 => vec![0; SEGMENT_HEADER_BYTES],
         _ => header.encode().to_vec(),
     };
-    for _ in 0..shape >> 4 {
-        write_piece(&mut bytes, &mut next, input);
+    for _ in 0..layout >> 4 {
+        write_frame_or_garbage(&mut bytes, &mut next, input);
     }
     // Writing into memory does not fail.
     let _ = file.write_at(0, &[&bytes]);
@@ -124,9 +127,9 @@ fn write_segment(disk: &SimDisk, sequence: u64, input: &mut Input<'_>) {
 }
 
 /// Appends garbage, or the frame `next` with fields mutated by the input.
-fn write_piece(bytes: &mut Vec<u8>, next: &mut FrameHeader, input: &mut Input<'_>) {
-    let what = input.byte();
-    match what & 15 {
+fn write_frame_or_garbage(bytes: &mut Vec<u8>, next: &mut FrameHeader, input: &mut Input<'_>) {
+    let flags = input.byte();
+    match flags & 15 {
         0 => return bytes.extend_from_slice(input.bytes(64)),
         1 => return bytes.resize(bytes.len() + FRAME_HEADER_BYTES, 0),
         2 => next.meta.index = input.number(),
@@ -138,14 +141,14 @@ fn write_piece(bytes: &mut Vec<u8>, next: &mut FrameHeader, input: &mut Input<'_
         8 => next.meta.max_timestamp_ms = input.number().cast_signed(),
         _ => {}
     }
-    let payload = input.bytes(usize::from(what >> 4) * 8);
+    let payload = input.bytes(usize::from(flags >> 4) * 8);
     next.payload_len = u32::try_from(payload.len()).unwrap_or(0);
-    next.payload_sum = match what & 15 {
+    next.payload_sum = match flags & 15 {
         9 => PayloadChecksum::Crc32c(!crc32c::crc32c(payload)),
         11 => PayloadChecksum::Crc32(crc32fast::hash(payload)),
         _ => PayloadChecksum::of(&[payload]),
     };
-    if what & 15 == 10 {
+    if flags & 15 == 10 {
         // A bogus length.
         next.payload_len = u32::MAX - u32::from(input.byte());
     }
@@ -224,22 +227,22 @@ pub fn index_load(data: &[u8]) {
     let first = log.shared.state.read().segments.front().cloned().expect("a segment");
     drop(log);
     let path = first.segment.index_path();
-    let sealed = input.byte() & 1 == 1;
+    let checksummed = input.byte() & 1 == 1;
     let mut body = index_body(&*disk, &path);
-    if sealed {
+    if checksummed {
         while !input.is_empty() {
             let word = usize::from(input.byte()) * 8 % body.len();
             let value = input.number().to_le_bytes();
             body[word..word + 8].copy_from_slice(&value);
         }
-        write_small_file_lazily(&*disk, &path, index::MAGIC, index::VERSION, &body)
+        write_small_file_unsynced(&*disk, &path, index::MAGIC, index::VERSION, &body)
             .expect("a file");
     } else {
         disk.remove_file(&path).expect("the index file exists");
         let file = disk.create(&path, 0).expect("a file");
         file.write_at(0, &[input.bytes(usize::MAX)]).expect("a write");
     }
-    assert_index_answers(&disk, dir, sealed, &entries);
+    assert_reads_correct_or_corrupt(&disk, dir, checksummed, &entries);
 }
 
 fn index_body(disk: &dyn Disk, path: &Path) -> Vec<u8> {
@@ -249,12 +252,17 @@ fn index_body(disk: &dyn Disk, path: &Path) -> Vec<u8> {
     body.to_vec()
 }
 
-fn assert_index_answers(disk: &Arc<dyn Disk>, dir: &Path, sealed: bool, entries: &[StoredEntry]) {
+fn assert_reads_correct_or_corrupt(
+    disk: &Arc<dyn Disk>,
+    dir: &Path,
+    checksummed: bool,
+    entries: &[StoredEntry],
+) {
     let (log, _) = match Log::open(Arc::clone(disk), dir, options(), 0) {
         Ok(opened) => opened,
         Err(error) => {
             // Only an index file with a valid checksum is trusted.
-            assert!(sealed, "{error}");
+            assert!(checksummed, "{error}");
             return;
         }
     };
@@ -268,6 +276,6 @@ fn assert_index_answers(disk: &Arc<dyn Disk>, dir: &Path, sealed: bool, entries:
     let got = read_all(&log);
     match got {
         Ok(got) => assert_eq!(got, entries),
-        Err(error) => assert!(sealed && error.is_corrupt(), "{error}"),
+        Err(error) => assert!(checksummed && error.is_corrupt(), "{error}"),
     }
 }

@@ -10,7 +10,7 @@ use super::scan::{Scan, SparsePoint};
 use super::types::Epoch;
 use crate::disk::Disk;
 use crate::error::StorageError;
-use crate::small_file::{read_small_file, write_small_file_lazily};
+use crate::small_file::{read_small_file, write_small_file_unsynced};
 
 pub(super) const MAGIC: [u8; 8] = *b"HWINDEX\0";
 pub(super) const VERSION: u32 = 1;
@@ -24,21 +24,21 @@ pub(super) fn write(
     scan: &Scan,
 ) -> Result<(), StorageError> {
     let mut words = Vec::new();
-    push_scan(&mut words, header, scan, scan.points.points.len());
+    encode_scan(&mut words, header, scan, scan.points.points.len());
     for point in &scan.points.points {
         let before = point.max_timestamp_before_ms.cast_unsigned();
         words.extend([point.position, point.index, point.base_offset, before]);
     }
-    write_small_file_lazily(disk, path, MAGIC, VERSION, &bytes_of(&words))
+    write_small_file_unsynced(disk, path, MAGIC, VERSION, &words_to_bytes(&words))
 }
 
 /// Reads a segment's index file. Returns `None` if it is missing, damaged or for another segment.
 pub(super) fn read(disk: &dyn Disk, path: &Path, header: &SegmentHeader) -> Option<Scan> {
     // On any error, the caller rebuilds the index from the frames.
     let (_, body) = read_small_file(disk, path, MAGIC, VERSION).ok()??;
-    let words = words_of(&body);
+    let words = bytes_to_words(&body);
     let mut rest = &words[..];
-    let (mut scan, point_count) = take_scan(&mut rest, header)?;
+    let (mut scan, point_count) = decode_scan(&mut rest, header)?;
     if rest.len() as u64 != point_count.checked_mul(4)? {
         return None;
     }
@@ -53,12 +53,12 @@ pub(super) fn read(disk: &dyn Disk, path: &Path, header: &SegmentHeader) -> Opti
         .collect();
     // Validate the positions despite the checksum, so that they cannot misdirect a read.
     let last_position = scan.points.points.last().map_or(0, |point| point.position);
-    let ascends = scan.points.points.is_sorted_by(|a, b| a.position < b.position);
-    (ascends && last_position < scan.info.bytes).then_some(scan)
+    let is_sorted = scan.points.points.is_sorted_by(|a, b| a.position < b.position);
+    (is_sorted && last_position < scan.info.bytes).then_some(scan)
 }
 
 /// Encodes a scan. Of the sparse index, only the number of points is included.
-pub(super) fn push_scan(
+pub(super) fn encode_scan(
     words: &mut Vec<u64>,
     header: &SegmentHeader,
     scan: &Scan,
@@ -86,9 +86,9 @@ pub(super) fn push_scan(
 
 /// Decodes and consumes one encoded scan, and returns it with its number of points. Returns `None`
 /// if it is for another segment.
-pub(super) fn take_scan(words: &mut &[u64], header: &SegmentHeader) -> Option<(Scan, u64)> {
+pub(super) fn decode_scan(words: &mut &[u64], header: &SegmentHeader) -> Option<(Scan, u64)> {
     let (fixed, rest) = words.split_first_chunk::<WORDS_FIXED>()?;
-    let is_of_segment = fixed[0] == header.identity()
+    let matches_header = fixed[0] == header.identity()
         && fixed[1] == header.sequence
         && fixed[2] == header.start.first_index;
     let epoch_words = usize::try_from(fixed[9].checked_mul(3)?).ok()?;
@@ -102,21 +102,21 @@ pub(super) fn take_scan(words: &mut &[u64], header: &SegmentHeader) -> Option<(S
     scan.info.max_timestamp_ms = fixed[7].cast_signed();
     scan.last_term = fixed[8];
     // The file is written only once the whole segment is durable.
-    scan.claim = scan.info.end_index.saturating_sub(1);
+    scan.recorded_durable_index = scan.info.end_index.saturating_sub(1);
     scan.epochs = epochs
         .chunks_exact(3)
         .map(|words| Epoch { term: words[0], first_index: words[1], base_offset: words[2] })
         .collect();
-    is_of_segment.then_some((scan, fixed[10]))
+    matches_header.then_some((scan, fixed[10]))
 }
 
 /// Encodes words as little-endian bytes.
-pub(super) fn bytes_of(words: &[u64]) -> Vec<u8> {
+pub(super) fn words_to_bytes(words: &[u64]) -> Vec<u8> {
     words.iter().flat_map(|word| word.to_le_bytes()).collect()
 }
 
 /// Decodes little-endian words.
-pub(super) fn words_of(body: &[u8]) -> Vec<u64> {
+pub(super) fn bytes_to_words(body: &[u8]) -> Vec<u64> {
     body.chunks_exact(8).map(word).collect()
 }
 

@@ -38,8 +38,8 @@ impl OpenSealed {
 
     /// Unregisters segments; the caller retires them.
     pub(super) fn unregister<'a>(&self, segments: impl Iterator<Item = &'a Arc<Segment>>) {
-        let gone: HashSet<*const Segment> = segments.map(Arc::as_ptr).collect();
-        self.segments.lock().retain(|segment| !gone.contains(&Arc::as_ptr(segment)));
+        let removed: HashSet<*const Segment> = segments.map(Arc::as_ptr).collect();
+        self.segments.lock().retain(|segment| !removed.contains(&Arc::as_ptr(segment)));
     }
 }
 

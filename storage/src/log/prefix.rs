@@ -12,7 +12,7 @@ use super::spare::RecycledFiles;
 use super::state::{SegmentEntry, Shared};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{IoContext, StorageError};
-use crate::small_file::StagedNewest;
+use crate::small_file::StagedVersion;
 
 /// A pending advance of a log's start to a later segment.
 #[derive(Clone, Debug)]
@@ -41,8 +41,8 @@ impl NewStart {
 
     /// Stages the new start, on any thread, so that many logs can share the syncs.
     ///
-    /// The caller syncs [`StagedStart::files`], calls [`StagedStart::place`], and syncs the
-    /// directory. Earlier segments are then ignored, even if they reappear after a crash.
+    /// The caller syncs [`StagedStart::files`], calls [`StagedStart::rename_into_place`], and syncs
+    /// the directory. Earlier segments are then ignored, even if they reappear after a crash.
     pub fn stage(&self) -> Result<StagedStart<'_>, StorageError> {
         let open = || self.first.segment.file(&*self.shared.disk);
         let segment = (!self.is_durable).then(open).transpose()?;
@@ -56,35 +56,41 @@ impl NewStart {
 pub struct StagedStart<'a> {
     /// The new first segment, if it still needs a sync. Recovery requires it to exist.
     segment: Option<Arc<dyn DiskFile>>,
-    start: StagedNewest<'a>,
+    start: StagedVersion<'a>,
 }
 
 impl StagedStart<'_> {
-    /// Returns the files to sync before [`Self::place`].
+    /// Returns the files to sync before [`Self::rename_into_place`].
     pub fn files(&self) -> impl Iterator<Item = &Arc<dyn DiskFile>> {
         self.segment.iter().chain(self.start.file())
     }
 
     /// Renames the start file into place. Drop `self` only after the directory is synced.
+    pub fn rename_into_place(&mut self, disk: &dyn Disk) -> Result<(), StorageError> {
+        self.start.rename_into_place(disk)
+    }
+
+    /// Former name of [`Self::rename_into_place`].
+    #[deprecated(note = "renamed to `rename_into_place`")]
     pub fn place(&mut self, disk: &dyn Disk) -> Result<(), StorageError> {
-        self.start.place(disk)
+        self.rename_into_place(disk)
     }
 }
 
 /// Segments that were dropped from the log, but whose files still exist.
 #[derive(Debug)]
-pub struct Dropped {
+pub struct DroppedSegments {
     shared: Arc<Shared>,
-    gone: Vec<SegmentEntry>,
+    removed: Vec<SegmentEntry>,
     spares: Option<RecycledFiles>,
     /// The minimum size of a segment whose file is worth recycling.
     spare_bytes_min: u64,
 }
 
-impl Dropped {
+impl DroppedSegments {
     /// Returns the total size of the dropped segments.
     pub fn bytes(&self) -> u64 {
-        self.gone.iter().map(|entry| entry.info.bytes).sum()
+        self.removed.iter().map(|entry| entry.info.bytes).sum()
     }
 
     /// Removes the files, or recycles some that no reader holds. May run on any thread. Best
@@ -93,9 +99,9 @@ impl Dropped {
         // Recycle only here, where the start file permanently excludes these files. Segments
         // dropped by a truncation or reset could become valid again if the new segment were lost.
         if let Some(pool) = &self.spares {
-            self.shared.keep_spares(&self.gone, pool, self.spare_bytes_min);
+            self.shared.recycle_files(&self.removed, pool, self.spare_bytes_min);
         }
-        self.shared.remove_files(&self.gone);
+        self.shared.remove_files(&self.removed);
     }
 }
 
@@ -109,9 +115,8 @@ impl Log {
     pub fn new_start(&self, first_index: u64) -> Option<NewStart> {
         let first = {
             let state = self.shared.state.read();
-            let passed =
-                state.segments.partition_point(|entry| entry.info.end_index <= first_index);
-            let count = passed.min(state.segments.len() - 1);
+            let below = state.segments.partition_point(|entry| entry.info.end_index <= first_index);
+            let count = below.min(state.segments.len() - 1);
             state.segments.get(count).filter(|_| count > 0)?.clone()
         };
         // A segment with a durable entry is itself durable.
@@ -126,9 +131,9 @@ impl Log {
 
     /// Moves the log's start to a stored `NewStart`. Data that readers hold stays valid. Drops
     /// nothing if the log was reset in the meantime.
-    pub fn drop_before(&mut self, start: &NewStart) -> Dropped {
+    pub fn drop_before(&mut self, start: &NewStart) -> DroppedSegments {
         let sequence = start.first.segment.header.sequence;
-        let gone = {
+        let removed = {
             let mut state = self.shared.state.write();
             let older =
                 state.segments.partition_point(|entry| entry.segment.header.sequence < sequence);
@@ -137,12 +142,12 @@ impl Log {
                 count => state.cut_prefix(count),
             }
         };
-        self.summarized = self.summarized.saturating_sub(gone.len());
+        self.summarized = self.summarized.saturating_sub(removed.len());
         self.sealed_unsynced
-            .retain(|(segment, _)| gone.iter().all(|e| !Arc::ptr_eq(&e.segment, segment)));
-        Dropped {
+            .retain(|(segment, _)| removed.iter().all(|e| !Arc::ptr_eq(&e.segment, segment)));
+        DroppedSegments {
             shared: Arc::clone(&self.shared),
-            gone,
+            removed,
             spares: self.options.spares.clone(),
             spare_bytes_min: self.options.segment_bytes / 2,
         }

@@ -90,8 +90,8 @@ impl LogReader {
         if index + 1 == entry.info.end_index {
             return Some(entry.info.end_offset);
         }
-        let found = self.frame_at(&entry, index).ok()?;
-        Some(found.header.end_offset())
+        let frame = self.frame_at(&entry, index).ok()?;
+        Some(frame.header.end_offset())
     }
 
     /// Reads entries in `from..to`, up to `bytes_max` payload bytes, but at least one if there is
@@ -127,26 +127,30 @@ impl LogReader {
                 return Ok(Vec::new());
             }
             let first = state.segment_of_index(from);
-            collect(state.segments.range(first..), |entry| entry.info.first_index < to, bytes_max)
+            segments_to_read(
+                state.segments.range(first..),
+                |entry| entry.info.first_index < to,
+                bytes_max,
+            )
         };
         let mut out = Vec::new();
         let mut budget = Budget::new(bytes_max);
         let mut next = from;
         for entry in &segments {
-            let mut walk = self.walk(entry, |points| points.before_index(from))?;
+            let mut frames = self.frames(entry, |points| points.before_index(from))?;
             while next < entry.info.end_index.min(to) {
-                let found = walk.next()?.ok_or_else(|| walk.missing(next))?;
-                if found.header.meta.index < next {
+                let frame = frames.next()?.ok_or_else(|| frames.missing_frame_error(next))?;
+                if frame.header.meta.index < next {
                     continue;
                 }
-                if found.header.meta.index != next {
-                    return Err(walk.missing(next));
+                if frame.header.meta.index != next {
+                    return Err(frames.missing_frame_error(next));
                 }
-                if !budget.admits(&found) {
+                if !budget.admits(&frame) {
                     return Ok(out);
                 }
-                let verified = verify(&found.header.meta);
-                out.push(if verified { walk.verified(found)? } else { found.into_entry() });
+                let should_verify = verify(&frame.header.meta);
+                out.push(if should_verify { frames.verified(frame)? } else { frame.into_entry() });
                 next += 1;
             }
         }
@@ -173,23 +177,28 @@ impl LogReader {
                 return Ok(Vec::new());
             }
             let first = state.segment_of_offset(from);
-            collect(state.segments.range(first..), |entry| entry.info.base_offset < to, bytes_max)
+            segments_to_read(
+                state.segments.range(first..),
+                |entry| entry.info.base_offset < to,
+                bytes_max,
+            )
         };
         let mut out = Vec::new();
         let mut budget = Budget::new(bytes_max);
         for entry in segments.iter().filter(|entry| entry.info.base_offset < entry.info.end_offset)
         {
-            let mut walk = self.walk(entry, |points| points.before_offset(from))?;
-            while walk.next_index < entry.info.end_index {
-                let found = walk.next()?.ok_or_else(|| walk.missing(walk.next_index))?;
-                let end_offset = found.header.end_offset();
-                if found.header.meta.offset_span == 0 || end_offset <= from {
+            let mut frames = self.frames(entry, |points| points.before_offset(from))?;
+            while frames.next_index < entry.info.end_index {
+                let frame =
+                    frames.next()?.ok_or_else(|| frames.missing_frame_error(frames.next_index))?;
+                let end_offset = frame.header.end_offset();
+                if frame.header.meta.offset_span == 0 || end_offset <= from {
                     continue;
                 }
-                if end_offset > to || !budget.admits(&found) {
+                if end_offset > to || !budget.admits(&frame) {
                     return Ok(out);
                 }
-                out.push(walk.verified(found)?);
+                out.push(frames.verified(frame)?);
             }
         }
         Ok(out)
@@ -214,27 +223,28 @@ impl LogReader {
     ) -> Result<Option<StoredEntry>, StorageError> {
         let candidates: Vec<SegmentEntry> = {
             let state = self.shared.state.read();
-            let late = |entry: &&SegmentEntry| {
+            let may_match = |entry: &&SegmentEntry| {
                 entry.info.max_timestamp_ms >= timestamp_ms
                     && entry.info.end_offset > from_offset
                     && entry.info.base_offset < entry.info.end_offset.min(to_offset)
             };
             // Two segments suffice: if the first matches only before `from_offset`, the second has
             // a match.
-            state.segments.iter().filter(late).take(2).cloned().collect()
+            state.segments.iter().filter(may_match).take(2).cloned().collect()
         };
         for entry in &candidates {
-            let mut walk = self.walk(entry, |points| {
+            let mut frames = self.frames(entry, |points| {
                 points.before_time(timestamp_ms).max(points.before_offset(from_offset))
             })?;
-            while walk.next_index < entry.info.end_index {
-                let found = walk.next()?.ok_or_else(|| walk.missing(walk.next_index))?;
-                let meta = &found.header.meta;
+            while frames.next_index < entry.info.end_index {
+                let frame =
+                    frames.next()?.ok_or_else(|| frames.missing_frame_error(frames.next_index))?;
+                let meta = &frame.header.meta;
                 if meta.offset_span > 0
                     && meta.max_timestamp_ms >= timestamp_ms
-                    && found.header.end_offset() > from_offset
+                    && frame.header.end_offset() > from_offset
                 {
-                    let entry = walk.verified(found)?;
+                    let entry = frames.verified(frame)?;
                     return Ok((entry.end_offset() <= to_offset).then_some(entry));
                 }
             }
@@ -248,14 +258,14 @@ impl LogReader {
         entry: &SegmentEntry,
         index: u64,
     ) -> Result<ScannedFrame, StorageError> {
-        let mut walk = self.walk(entry, |points| points.before_index(index))?;
+        let mut frames = self.frames(entry, |points| points.before_index(index))?;
         loop {
-            let found = walk.next()?.ok_or_else(|| walk.missing(index))?;
-            if found.header.meta.index == index {
-                return Ok(found);
+            let frame = frames.next()?.ok_or_else(|| frames.missing_frame_error(index))?;
+            if frame.header.meta.index == index {
+                return Ok(frame);
             }
-            if found.header.meta.index > index {
-                return Err(walk.missing(index));
+            if frame.header.meta.index > index {
+                return Err(frames.missing_frame_error(index));
             }
         }
     }
@@ -265,23 +275,26 @@ impl LogReader {
     }
 
     /// Starts reading a segment at the position that `seek` picks from its sparse index.
-    pub(super) fn walk<'a>(
+    pub(super) fn frames<'a>(
         &self,
         entry: &'a SegmentEntry,
         seek: impl Fn(&SparseIndex) -> Option<u64>,
-    ) -> Result<Walk<'a>, StorageError> {
-        let file = self.file_of(entry)?;
+    ) -> Result<FrameIter<'a>, StorageError> {
+        let file = self.segment_file(entry)?;
         let points = match entry.segment.points() {
             Some(points) => points,
             None => self.load_points(entry, &file)?,
         };
         let position = seek(&points.read()).unwrap_or(SEGMENT_HEADER_BYTES as u64);
         let cursor = Cursor::new(file, entry.segment.identity(), position, entry.info.bytes);
-        Ok(Walk { entry, cursor, next_index: 0 })
+        Ok(FrameIter { entry, cursor, next_index: 0 })
     }
 
     /// Returns a segment's file, or `Compacted` if the segment was dropped in the meantime.
-    pub(super) fn file_of(&self, entry: &SegmentEntry) -> Result<Arc<dyn DiskFile>, StorageError> {
+    pub(super) fn segment_file(
+        &self,
+        entry: &SegmentEntry,
+    ) -> Result<Arc<dyn DiskFile>, StorageError> {
         match entry.segment.file(&*self.shared.disk) {
             // Retention removed the segment concurrently.
             Err(_)
@@ -301,7 +314,7 @@ impl LogReader {
         file: &Arc<dyn DiskFile>,
     ) -> Result<Arc<RwLock<SparseIndex>>, StorageError> {
         let segment = &entry.segment;
-        self.shared.note_open_sealed(segment);
+        self.shared.register_open_sealed(segment);
         let from_file = index::read(&*self.shared.disk, &segment.index_path(), &segment.header)
             .filter(|scan| scan.info.end_index == entry.info.end_index);
         let points = match from_file {
@@ -326,23 +339,23 @@ impl LogReader {
 
 /// Collects segments while `wanted` holds, until they are certain to hold more than `bytes_max`
 /// payload bytes.
-fn collect<'a>(
+fn segments_to_read<'a>(
     segments: impl Iterator<Item = &'a SegmentEntry>,
     wanted: impl Fn(&SegmentEntry) -> bool,
     bytes_max: u64,
 ) -> Vec<SegmentEntry> {
     let mut out: Vec<SegmentEntry> = Vec::new();
-    let mut whole = 0_u64;
+    let mut payload_bytes_min = 0_u64;
     for entry in segments {
         // The read may start at the end of the first segment, so its size is not counted.
-        if !wanted(entry) || (out.len() > 1 && whole > bytes_max) {
+        if !wanted(entry) || (out.len() > 1 && payload_bytes_min > bytes_max) {
             break;
         }
         if !out.is_empty() {
             // A lower bound on its payload bytes.
             let frames = entry.info.end_index - entry.info.first_index;
             let headers = SEGMENT_HEADER_BYTES as u64 + frames * (FRAME_HEADER_BYTES as u64 + 8);
-            whole += entry.info.bytes.saturating_sub(headers);
+            payload_bytes_min += entry.info.bytes.saturating_sub(headers);
         }
         out.push(entry.clone());
     }
@@ -360,8 +373,8 @@ impl Budget {
         Self { left: bytes_max, first: true }
     }
 
-    fn admits(&mut self, found: &ScannedFrame) -> bool {
-        let bytes = u64::from(found.header.payload_len);
+    fn admits(&mut self, frame: &ScannedFrame) -> bool {
+        let bytes = u64::from(frame.header.payload_len);
         let admitted = self.first || bytes <= self.left;
         self.first = false;
         self.left = self.left.saturating_sub(bytes);
@@ -370,41 +383,41 @@ impl Budget {
 }
 
 /// Iterates over a segment's frames, and reports errors with the segment's path.
-pub(super) struct Walk<'a> {
+pub(super) struct FrameIter<'a> {
     entry: &'a SegmentEntry,
     cursor: Cursor,
     /// The index of the next expected entry; 0 until the first frame is read.
     next_index: u64,
 }
 
-impl Walk<'_> {
+impl FrameIter<'_> {
     /// Returns the next frame, or `None` if it is missing or invalid.
     pub(super) fn next(&mut self) -> Result<Option<ScannedFrame>, StorageError> {
-        let found = match self.cursor.next() {
+        let frame = match self.cursor.next() {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
             other => other.io_context("read", &self.entry.segment.path)?,
         };
-        let found = found
-            .filter(|found| self.next_index == 0 || found.header.meta.index == self.next_index);
-        if let Some(found) = &found {
-            self.next_index = found.header.meta.index.saturating_add(1);
+        let frame = frame
+            .filter(|frame| self.next_index == 0 || frame.header.meta.index == self.next_index);
+        if let Some(frame) = &frame {
+            self.next_index = frame.header.meta.index.saturating_add(1);
         }
-        Ok(found)
+        Ok(frame)
     }
 
     /// Verifies a frame's payload checksum and returns its entry.
-    pub(super) fn verified(&self, found: ScannedFrame) -> Result<StoredEntry, StorageError> {
-        if !found.payload_is_intact() {
+    pub(super) fn verified(&self, frame: ScannedFrame) -> Result<StoredEntry, StorageError> {
+        if !frame.payload_is_intact() {
             return Err(StorageError::corrupt(
                 &self.entry.segment.path,
-                found.header.meta.index,
+                frame.header.meta.index,
                 "wrong payload checksum",
             ));
         }
-        Ok(found.into_entry())
+        Ok(frame.into_entry())
     }
 
-    pub(super) fn missing(&self, index: u64) -> StorageError {
+    pub(super) fn missing_frame_error(&self, index: u64) -> StorageError {
         let index = index.max(self.entry.info.first_index);
         let detail = format!("no valid frame at byte {}", self.cursor.position());
         StorageError::corrupt(&self.entry.segment.path, index, detail)

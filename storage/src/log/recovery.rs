@@ -75,27 +75,28 @@ pub(super) fn open(
     dir: &Path,
     options: LogOptions,
     durable_floor: DurableFloor,
-    settled: bool,
+    is_dir_synced: bool,
 ) -> Result<(Log, RecoveryReport), StorageError> {
     let found = find_segments(&*disk, dir)?;
     let headers = found.candidates.iter().filter_map(|candidate| candidate.header);
-    let durable_floor = durable_floor.within(dir, headers)?;
+    let durable_floor = durable_floor.required_last_index(dir, headers)?;
     let mut recovery = Recovery::new(&*disk, dir, &options, durable_floor);
-    let broken = recovery.check_all(&found.candidates)?;
+    let torn_tail = recovery.check_segments(&found.candidates)?;
     recovery.rewrite_tail()?;
     let last_index = recovery.end().first_index - 1;
     if last_index < durable_floor {
         let detail = format!("the log ends at {last_index}, but {durable_floor} had been durable");
         return Err(StorageError::corrupt(dir, last_index + 1, detail));
     }
-    if !settled {
+    if !is_dir_synced {
         disk.sync_dir(dir).io_context("sync directory", dir)?;
     }
-    let (state, active) = recovery.settle(broken, found.log_identity, found.next_sequence)?;
+    let (state, active) =
+        recovery.build_state(torn_tail, found.log_identity, found.next_sequence)?;
     let next_sequence = found.next_sequence.max(active.segment.header.sequence + 1);
     recovery.write_rebuilt_indexes();
     let (report, summarized) = (recovery.report, recovery.summarized);
-    remove_strays(&*disk, dir, &found.names, &state);
+    remove_leftover_files(&*disk, dir, &found.names, &state);
     let mut log =
         Log::assemble(disk, dir, options, found.log_identity, active, next_sequence, state);
     log.summarized = summarized;
@@ -103,12 +104,12 @@ pub(super) fn open(
     Ok((log, report))
 }
 
-/// Implements `Log::look`.
-pub(super) fn look(disk: &dyn Disk, dir: &Path) -> Result<LogStart, StorageError> {
+/// Implements `Log::peek_end`.
+pub(super) fn peek_end(disk: &dyn Disk, dir: &Path) -> Result<LogStart, StorageError> {
     let found = find_segments(disk, dir)?;
     let options = LogOptions::default();
     let mut recovery = Recovery::new(disk, dir, &options, 0);
-    recovery.check_all(&found.candidates)?;
+    recovery.check_segments(&found.candidates)?;
     Ok(recovery.end())
 }
 
@@ -130,14 +131,14 @@ impl Candidate {
     fn file(&self, disk: &dyn Disk) -> Result<Arc<dyn DiskFile>, StorageError> {
         match &self.file {
             Some(file) => Ok(Arc::clone(file)),
-            None => open_to_check(disk, &self.path),
+            None => open_unmapped(disk, &self.path),
         }
     }
 }
 
 /// Opens a file without mapping it. Pages read once in each of thousands of logs need not stay
 /// mapped, and an unreadable page becomes an error instead of SIGBUS.
-fn open_to_check(disk: &dyn Disk, path: &Path) -> Result<Arc<dyn DiskFile>, StorageError> {
+fn open_unmapped(disk: &dyn Disk, path: &Path) -> Result<Arc<dyn DiskFile>, StorageError> {
     disk.open(path, 0).io_context("open", path)
 }
 
@@ -161,14 +162,14 @@ fn find_segments(disk: &dyn Disk, dir: &Path) -> Result<FoundSegments, StorageEr
     }
     let not_found = || StorageError::NotFound { dir: dir.to_path_buf() };
     let newest = *files.keys().next_back().ok_or_else(not_found)?;
-    let begins_at = start_file::read(disk, dir)?;
+    let start_sequence = start_file::read(disk, dir)?;
     let mut sealed = if names.iter().any(|name| name == summary::FILE) {
         summary::read(disk, dir)
     } else {
         BTreeMap::new()
     };
     let mut all = Vec::new();
-    for (sequence, (first_index, path)) in files.split_off(&begins_at.unwrap_or(0)) {
+    for (sequence, (first_index, path)) in files.split_off(&start_sequence.unwrap_or(0)) {
         let known = sealed.remove(&sequence);
         all.push(match known.filter(|known| known.header.start.first_index == first_index) {
             Some(SegmentSummary { header, scan }) => {
@@ -180,15 +181,16 @@ fn find_segments(disk: &dyn Disk, dir: &Path) -> Result<FoundSegments, StorageEr
     }
     let log_identity = all.iter().rev().find_map(|c| c.header.map(|header| header.log_identity));
     let Some(log_identity) = log_identity else {
-        return match begins_at {
+        return match start_sequence {
             None => Err(not_found()),
             Some(_) => Err(StorageError::corrupt(dir, 0, "all segments are missing")),
         };
     };
-    let candidates = visible(all, log_identity)?;
+    let candidates = without_superseded(all, log_identity)?;
     let first = candidates.first().and_then(|first| first.header);
-    let begins = first.is_some_and(|first| first.resets || Some(first.sequence) == begins_at);
-    if !begins {
+    let is_log_start =
+        first.is_some_and(|first| first.resets || Some(first.sequence) == start_sequence);
+    if !is_log_start {
         let index = candidates.first().map_or(0, |first| first.first_index);
         return Err(StorageError::corrupt(dir, index, "the first segment is missing"));
     }
@@ -202,7 +204,7 @@ fn open_candidate(
     sequence: u64,
     first_index: u64,
 ) -> Result<Candidate, StorageError> {
-    let file = open_to_check(disk, &path)?;
+    let file = open_unmapped(disk, &path)?;
     let header = match read_header(&*file, &path)? {
         DecodedSegmentHeader::Valid(header)
             if header.sequence == sequence && header.start.first_index == first_index =>
@@ -236,7 +238,10 @@ pub(super) fn read_header(
 /// Filters out hidden (superseded) segments. A segment hides all earlier segments' entries at or
 /// after its first index, or all of their entries if it resets the log. A file without a header
 /// hides nothing, since its purpose is unknown.
-fn visible(all: Vec<Candidate>, log_identity: u64) -> Result<Vec<Candidate>, StorageError> {
+fn without_superseded(
+    all: Vec<Candidate>,
+    log_identity: u64,
+) -> Result<Vec<Candidate>, StorageError> {
     let mut visible: Vec<Candidate> = Vec::new();
     for candidate in all {
         if let Some(header) = candidate.header {
@@ -275,9 +280,9 @@ impl IntactSegment<'_> {
         let from = self.scan.points.before_index(index).unwrap_or(SEGMENT_HEADER_BYTES as u64);
         let end = self.scan.info.bytes;
         let mut cursor = Cursor::new(Arc::clone(file), self.header.identity(), from, end);
-        while let Some(found) = cursor.next()? {
-            if found.header.meta.index > index {
-                return Ok(found.position);
+        while let Some(frame) = cursor.next()? {
+            if frame.header.meta.index > index {
+                return Ok(frame.position);
             }
         }
         Ok(end)
@@ -296,8 +301,8 @@ struct Recovery<'a> {
     options: &'a LogOptions,
     durable_floor: u64,
     report: RecoveryReport,
-    whole: Vec<IntactSegment<'a>>,
-    /// Positions in `whole` of the segments that need an index file.
+    intact: Vec<IntactSegment<'a>>,
+    /// Positions in `intact` of the segments that need an index file.
     rebuilt: Vec<usize>,
     /// Number of segments that the summary covered.
     summarized: usize,
@@ -311,20 +316,23 @@ impl<'a> Recovery<'a> {
             options,
             durable_floor,
             report: RecoveryReport::default(),
-            whole: Vec::new(),
+            intact: Vec::new(),
             rebuilt: Vec::new(),
             summarized: 0,
         }
     }
 
     /// Checks the segments in order, up to the first invalid entry.
-    fn check_all(&mut self, candidates: &'a [Candidate]) -> Result<Option<TornTail>, StorageError> {
+    fn check_segments(
+        &mut self,
+        candidates: &'a [Candidate],
+    ) -> Result<Option<TornTail>, StorageError> {
         for (at, candidate) in candidates.iter().enumerate() {
             let later = &candidates[at + 1..];
             let Some(header) = candidate.header else {
-                match self.check_headless(candidate, later)? {
+                match self.check_headerless(candidate, later)? {
                     None => continue,
-                    broken => return Ok(broken),
+                    torn_tail => return Ok(torn_tail),
                 }
             };
             if at > 0 && header.start != self.end() {
@@ -332,18 +340,18 @@ impl<'a> Recovery<'a> {
                 let end = self.end().first_index;
                 // A mismatch at the same index is corruption only between consecutive segments.
                 // Otherwise a lost segment in between may have hidden the frame of a failed append.
-                let last = self.whole.last().map_or(0, |last| last.header.sequence);
+                let last = self.intact.last().map_or(0, |last| last.header.sequence);
                 if header.start.first_index == end && candidate.sequence == last + 1 {
                     let detail = "does not continue the segment before it";
                     return Err(StorageError::corrupt(&candidate.path, end, detail));
                 }
                 return self
-                    .classify_break(end, &candidates[at..], None, &candidate.path)
+                    .classify_invalid_entry(end, &candidates[at..], None, &candidate.path)
                     .map(Some);
             }
             let successor = later.iter().find_map(|later| later.header);
-            if let Some(broken) = self.check_one(candidate, header, successor, later)? {
-                return Ok(Some(broken));
+            if let Some(torn_tail) = self.check_segment(candidate, header, successor, later)? {
+                return Ok(Some(torn_tail));
             }
         }
         Ok(None)
@@ -351,30 +359,33 @@ impl<'a> Recovery<'a> {
 
     /// Checks a file without a header. That is corruption if the file held durable entries;
     /// otherwise a crash interrupted its creation.
-    fn check_headless(
+    fn check_headerless(
         &mut self,
         candidate: &Candidate,
         later: &[Candidate],
     ) -> Result<Option<TornTail>, StorageError> {
         let end = self.end().first_index;
         let first_index = candidate.first_index;
-        let log_identity = self.whole.first().map_or(0, |first| first.header.log_identity);
+        let log_identity = self.intact.first().map_or(0, |first| first.header.log_identity);
         let identity = segment_identity(log_identity, candidate.sequence);
-        let claim = segment::greatest_claim(&*candidate.file(self.disk)?, identity, 0)
-            .io_context("read", &candidate.path)?;
+        let recorded_durable_index =
+            segment::max_recorded_durable_index(&*candidate.file(self.disk)?, identity, 0)
+                .io_context("read", &candidate.path)?;
         // After a roll, frames may survive without their header. After a truncation they cannot,
         // because the header was synced before any were written.
-        if claim >= Some(first_index) || (claim.is_some() && first_index < end) {
+        if recorded_durable_index >= Some(first_index)
+            || (recorded_durable_index.is_some() && first_index < end)
+        {
             let detail = "the segment header is missing";
             return Err(StorageError::corrupt(&candidate.path, first_index, detail));
         }
-        if claim.is_none() && first_index <= end {
+        if recorded_durable_index.is_none() && first_index <= end {
             return Ok(None);
         }
-        self.classify_break(end, later, None, &candidate.path).map(Some)
+        self.classify_invalid_entry(end, later, None, &candidate.path).map(Some)
     }
 
-    fn check_one(
+    fn check_segment(
         &mut self,
         candidate: &'a Candidate,
         header: SegmentHeader,
@@ -387,7 +398,7 @@ impl<'a> Recovery<'a> {
         if let Some(scan) = &candidate.summary
             && scan.info.end_index == limit
         {
-            self.whole.push(IntactSegment { candidate, header, scan: scan.clone() });
+            self.intact.push(IntactSegment { candidate, header, scan: scan.clone() });
             self.summarized += 1;
             return Ok(None);
         }
@@ -396,9 +407,9 @@ impl<'a> Recovery<'a> {
         let from_file = successor.and_then(|_| index::read(self.disk, &index_path, &header));
         if let Some(scan) = from_file.filter(|scan| scan.info.end_index == limit) {
             // The index file exists, so everything up to its end is durable.
-            let whole = scan.info.bytes <= file.len();
-            self.whole.push(IntactSegment { candidate, header, scan });
-            if !whole {
+            let is_complete = scan.info.bytes <= file.len();
+            self.intact.push(IntactSegment { candidate, header, scan });
+            if !is_complete {
                 let detail = "the file is shorter than its length in the index file";
                 return Err(StorageError::corrupt(
                     &candidate.path,
@@ -412,9 +423,9 @@ impl<'a> Recovery<'a> {
         let (end_index, end_position) = (scan.info.end_index, scan.info.bytes);
         self.report.frames_checked += scan.frames;
         if successor.is_some() {
-            self.rebuilt.push(self.whole.len());
+            self.rebuilt.push(self.intact.len());
         }
-        self.whole.push(IntactSegment { candidate, header, scan });
+        self.intact.push(IntactSegment { candidate, header, scan });
         if end_index == limit {
             return Ok(None);
         }
@@ -422,8 +433,8 @@ impl<'a> Recovery<'a> {
         let blank = if header.recycled {
             // A recycled file has stale data after its last frame. The tail is torn only if that
             // data includes a frame of this segment.
-            segment::greatest_claim(&*file, header.identity(), end_position)
-                .map(|claim| claim.is_none())
+            segment::max_recorded_durable_index(&*file, header.identity(), end_position)
+                .map(|recorded| recorded.is_none())
         } else {
             segment::is_blank_from(&*file, end_position)
         };
@@ -431,8 +442,8 @@ impl<'a> Recovery<'a> {
         if blank && successor.is_none() {
             return Ok(None);
         }
-        let broken_here = Some((candidate, header.identity(), end_position));
-        self.classify_break(end_index, later, broken_here, &candidate.path).map(Some)
+        let damaged_at = Some((candidate, header.identity(), end_position));
+        self.classify_invalid_entry(end_index, later, damaged_at, &candidate.path).map(Some)
     }
 
     fn scan(
@@ -451,15 +462,17 @@ impl<'a> Recovery<'a> {
     /// Rewrites and syncs the entries that are not known to be durable. A sync alone is not enough:
     /// after a failed sync, unwritten pages stay marked clean, even for the next process.
     fn rewrite_tail(&self) -> Result<(), StorageError> {
-        let claims =
-            self.whole.iter().map(|whole| whole.scan.claim.max(whole.header.durable_index));
-        let durable = claims.fold(self.durable_floor, u64::max);
-        for whole in self.whole.iter().filter(|whole| whole.scan.info.end_index > durable + 1) {
-            let path = &whole.candidate.path;
-            let file = whole.candidate.file(self.disk)?;
-            let mut position = whole.position_after(&file, durable).io_context("read", path)?;
-            while position < whole.scan.info.bytes {
-                let len = (whole.scan.info.bytes - position).min(COPY_BYTES);
+        let recorded = self
+            .intact
+            .iter()
+            .map(|intact| intact.scan.recorded_durable_index.max(intact.header.durable_index));
+        let durable = recorded.fold(self.durable_floor, u64::max);
+        for intact in self.intact.iter().filter(|intact| intact.scan.info.end_index > durable + 1) {
+            let path = &intact.candidate.path;
+            let file = intact.candidate.file(self.disk)?;
+            let mut position = intact.position_after(&file, durable).io_context("read", path)?;
+            while position < intact.scan.info.bytes {
+                let len = (intact.scan.info.bytes - position).min(COPY_BYTES);
                 let len = usize::try_from(len).unwrap_or(usize::MAX);
                 let bytes = file.read(position, len).io_context("read", path)?;
                 file.write_at(position, &[&bytes]).io_context("write", path)?;
@@ -472,25 +485,27 @@ impl<'a> Recovery<'a> {
 
     /// Classifies a missing or invalid entry `index`: corruption if there is evidence that it had
     /// been durable, otherwise a torn tail.
-    fn classify_break(
+    fn classify_invalid_entry(
         &self,
         index: u64,
         later: &[Candidate],
-        broken: Option<(&Candidate, u64, u64)>,
+        damaged_at: Option<(&Candidate, u64, u64)>,
         path: &Path,
     ) -> Result<TornTail, StorageError> {
-        let corrupt = |by: &str| {
-            let detail = format!("no valid frame, but {by} shows that the entry had been durable");
+        let corrupt = |evidence: &str| {
+            let detail =
+                format!("no valid frame, but {evidence} shows that the entry had been durable");
             Err(StorageError::corrupt(path, index, detail))
         };
         if self.durable_floor >= index {
             return corrupt("the saved durable position");
         }
-        if let Some((candidate, identity, position)) = broken {
+        if let Some((candidate, identity, position)) = damaged_at {
             let file = candidate.file(self.disk)?;
-            let claim = segment::greatest_claim(&*file, identity, position)
-                .io_context("read", &candidate.path)?;
-            if claim >= Some(index) {
+            let recorded_durable_index =
+                segment::max_recorded_durable_index(&*file, identity, position)
+                    .io_context("read", &candidate.path)?;
+            if recorded_durable_index >= Some(index) {
                 return corrupt("a later frame");
             }
         }
@@ -501,9 +516,10 @@ impl<'a> Recovery<'a> {
             }
             let file = candidate.file(self.disk)?;
             let begin = SEGMENT_HEADER_BYTES as u64;
-            let claim = segment::greatest_claim(&*file, header.identity(), begin)
-                .io_context("read", &candidate.path)?;
-            if header.durable_index >= index || claim >= Some(index) {
+            let recorded_durable_index =
+                segment::max_recorded_durable_index(&*file, header.identity(), begin)
+                    .io_context("read", &candidate.path)?;
+            if header.durable_index >= index || recorded_durable_index >= Some(index) {
                 return corrupt("a later segment");
             }
             if index::read(self.disk, &candidate.path.with_extension("index"), &header).is_some() {
@@ -515,7 +531,7 @@ impl<'a> Recovery<'a> {
 
     /// Returns the end of the intact entries found so far.
     fn end(&self) -> LogStart {
-        match self.whole.last() {
+        match self.intact.last() {
             None => LogStart { first_index: 1, prev_term: 0, next_offset: 0 },
             Some(last) => LogStart {
                 first_index: last.scan.info.end_index,
@@ -527,20 +543,20 @@ impl<'a> Recovery<'a> {
 
     /// Builds the log's state. After a torn tail it starts a new segment, which durably hides the
     /// old bytes before anything replaces them.
-    fn settle(
+    fn build_state(
         &mut self,
-        broken: Option<TornTail>,
+        torn_tail: Option<TornTail>,
         log_identity: u64,
         sequence: u64,
     ) -> Result<(State, ActiveSegment), StorageError> {
         let start = self.end();
-        let mut cut = None;
-        if let Some(TornTail { index }) = broken {
+        let mut new_segment = None;
+        if let Some(TornTail { index }) = torn_tail {
             self.report.cut_from = Some(index);
             // A segment without intact entries is hidden entirely.
-            self.whole.retain(|whole| whole.scan.info.first_index < start.first_index);
-            self.rebuilt.retain(|at| *at + 1 < self.whole.len());
-            let resets = self.whole.is_empty();
+            self.intact.retain(|intact| intact.scan.info.first_index < start.first_index);
+            self.rebuilt.retain(|at| *at + 1 < self.intact.len());
+            let resets = self.intact.is_empty();
             let durable_index = start.first_index - 1;
             let header = SegmentHeader {
                 log_identity,
@@ -554,47 +570,47 @@ impl<'a> Recovery<'a> {
                 .map_err(|failure| failure.error)?;
             active.file.sync().io_context("sync", &active.segment.path)?;
             self.disk.sync_dir(self.dir).io_context("sync directory", self.dir)?;
-            self.rebuilt.extend(self.whole.len().checked_sub(1));
-            cut = Some(active);
+            self.rebuilt.extend(self.intact.len().checked_sub(1));
+            new_segment = Some(active);
         }
-        let first = self.whole.first().map_or(start, |first| first.header.start);
+        let first = self.intact.first().map_or(start, |first| first.header.start);
         let mut state = State::new(first);
-        state.segments = VecDeque::with_capacity(self.whole.len() + 1);
+        state.segments = VecDeque::with_capacity(self.intact.len() + 1);
         let mut active = None;
-        for (at, whole) in self.whole.iter().enumerate() {
-            if at + 1 == self.whole.len() && cut.is_none() {
-                let reopened = self.activate(whole)?;
-                state.push_segment(Arc::clone(&reopened.segment), &whole.scan);
+        for (at, intact) in self.intact.iter().enumerate() {
+            if at + 1 == self.intact.len() && new_segment.is_none() {
+                let reopened = self.activate(intact)?;
+                state.push_segment(Arc::clone(&reopened.segment), &intact.scan);
                 active = Some(reopened);
             } else {
-                let path = whole.candidate.path.clone();
-                let segment = Arc::new(Segment::new(path, whole.header, None));
-                state.push_segment(segment, &whole.scan);
+                let path = intact.candidate.path.clone();
+                let segment = Arc::new(Segment::new(path, intact.header, None));
+                state.push_segment(segment, &intact.scan);
             }
         }
-        if let Some(cut) = cut {
-            state.push_segment(Arc::clone(&cut.segment), &Scan::empty(start));
-            return Ok((state, cut));
+        if let Some(new_segment) = new_segment {
+            state.push_segment(Arc::clone(&new_segment.segment), &Scan::empty(start));
+            return Ok((state, new_segment));
         }
         let missing = || StorageError::NotFound { dir: self.dir.to_path_buf() };
         Ok((state, active.ok_or_else(missing)?))
     }
 
     /// Reopens the last segment for appending.
-    fn activate(&self, whole: &IntactSegment<'_>) -> Result<ActiveSegment, StorageError> {
-        let path = whole.candidate.path.clone();
-        let position = whole.scan.info.bytes;
+    fn activate(&self, intact: &IntactSegment<'_>) -> Result<ActiveSegment, StorageError> {
+        let path = intact.candidate.path.clone();
+        let position = intact.scan.info.bytes;
         // Map it at full capacity, since it will grow.
         let file =
             self.disk.open(&path, segment::capacity(self.options)).io_context("open", &path)?;
-        let opened = Some((Arc::clone(&file), whole.scan.points.clone()));
+        let opened = Some((Arc::clone(&file), intact.scan.points.clone()));
         Ok(ActiveSegment {
-            segment: Arc::new(Segment::new(path, whole.header, opened)),
-            filled_to: if whole.header.recycled { file.len() } else { 0 },
+            segment: Arc::new(Segment::new(path, intact.header, opened)),
+            filled_to: if intact.header.recycled { file.len() } else { 0 },
             file,
             position,
             bytes_max: self.options.segment_bytes,
-            since_ms: whole.scan.first_append_time_ms,
+            since_ms: intact.scan.first_append_time_ms,
         })
     }
 
@@ -602,9 +618,9 @@ impl<'a> Recovery<'a> {
     /// retries.
     fn write_rebuilt_indexes(&mut self) {
         for at in &self.rebuilt {
-            let Some(whole) = self.whole.get(*at) else { continue };
-            let path = whole.candidate.path.with_extension("index");
-            if index::write(self.disk, &path, &whole.header, &whole.scan).is_ok() {
+            let Some(intact) = self.intact.get(*at) else { continue };
+            let path = intact.candidate.path.with_extension("index");
+            if index::write(self.disk, &path, &intact.header, &intact.scan).is_ok() {
                 self.report.index_files_rebuilt += 1;
             }
         }
@@ -633,7 +649,7 @@ fn reject_unknown_frame(
 }
 
 /// Removes hidden segments, orphaned index files and spares. Best effort: leftovers are ignored.
-fn remove_strays(disk: &dyn Disk, dir: &Path, names: &[String], state: &State) {
+fn remove_leftover_files(disk: &dyn Disk, dir: &Path, names: &[String], state: &State) {
     let kept: HashSet<u64> = state.segments.iter().map(|e| e.segment.header.sequence).collect();
     for name in names {
         let parsed = parse_file_name(name, "log").or_else(|| parse_file_name(name, "index"));

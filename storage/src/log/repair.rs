@@ -72,7 +72,7 @@ pub struct Repair {
     log_identity: u64,
     segments: Vec<SegmentFile>,
     /// Position of the current segment in `segments`.
-    at: usize,
+    current: usize,
     /// The end of the segments before it.
     end: LogStart,
     /// The highest index that is known to have been durable.
@@ -115,26 +115,27 @@ impl Repair {
         options: LogOptions,
         durable_floor: impl Into<DurableFloor>,
     ) -> Result<Self, StorageError> {
-        let begins_at = start_file::read(&*disk, dir)?;
-        let mut pieces = Vec::new();
+        let start_sequence = start_file::read(&*disk, dir)?;
+        let mut all_segments = Vec::new();
         for (sequence, (first_index, path)) in segment_files(&*disk, dir)? {
-            if sequence >= begins_at.unwrap_or(0) {
-                pieces.push(read_segment_file(&*disk, path, sequence, first_index)?);
+            if sequence >= start_sequence.unwrap_or(0) {
+                all_segments.push(read_segment_file(&*disk, path, sequence, first_index)?);
             }
         }
-        let log_identity = pieces.iter().rev().find_map(|p| p.header.map(|h| h.log_identity));
+        let log_identity = all_segments.iter().rev().find_map(|p| p.header.map(|h| h.log_identity));
         let Some(log_identity) = log_identity else {
             return Err(StorageError::corrupt(dir, 0, "no segment has a readable header"));
         };
-        let segments = visible(&*disk, pieces, log_identity)?;
+        let segments = without_superseded(&*disk, all_segments, log_identity)?;
         let first = segments.first().and_then(|first| first.header);
-        let begins = first.filter(|first| first.resets || Some(first.sequence) == begins_at);
-        let Some(first) = begins else {
+        let log_start =
+            first.filter(|first| first.resets || Some(first.sequence) == start_sequence);
+        let Some(first) = log_start else {
             let index = segments.first().map_or(0, |first| first.first_index);
             return Err(StorageError::corrupt(dir, index, "the first segment is missing"));
         };
-        let headers = segments.iter().filter_map(|piece| piece.header);
-        let floor = durable_floor.into().within(dir, headers)?;
+        let headers = segments.iter().filter_map(|segment| segment.header);
+        let floor = durable_floor.into().required_last_index(dir, headers)?;
         let durable_index = durable_index(&*disk, &segments, floor, log_identity)?;
         let mut repair = Self {
             disk,
@@ -142,7 +143,7 @@ impl Repair {
             options,
             log_identity,
             segments,
-            at: 0,
+            current: 0,
             end: first.start,
             durable_index,
             rebuild: None,
@@ -192,12 +193,12 @@ impl Repair {
             Err(StorageError::corrupt(&path, index, format!("the supplied entry {detail}")))
         };
         // Validate every batch, since each may come from a different replica.
-        let proven = match anchor {
+        let logs_match = match anchor {
             Anchor::Entry { term, .. } => origin.end_term == Some(term),
             Anchor::Segment(start) => origin.last_term == Some(start.prev_term),
             Anchor::Unknown => true,
         };
-        if !proven {
+        if !logs_match {
             return mismatch(
                 gap.first_index,
                 "comes from a log that does not match at the end of the gap",
@@ -221,14 +222,14 @@ impl Repair {
             self.gap = Some((Gap { first_index: end.first_index, ..gap }, anchor));
             return Ok(());
         }
-        let fits = match anchor {
+        let connects = match anchor {
             Anchor::Entry { term, base_offset } => {
                 end.prev_term <= term && end.next_offset == base_offset
             }
             Anchor::Segment(start) => end == start,
             Anchor::Unknown => true,
         };
-        if !fits {
+        if !connects {
             return mismatch(gap.end_index - 1, "does not connect to the intact entry after it");
         }
         self.gap = None;
@@ -237,9 +238,9 @@ impl Repair {
 
     /// Advances to the next gap, or to the end of the log.
     fn advance(&mut self) -> Result<(), StorageError> {
-        while self.gap.is_none() && self.at < self.segments.len() {
-            if self.rebuild.is_none() && self.is_whole()? {
-                self.at += 1;
+        while self.gap.is_none() && self.current < self.segments.len() {
+            if self.rebuild.is_none() && self.check_intact()? {
+                self.current += 1;
                 continue;
             }
             if self.rebuild.is_none() {
@@ -248,7 +249,7 @@ impl Repair {
             self.gap = self.copy_intact()?;
             if self.gap.is_none() {
                 self.finish_rebuild()?;
-                self.at += 1;
+                self.current += 1;
             }
         }
         Ok(())
@@ -256,13 +257,13 @@ impl Repair {
 
     /// Returns the segment after the current one.
     fn successor(&self) -> Option<&SegmentFile> {
-        self.segments.get(self.at + 1)
+        self.segments.get(self.current + 1)
     }
 
     /// Returns whether the current segment has all its entries, and advances `end` if so.
-    fn is_whole(&mut self) -> Result<bool, StorageError> {
-        let piece = &self.segments[self.at];
-        let (Some(header), Some(file)) = (&piece.header, piece.open(&*self.disk)?) else {
+    fn check_intact(&mut self) -> Result<bool, StorageError> {
+        let segment = &self.segments[self.current];
+        let (Some(header), Some(file)) = (&segment.header, segment.open(&*self.disk)?) else {
             return Ok(false);
         };
         if header.start != self.end {
@@ -271,20 +272,20 @@ impl Repair {
         let limit = self.successor().map_or(u64::MAX, |next| next.first_index);
         let interval = self.options.index_interval_bytes;
         let scan = segment::scan(&file, header, file.len(), limit, 0, interval)
-            .io_context("read", &piece.path)?;
+            .io_context("read", &segment.path)?;
         let end = LogStart {
             first_index: scan.info.end_index,
             prev_term: scan.last_term,
             next_offset: scan.info.end_offset,
         };
-        let has_room_for_lost =
-            self.successor().is_some_and(|next| next.sequence > piece.sequence + 1);
+        let has_sequence_gap =
+            self.successor().is_some_and(|next| next.sequence > segment.sequence + 1);
         if end.first_index < limit
-            && has_room_for_lost
-            && segment::is_blank_from(&*file, scan.info.bytes).io_context("read", &piece.path)?
+            && has_sequence_gap
+            && segment::is_blank_from(&*file, scan.info.bytes).io_context("read", &segment.path)?
         {
             // The next segment's file is missing.
-            let sequence = piece.sequence + 1;
+            let sequence = segment.sequence + 1;
             let name = segment::file_name(sequence, end.first_index);
             let lost = SegmentFile {
                 path: self.dir.join(name),
@@ -294,10 +295,10 @@ impl Repair {
                 is_lost: true,
             };
             self.end = end;
-            self.segments.insert(self.at + 1, lost);
+            self.segments.insert(self.current + 1, lost);
             return Ok(true);
         }
-        let whole = match self.successor() {
+        let is_intact = match self.successor() {
             Some(next) => {
                 scan.info.end_index == next.first_index
                     && next.header.is_none_or(|next| {
@@ -307,31 +308,31 @@ impl Repair {
             }
             None => scan.info.end_index > self.durable_index,
         };
-        if whole {
+        if is_intact {
             self.end = end;
         }
-        Ok(whole)
+        Ok(is_intact)
     }
 
     fn begin_rebuild(&self) -> Result<Rebuild, StorageError> {
-        let piece = &self.segments[self.at];
-        if piece.first_index != self.end.first_index {
+        let segment = &self.segments[self.current];
+        if segment.first_index != self.end.first_index {
             let detail = "it does not continue the segment before it";
-            return Err(StorageError::corrupt(&piece.path, piece.first_index, detail));
+            return Err(StorageError::corrupt(&segment.path, segment.first_index, detail));
         }
         let header = SegmentHeader {
             log_identity: self.log_identity,
-            sequence: piece.sequence,
+            sequence: segment.sequence,
             start: self.end,
-            durable_index: piece.header.map_or(self.end.first_index - 1, |h| h.durable_index),
-            resets: piece.header.is_some_and(|header| header.resets),
+            durable_index: segment.header.map_or(self.end.first_index - 1, |h| h.durable_index),
+            resets: segment.header.is_some_and(|header| header.resets),
             recycled: false,
         };
-        let path = piece.path.with_extension("repair");
+        let path = segment.path.with_extension("repair");
         if self.disk.exists(&path) {
             self.disk.remove_file(&path).io_context("remove", &path)?;
         }
-        let source = piece.open(&*self.disk)?;
+        let source = segment.open(&*self.disk)?;
         let len = source.as_ref().map_or(0, |source| source.len());
         // The old file may have been written under a larger segment size limit.
         let segment_bytes = self.options.segment_bytes.max(len);
@@ -353,47 +354,47 @@ impl Repair {
 
     /// Copies consecutive intact frames from the old file. Returns the first gap, if any.
     fn copy_intact(&mut self) -> Result<Option<(Gap, Anchor)>, StorageError> {
-        let piece = &self.segments[self.at];
-        let next = self.segments.get(self.at + 1);
+        let segment = &self.segments[self.current];
+        let next = self.segments.get(self.current + 1);
         let Some(rebuild) = &mut self.rebuild else { return Ok(None) };
         let limit = next.map_or(u64::MAX, |next| next.first_index);
         let gap =
             |first_index, end_index, anchor| Ok(Some((Gap { first_index, end_index }, anchor)));
         loop {
-            let wanted = rebuild.end.first_index;
-            let found = match &rebuild.source {
-                Some(source) if wanted < limit => {
-                    next_intact(source, rebuild, limit).io_context("read", &piece.path)?
+            let next_index = rebuild.end.first_index;
+            let frame = match &rebuild.source {
+                Some(source) if next_index < limit => {
+                    next_intact(source, rebuild, limit).io_context("read", &segment.path)?
                 }
                 _ => None,
             };
-            match found {
-                Some(found) if found.header.meta.index == wanted => {
-                    rebuild.append_frame(&found)?;
-                    rebuild.source_position = found.end_position();
+            match frame {
+                Some(frame) if frame.header.meta.index == next_index => {
+                    rebuild.append_frame(&frame)?;
+                    rebuild.source_position = frame.end_position();
                 }
                 // Damage past the durable index is a torn tail, which needs no repair.
-                Some(found) if next.is_some() || wanted <= self.durable_index => {
-                    let (term, base_offset) = (found.header.meta.term, found.header.base_offset);
-                    rebuild.source_position = found.position;
+                Some(frame) if next.is_some() || next_index <= self.durable_index => {
+                    let (term, base_offset) = (frame.header.meta.term, frame.header.base_offset);
+                    rebuild.source_position = frame.position;
                     return gap(
-                        wanted,
-                        found.header.meta.index,
+                        next_index,
+                        frame.header.meta.index,
                         Anchor::Entry { term, base_offset },
                     );
                 }
                 _ => {
                     return match next {
-                        Some(next) if wanted < limit => {
+                        Some(next) if next_index < limit => {
                             let known = next.header.map(|header| header.start);
-                            gap(wanted, limit, known.map_or(Anchor::Unknown, Anchor::Segment))
+                            gap(next_index, limit, known.map_or(Anchor::Unknown, Anchor::Segment))
                         }
-                        None if wanted <= self.durable_index => {
+                        None if next_index <= self.durable_index => {
                             let last = self.durable_index;
                             let detail = format!(
                                 "the end of the log is lost; it had been durable up to {last}"
                             );
-                            Err(StorageError::corrupt(&piece.path, wanted, detail))
+                            Err(StorageError::corrupt(&segment.path, next_index, detail))
                         }
                         _ => Ok(None),
                     };
@@ -405,59 +406,59 @@ impl Repair {
     /// Replaces the old file with the rebuilt one, and keeps a copy of the old one.
     fn finish_rebuild(&mut self) -> Result<(), StorageError> {
         let Some(rebuild) = self.rebuild.take() else { return Ok(()) };
-        let piece = &self.segments[self.at];
+        let segment = &self.segments[self.current];
         let successor = self.successor().and_then(|next| next.header);
         if successor.is_some_and(|next| next.start != rebuild.end) {
             let detail = "the next segment does not continue it";
-            return Err(StorageError::corrupt(&piece.path, rebuild.end.first_index, detail));
+            return Err(StorageError::corrupt(&segment.path, rebuild.end.first_index, detail));
         }
         rebuild.file.sync().io_context("sync", &rebuild.path)?;
         if let Some(old) = &rebuild.source {
-            self.keep_damaged(old, &piece.path)?;
+            self.save_damaged_copy(old, &segment.path)?;
         }
         // The index file and the summary describe the old segment and are treated as proof of its
         // durability, so remove them first.
-        for derived in [piece.path.with_extension("index"), self.dir.join(summary::FILE)] {
+        for derived in [segment.path.with_extension("index"), self.dir.join(summary::FILE)] {
             if self.disk.exists(&derived) {
                 self.disk.remove_file(&derived).io_context("remove", &derived)?;
                 self.disk.sync_dir(&self.dir).io_context("sync directory", &self.dir)?;
             }
         }
         self.disk
-            .rename(&rebuild.path, &piece.path)
-            .io_context("rename into place", &piece.path)?;
+            .rename(&rebuild.path, &segment.path)
+            .io_context("rename into place", &segment.path)?;
         self.disk.sync_dir(&self.dir).io_context("sync directory", &self.dir)?;
         self.end = rebuild.end;
         self.repaired += 1;
         Ok(())
     }
 
-    fn keep_damaged(&self, old: &Arc<dyn DiskFile>, path: &Path) -> Result<(), StorageError> {
+    fn save_damaged_copy(&self, old: &Arc<dyn DiskFile>, path: &Path) -> Result<(), StorageError> {
         let dir = self.dir.join(DAMAGED_DIR);
         self.disk.create_dir_all(&dir).io_context("create directory", &dir)?;
-        let kept = dir.join(path.file_name().unwrap_or_default());
-        if self.disk.exists(&kept) {
-            self.disk.remove_file(&kept).io_context("remove", &kept)?;
+        let copy_path = dir.join(path.file_name().unwrap_or_default());
+        if self.disk.exists(&copy_path) {
+            self.disk.remove_file(&copy_path).io_context("remove", &copy_path)?;
         }
-        let copy = self.disk.create(&kept, 0).io_context("create", &kept)?;
-        copy.allocate(old.len()).io_context("allocate space in", &kept)?;
+        let copy = self.disk.create(&copy_path, 0).io_context("create", &copy_path)?;
+        copy.allocate(old.len()).io_context("allocate space in", &copy_path)?;
         let mut from = 0;
         while from < old.len() {
-            let now = (old.len() - from).min(COPY_BYTES);
-            let len = usize::try_from(now).unwrap_or(usize::MAX);
+            let chunk_len = (old.len() - from).min(COPY_BYTES);
+            let len = usize::try_from(chunk_len).unwrap_or(usize::MAX);
             let bytes = old.read(from, len).io_context("read", path)?;
-            copy.write_at(from, &[&bytes]).io_context("write", &kept)?;
-            from += now;
+            copy.write_at(from, &[&bytes]).io_context("write", &copy_path)?;
+            from += chunk_len;
         }
-        copy.sync().io_context("sync", &kept)?;
+        copy.sync().io_context("sync", &copy_path)?;
         self.disk.sync_dir(&dir).io_context("sync directory", &dir)?;
         self.disk.sync_dir(&self.dir).io_context("sync directory", &self.dir)
     }
 }
 
 impl Rebuild {
-    fn append_frame(&mut self, found: &ScannedFrame) -> Result<(), StorageError> {
-        self.append(&found.header, &found.payload)
+    fn append_frame(&mut self, frame: &ScannedFrame) -> Result<(), StorageError> {
+        self.append(&frame.header, &frame.payload)
     }
 
     fn append_entry(&mut self, entry: &StoredEntry) -> Result<(), StorageError> {
@@ -505,15 +506,15 @@ fn next_intact(
     let mut position = rebuild.source_position;
     while position + FRAME_HEADER_BYTES as u64 <= file.len() {
         let mut cursor = Cursor::new(Arc::clone(file), identity, position, file.len());
-        if let Some(found) = cursor.next()? {
-            let (meta, end) = (&found.header.meta, &rebuild.end);
+        if let Some(frame) = cursor.next()? {
+            let (meta, end) = (&frame.header.meta, &rebuild.end);
             let follows = meta.index >= end.first_index
                 && meta.index < limit
                 && meta.term >= end.prev_term
-                && found.header.base_offset >= end.next_offset
-                && (meta.index > end.first_index || found.header.base_offset == end.next_offset);
-            if follows && found.payload_is_intact() {
-                return Ok(Some(found));
+                && frame.header.base_offset >= end.next_offset
+                && (meta.index > end.first_index || frame.header.base_offset == end.next_offset);
+            if follows && frame.payload_is_intact() {
+                return Ok(Some(frame));
             }
         }
         match segment::next_header(&**file, identity, position + 8)? {
@@ -570,21 +571,21 @@ fn read_segment_file(
 /// Returns the segments that are part of the log. As in recovery, a segment hides all earlier
 /// entries at or after its first index. Unlike in recovery, so does a segment with a damaged
 /// header.
-fn visible(
+fn without_superseded(
     disk: &dyn Disk,
-    pieces: Vec<SegmentFile>,
+    all_segments: Vec<SegmentFile>,
     log_identity: u64,
 ) -> Result<Vec<SegmentFile>, StorageError> {
     let mut visible: Vec<SegmentFile> = Vec::new();
-    for piece in pieces {
-        if piece.header.is_none() && was_never_created(disk, &piece, log_identity)? {
+    for segment in all_segments {
+        if segment.header.is_none() && was_never_created(disk, &segment, log_identity)? {
             continue;
         }
-        if piece.header.is_some_and(|header| header.resets) {
+        if segment.header.is_some_and(|header| header.resets) {
             visible.clear();
         }
-        visible.retain(|earlier| earlier.first_index < piece.first_index);
-        visible.push(piece);
+        visible.retain(|earlier| earlier.first_index < segment.first_index);
+        visible.push(segment);
     }
     Ok(visible)
 }
@@ -592,13 +593,14 @@ fn visible(
 /// Returns whether a crash left this file blank.
 fn was_never_created(
     disk: &dyn Disk,
-    piece: &SegmentFile,
+    segment: &SegmentFile,
     log_identity: u64,
 ) -> Result<bool, StorageError> {
-    let Some(file) = piece.open(disk)? else { return Ok(true) };
-    let identity = segment_identity(log_identity, piece.sequence);
-    let frames = segment::greatest_claim(&*file, identity, 0).io_context("read", &piece.path)?;
-    let blank = segment::is_blank_from(&*file, 0).io_context("read", &piece.path)?;
+    let Some(file) = segment.open(disk)? else { return Ok(true) };
+    let identity = segment_identity(log_identity, segment.sequence);
+    let frames = segment::max_recorded_durable_index(&*file, identity, 0)
+        .io_context("read", &segment.path)?;
+    let blank = segment::is_blank_from(&*file, 0).io_context("read", &segment.path)?;
     Ok(frames.is_none() && blank)
 }
 
@@ -610,10 +612,10 @@ fn durable_index(
     log_identity: u64,
 ) -> Result<u64, StorageError> {
     let mut durable = floor;
-    for (at, piece) in segments.iter().enumerate() {
-        let Some(header) = &piece.header else { continue };
+    for (at, segment) in segments.iter().enumerate() {
+        let Some(header) = &segment.header else { continue };
         durable = durable.max(header.durable_index);
-        if let Some(scan) = index::read(disk, &piece.path.with_extension("index"), header) {
+        if let Some(scan) = index::read(disk, &segment.path.with_extension("index"), header) {
             // The index file may predate a truncation; the next segment shows the real end.
             let end = segments.get(at + 1).map_or(u64::MAX, |next| next.first_index);
             durable = durable.max(scan.info.end_index.min(end) - 1);
@@ -623,8 +625,9 @@ fn durable_index(
         && let Some(file) = last.open(disk)?
     {
         let identity = segment_identity(log_identity, last.sequence);
-        let claim = segment::greatest_claim(&*file, identity, 0).io_context("read", &last.path)?;
-        durable = durable.max(claim.unwrap_or(0));
+        let recorded_durable_index = segment::max_recorded_durable_index(&*file, identity, 0)
+            .io_context("read", &last.path)?;
+        durable = durable.max(recorded_durable_index.unwrap_or(0));
     }
     Ok(durable)
 }

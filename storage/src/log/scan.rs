@@ -47,12 +47,12 @@ pub(super) struct SparseIndex {
 
 impl SparseIndex {
     /// Adds `point` unless the last one is less than `interval` bytes away.
-    pub(super) fn note(&mut self, interval: u32, position: u64, point: SparsePoint) {
-        let far = self
+    pub(super) fn add_if_due(&mut self, interval: u32, position: u64, point: SparsePoint) {
+        let is_due = self
             .points
             .last()
             .is_none_or(|last| position >= last.position.saturating_add(u64::from(interval)));
-        if far {
+        if is_due {
             self.points.push(point);
         }
     }
@@ -79,8 +79,8 @@ impl SparseIndex {
         self.last_where(|point| point.max_timestamp_before_ms < timestamp_ms)
     }
 
-    fn last_where(&self, holds: impl Fn(&SparsePoint) -> bool) -> Option<u64> {
-        let count = self.points.partition_point(holds);
+    fn last_where(&self, predicate: impl Fn(&SparsePoint) -> bool) -> Option<u64> {
+        let count = self.points.partition_point(predicate);
         self.points[..count].last().map(|point| point.position)
     }
 }
@@ -94,7 +94,7 @@ pub(super) struct Scan {
     pub(super) points: SparseIndex,
     pub(super) frames: u64,
     /// The highest durable index recorded in these frames or implied by their index file, or 0.
-    pub(super) claim: u64,
+    pub(super) recorded_durable_index: u64,
     /// Append time of the first record, if its frame was scanned.
     pub(super) first_append_time_ms: Option<i64>,
 }
@@ -117,50 +117,50 @@ impl Scan {
             epochs: Vec::new(),
             points: SparseIndex::default(),
             frames: 0,
-            claim: 0,
+            recorded_durable_index: 0,
             first_append_time_ms: None,
         }
     }
 
     /// Adds the next frame. Returns false, and changes nothing, if it does not continue the
     /// segment.
-    pub(super) fn push(&mut self, found: &ScannedFrame, interval: u32) -> bool {
-        let meta = &found.header.meta;
+    pub(super) fn push(&mut self, frame: &ScannedFrame, interval: u32) -> bool {
+        let meta = &frame.header.meta;
         let follows = meta.index == self.info.end_index
-            && found.header.base_offset == self.info.end_offset
+            && frame.header.base_offset == self.info.end_offset
             && meta.term >= self.last_term;
         let end_index = meta.index.checked_add(1);
-        let end_offset = found.header.base_offset.checked_add(u64::from(meta.offset_span));
+        let end_offset = frame.header.base_offset.checked_add(u64::from(meta.offset_span));
         let (true, Some(end_index), Some(end_offset)) = (follows, end_index, end_offset) else {
             return false;
         };
-        self.points.note(interval, found.position, self.point(found));
+        self.points.add_if_due(interval, frame.position, self.point(frame));
         if meta.term > self.last_term || self.epochs.is_empty() {
             self.epochs.push(Epoch {
                 term: meta.term,
                 first_index: meta.index,
-                base_offset: found.header.base_offset,
+                base_offset: frame.header.base_offset,
             });
         }
         self.last_term = meta.term;
         self.info.end_index = end_index;
         self.info.end_offset = end_offset;
-        self.info.bytes = found.end_position();
+        self.info.bytes = frame.end_position();
         self.info.last_append_time_ms = meta.append_time_ms;
         if meta.offset_span > 0 {
             self.first_append_time_ms.get_or_insert(meta.append_time_ms);
             self.info.max_timestamp_ms = self.info.max_timestamp_ms.max(meta.max_timestamp_ms);
         }
         self.frames += 1;
-        self.claim = self.claim.max(found.header.durable_index);
+        self.recorded_durable_index = self.recorded_durable_index.max(frame.header.durable_index);
         true
     }
 
-    fn point(&self, found: &ScannedFrame) -> SparsePoint {
+    fn point(&self, frame: &ScannedFrame) -> SparsePoint {
         SparsePoint {
-            position: found.position,
-            index: found.header.meta.index,
-            base_offset: found.header.base_offset,
+            position: frame.position,
+            index: frame.header.meta.index,
+            base_offset: frame.header.base_offset,
             max_timestamp_before_ms: self.info.max_timestamp_ms,
         }
     }

@@ -80,19 +80,19 @@ impl LogReader {
             self.scrub_header(entry)?;
             step.bytes += SEGMENT_HEADER_BYTES as u64;
         }
-        let mut walk = self.walk(entry, |points| points.before_index(from))?;
+        let mut frames = self.frames(entry, |points| points.before_index(from))?;
         let mut next = from;
         while next < entry.info.end_index {
-            let found = walk.next()?.ok_or_else(|| walk.missing(next))?;
-            let index = found.header.meta.index;
+            let frame = frames.next()?.ok_or_else(|| frames.missing_frame_error(next))?;
+            let index = frame.header.meta.index;
             if index < next {
                 continue;
             }
             if index > next {
-                return Err(walk.missing(next));
+                return Err(frames.missing_frame_error(next));
             }
-            step.bytes += found.header.frame_bytes();
-            walk.verified(found)?;
+            step.bytes += frame.header.frame_bytes();
+            frames.verified(frame)?;
             next += 1;
             if step.bytes >= bytes_max {
                 break;
@@ -103,7 +103,7 @@ impl LogReader {
 
     fn scrub_header(&self, entry: &SegmentEntry) -> Result<(), StorageError> {
         let segment = &entry.segment;
-        let file = self.file_of(entry)?;
+        let file = self.segment_file(entry)?;
         let bytes = file.read(0, SEGMENT_HEADER_BYTES).io_context("read", &segment.path)?;
         if SegmentHeader::decode(&bytes) == DecodedSegmentHeader::Valid(segment.header) {
             return Ok(());

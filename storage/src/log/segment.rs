@@ -172,11 +172,12 @@ pub(super) fn create_file(
     header: &SegmentHeader,
     options: &LogOptions,
 ) -> Result<Arc<dyn DiskFile>, CreateFailure> {
-    let clean = |error| CreateFailure { error, header_written: false };
-    let file = disk.create(path, capacity(options)).io_context("create", path).map_err(clean)?;
+    let before_header = |error| CreateFailure { error, header_written: false };
+    let file =
+        disk.create(path, capacity(options)).io_context("create", path).map_err(before_header)?;
     let reserved = reserve(&*file, SEGMENT_HEADER_BYTES as u64, options);
     let result = match reserved.io_context("allocate space in", path) {
-        Err(error) => Err(clean(error)),
+        Err(error) => Err(before_header(error)),
         Ok(()) => file
             .write_at(0, &[&header.encode()])
             .io_context("write", path)
@@ -267,9 +268,9 @@ impl Cursor {
             return Ok(None);
         }
         let payload = self.slice(header_end, header_end + u64::from(header.payload_len))?;
-        let found = ScannedFrame { position: self.position, header, payload };
+        let frame = ScannedFrame { position: self.position, header, payload };
         self.position = frame_end;
-        Ok(Some(found))
+        Ok(Some(frame))
     }
 
     /// Returns the bytes in `from..to`, which must lie within the cursor's range.
@@ -280,7 +281,7 @@ impl Cursor {
             let len = usize::try_from(end - from).map_err(io::Error::other)?;
             self.window = self.file.read(from, len)?;
             self.window_start = from;
-            self.window_bytes = wider(self.window_bytes);
+            self.window_bytes = next_window_bytes(self.window_bytes);
         }
         let begin = usize::try_from(from - self.window_start).map_err(io::Error::other)?;
         let end = usize::try_from(to - self.window_start).map_err(io::Error::other)?;
@@ -294,7 +295,7 @@ fn page_end(from: u64, bytes: u64) -> u64 {
 }
 
 /// Returns the size of the next read window, given that of the previous one.
-fn wider(bytes: u64) -> u64 {
+fn next_window_bytes(bytes: u64) -> u64 {
     (bytes * 4).min(WINDOW_BYTES)
 }
 
@@ -313,11 +314,11 @@ pub(super) fn scan(
         Cursor::new(Arc::clone(file), header.identity(), SEGMENT_HEADER_BYTES as u64, end);
     cursor.window_bytes = FIRST_WINDOW_BYTES;
     while scan.info.end_index < end_index {
-        let Some(found) = cursor.next()? else { break };
-        if found.header.meta.index >= verify_from && !found.payload_is_intact() {
+        let Some(frame) = cursor.next()? else { break };
+        if frame.header.meta.index >= verify_from && !frame.payload_is_intact() {
             break;
         }
-        if !scan.push(&found, interval) {
+        if !scan.push(&frame, interval) {
             break;
         }
     }
@@ -335,14 +336,14 @@ pub(super) fn is_blank_from(file: &dyn DiskFile, position: u64) -> io::Result<bo
             return Ok(false);
         }
         from = end;
-        window = wider(window);
+        window = next_window_bytes(window);
     }
     Ok(true)
 }
 
 /// Returns the highest durable index in any frame header at or after `position`, skipping invalid
 /// bytes.
-pub(super) fn greatest_claim(
+pub(super) fn max_recorded_durable_index(
     file: &dyn DiskFile,
     identity: u64,
     position: u64,
@@ -364,8 +365,8 @@ pub(super) fn next_header(
 ) -> io::Result<Option<(u64, FrameHeader)>> {
     let mut from = position.next_multiple_of(8);
     while from + FRAME_HEADER_BYTES as u64 <= file.len() {
-        let now = (file.len() - from).min(WINDOW_BYTES);
-        let bytes = file.read(from, usize::try_from(now).map_err(io::Error::other)?)?;
+        let chunk_len = (file.len() - from).min(WINDOW_BYTES);
+        let bytes = file.read(from, usize::try_from(chunk_len).map_err(io::Error::other)?)?;
         let mut at = 0;
         while at + FRAME_HEADER_BYTES <= bytes.len() {
             if let Some(header) = FrameHeader::decode(&bytes[at..], identity) {

@@ -27,8 +27,8 @@ impl RecycledFiles {
     }
 
     fn take(&self, bytes: u64) -> Option<Permit> {
-        let less = |free: u64| free.checked_sub(bytes);
-        self.free_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, less).ok()?;
+        let subtract = |free: u64| free.checked_sub(bytes);
+        self.free_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, subtract).ok()?;
         Some(Permit { free_bytes: Arc::clone(&self.free_bytes), bytes })
     }
 }
@@ -59,7 +59,9 @@ impl Spare {
     pub(super) fn make(disk: &dyn Disk, pool: &RecycledFiles, path: &Path) -> Option<Self> {
         let to = path.with_extension(EXTENSION);
         // Recycling gains nothing where overwriting allocates new blocks.
-        if disk.is_name_kept(path) || disk.room(path.parent()?).ok()?.is_some() {
+        if disk.is_path_journaled(path)
+            || disk.free_bytes_if_unreservable(path.parent()?).ok()?.is_some()
+        {
             return None;
         }
         let permit = pool.take(disk.open(path, 0).ok()?.len())?;

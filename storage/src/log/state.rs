@@ -18,7 +18,7 @@ use super::start_file;
 use super::types::{EntryMeta, Epoch, LogStart, SegmentInfo};
 use crate::disk::Disk;
 use crate::error::StorageError;
-use crate::small_file::{Newest, StagedNewest};
+use crate::small_file::{LatestVersion, StagedVersion};
 
 /// Keep at least this many spares: a busy log sometimes drops two segments together.
 const SPARES_ENOUGH: usize = 2;
@@ -35,7 +35,7 @@ pub(super) struct Shared {
     /// Recycled files for future segments.
     pub(super) spares: Mutex<Vec<Spare>>,
     /// The first segment's sequence, as stored in the start file.
-    start: Newest,
+    start: LatestVersion,
 }
 
 impl Shared {
@@ -46,7 +46,7 @@ impl Shared {
             state: RwLock::new(state),
             open_sealed: options.open_sealed.clone(),
             spares: Mutex::default(),
-            start: Newest::default(),
+            start: LatestVersion::default(),
         })
     }
 
@@ -55,15 +55,15 @@ impl Shared {
         &self,
         dir: &Path,
         sequence: u64,
-    ) -> Result<StagedNewest<'_>, StorageError> {
+    ) -> Result<StagedVersion<'_>, StorageError> {
         self.start.stage(sequence, || start_file::stage(&*self.disk, dir, sequence))
     }
 
     /// Removes the files of dropped segments. Best effort: leftovers are hidden, and the next
     /// `open` removes them.
-    pub(super) fn remove_files(&self, gone: &[SegmentEntry]) {
-        self.forget(gone);
-        for entry in gone {
+    pub(super) fn remove_files(&self, removed: &[SegmentEntry]) {
+        self.unregister_sealed(removed);
+        for entry in removed {
             entry.segment.retire();
             let _ = self.disk.remove_file(&entry.segment.index_path());
             let _ = self.disk.remove_file(&entry.segment.path);
@@ -71,10 +71,15 @@ impl Shared {
     }
 
     /// Recycles unreferenced files of dropped segments until there are enough spares.
-    pub(super) fn keep_spares(&self, gone: &[SegmentEntry], pool: &RecycledFiles, bytes_min: u64) {
-        self.forget(gone);
-        for entry in gone {
-            if is_enough(&self.spares.lock()) {
+    pub(super) fn recycle_files(
+        &self,
+        removed: &[SegmentEntry],
+        pool: &RecycledFiles,
+        bytes_min: u64,
+    ) {
+        self.unregister_sealed(removed);
+        for entry in removed {
+            if has_enough_spares(&self.spares.lock()) {
                 return;
             }
             if entry.info.bytes >= bytes_min && entry.segment.retire() {
@@ -87,12 +92,12 @@ impl Shared {
     }
 
     /// Registers a sealed segment as open, which may close the oldest open one.
-    pub(super) fn note_open_sealed(&self, segment: &Arc<Segment>) {
+    pub(super) fn register_open_sealed(&self, segment: &Arc<Segment>) {
         self.open_sealed.register(segment);
     }
 
     /// Unregisters dropped segments; the caller retires them.
-    fn forget(&self, segments: &[SegmentEntry]) {
+    fn unregister_sealed(&self, segments: &[SegmentEntry]) {
         self.open_sealed.unregister(segments.iter().map(|entry| &entry.segment));
     }
 }
@@ -105,7 +110,7 @@ impl Drop for Shared {
     }
 }
 
-fn is_enough(spares: &[Spare]) -> bool {
+fn has_enough_spares(spares: &[Spare]) -> bool {
     let bytes: u64 = spares.iter().map(Spare::bytes).sum();
     spares.len() >= SPARES_ENOUGH && bytes >= SPARE_BYTES_ENOUGH
 }
@@ -149,7 +154,7 @@ impl State {
     /// Adds a segment with the contents in `scan`, and makes it the active one.
     pub(super) fn push_segment(&mut self, segment: Arc<Segment>, scan: &Scan) {
         for epoch in &scan.epochs {
-            self.note_epoch(*epoch);
+            self.push_epoch_if_new(*epoch);
         }
         self.next_index = scan.info.end_index;
         self.next_offset = scan.info.end_offset;
@@ -161,7 +166,7 @@ impl State {
     /// Publishes an entry whose frame ends at `end_position` of the active segment.
     pub(super) fn push_entry(&mut self, meta: &EntryMeta, end_position: u64) {
         let base_offset = self.next_offset;
-        self.note_epoch(Epoch { term: meta.term, first_index: meta.index, base_offset });
+        self.push_epoch_if_new(Epoch { term: meta.term, first_index: meta.index, base_offset });
         self.next_index += 1;
         self.next_offset += u64::from(meta.offset_span);
         self.last_term = meta.term;
@@ -176,7 +181,7 @@ impl State {
         }
     }
 
-    fn note_epoch(&mut self, epoch: Epoch) {
+    fn push_epoch_if_new(&mut self, epoch: Epoch) {
         if self.epochs.last().is_none_or(|last| epoch.term > last.term) {
             self.epochs.push(epoch);
         }
@@ -199,34 +204,35 @@ impl State {
     /// active segment.
     pub(super) fn cut_suffix(&mut self, from: u64, cut: Option<SegmentInfo>) -> Vec<SegmentEntry> {
         let kept = self.segments.partition_point(|entry| entry.info.first_index < from);
-        let gone: Vec<SegmentEntry> = self.segments.drain(kept..).collect();
+        let removed: Vec<SegmentEntry> = self.segments.drain(kept..).collect();
         if let (Some(info), Some(last)) = (cut, self.segments.back_mut()) {
             last.info = info;
         }
         self.epochs.retain(|epoch| epoch.first_index < from);
         self.size_bytes = self.segments.iter().map(|entry| entry.info.bytes).sum();
-        gone
+        removed
     }
 
     /// Removes and returns the first `count` segments. At least one must remain.
     pub(super) fn cut_prefix(&mut self, count: usize) -> Vec<SegmentEntry> {
-        let gone: Vec<SegmentEntry> = self.segments.drain(..count).collect();
+        let removed: Vec<SegmentEntry> = self.segments.drain(..count).collect();
         if let Some(first) = self.segments.front() {
             self.start = first.info.start;
         }
         let first_index = self.start.first_index;
-        let passed = self.epochs.partition_point(|epoch| epoch.first_index < first_index);
-        let begins_here = self.epochs.get(passed).is_some_and(|e| e.first_index == first_index);
-        if passed > 0 && !begins_here && first_index < self.next_index {
+        let earlier_epochs = self.epochs.partition_point(|epoch| epoch.first_index < first_index);
+        let epoch_starts_at_first =
+            self.epochs.get(earlier_epochs).is_some_and(|e| e.first_index == first_index);
+        if earlier_epochs > 0 && !epoch_starts_at_first && first_index < self.next_index {
             // The first retained entry is in the middle of an epoch, so move that epoch's start.
-            self.epochs[passed - 1].first_index = first_index;
-            self.epochs[passed - 1].base_offset = self.start.next_offset;
-            self.epochs.drain(..passed - 1);
+            self.epochs[earlier_epochs - 1].first_index = first_index;
+            self.epochs[earlier_epochs - 1].base_offset = self.start.next_offset;
+            self.epochs.drain(..earlier_epochs - 1);
         } else {
-            self.epochs.drain(..passed);
+            self.epochs.drain(..earlier_epochs);
         }
         self.size_bytes = self.segments.iter().map(|entry| entry.info.bytes).sum();
-        gone
+        removed
     }
 
     /// Returns the position in `segments` of the segment that holds entry `index`, which must be in

@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::frame::SegmentHeader;
-use super::index::{bytes_of, push_scan, take_scan, words_of};
+use super::index::{bytes_to_words, decode_scan, encode_scan, words_to_bytes};
 use super::scan::Scan;
 use super::types::LogStart;
 use crate::disk::Disk;
 use crate::error::StorageError;
-use crate::small_file::{read_small_file, write_small_file_lazily};
+use crate::small_file::{read_small_file, write_small_file_unsynced};
 
 /// The summary's file name in the log's directory.
 pub(super) const FILE: &str = "sealed";
@@ -26,11 +26,11 @@ const WORDS_HEADER: usize = 7;
 const LAG_MIN: usize = 4;
 /// The summary may also lag by this fraction (1/n) of the segments, which keeps the amortized cost
 /// per roll constant.
-const LAG_PART: usize = 16;
+const LAG_DIVISOR: usize = 16;
 
 /// Returns whether the summary lags enough to be rewritten.
 pub(super) fn is_due(missing: usize, sealed: usize) -> bool {
-    missing > LAG_MIN.max(sealed / LAG_PART)
+    missing > LAG_MIN.max(sealed / LAG_DIVISOR)
 }
 
 /// A sealed segment's metadata, available without opening its file.
@@ -59,16 +59,16 @@ pub(super) fn write(
             u64::from(header.resets) | u64::from(header.recycled) << 1,
         ];
         words.extend(fixed);
-        push_scan(&mut words, &header, &scan, 0);
+        encode_scan(&mut words, &header, &scan, 0);
     }
-    write_small_file_lazily(disk, &dir.join(FILE), MAGIC, VERSION, &bytes_of(&words))
+    write_small_file_unsynced(disk, &dir.join(FILE), MAGIC, VERSION, &words_to_bytes(&words))
 }
 
 /// Reads the summary, keyed by sequence. Returns an empty map on any error.
 pub(super) fn read(disk: &dyn Disk, dir: &Path) -> BTreeMap<u64, SegmentSummary> {
     let body = read_small_file(disk, &dir.join(FILE), MAGIC, VERSION);
     let Ok(Some((_, body))) = body else { return BTreeMap::new() };
-    decode(&words_of(&body)).unwrap_or_default()
+    decode(&bytes_to_words(&body)).unwrap_or_default()
 }
 
 fn decode(mut words: &[u64]) -> Option<BTreeMap<u64, SegmentSummary>> {
@@ -84,7 +84,7 @@ fn decode(mut words: &[u64]) -> Option<BTreeMap<u64, SegmentSummary>> {
             resets: fixed[6] & 1 != 0,
             recycled: fixed[6] & 2 != 0,
         };
-        let (scan, _) = take_scan(&mut words, &header)?;
+        let (scan, _) = decode_scan(&mut words, &header)?;
         all.insert(header.sequence, SegmentSummary { header, scan });
     }
     Some(all)

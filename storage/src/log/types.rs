@@ -58,7 +58,7 @@ pub struct LogStart {
 /// It lets a replica detect the loss of entries that it has acknowledged. Later positions compare
 /// greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Promised {
+pub struct DurablePosition {
     /// The sequence of the segment.
     pub sequence: u64,
     /// The entry's index.
@@ -71,7 +71,7 @@ pub struct DurableFloor {
     /// A committed index, which is never truncated; 0 if none is known.
     pub committed: u64,
     /// The last recorded durable position. A deliberate truncation may have invalidated it since.
-    pub promised: Option<Promised>,
+    pub promised: Option<DurablePosition>,
 }
 
 impl From<u64> for DurableFloor {
@@ -83,23 +83,23 @@ impl From<u64> for DurableFloor {
 impl DurableFloor {
     /// Returns the last index that a log with these segments must contain. `promised` is ignored if
     /// a later segment shows a reset, or a truncation at or before it.
-    pub(super) fn within(
+    pub(super) fn required_last_index(
         &self,
         dir: &Path,
         segments: impl Iterator<Item = SegmentHeader>,
     ) -> Result<u64, StorageError> {
         let Some(promised) = self.promised else { return Ok(self.committed) };
-        let (mut newest, mut is_void) = (0, false);
+        let (mut newest, mut is_invalidated) = (0, false);
         for header in segments {
             newest = newest.max(header.sequence);
-            is_void |= header.sequence > promised.sequence
+            is_invalidated |= header.sequence > promised.sequence
                 && (header.resets || header.start.first_index <= promised.index);
         }
         if newest < promised.sequence {
             let detail = "the segment with the last durable entry is missing";
             return Err(StorageError::corrupt(dir, promised.index, detail));
         }
-        Ok(if is_void { self.committed } else { self.committed.max(promised.index) })
+        Ok(if is_invalidated { self.committed } else { self.committed.max(promised.index) })
     }
 }
 

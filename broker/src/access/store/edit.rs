@@ -37,7 +37,7 @@ fn reject<T>(field: &'static str, why: impl Into<String>) -> Result<T, Rejection
     Err(Rejection { field, why: why.into() })
 }
 
-fn store(user: UserImage) -> ChangeAccess {
+fn store_user(user: UserImage) -> ChangeAccess {
     ChangeAccess { users: vec![user], ..Default::default() }
 }
 
@@ -48,7 +48,7 @@ impl Access {
         let change = self.plan(edit)?;
         let mut next = self.clone();
         next.apply(&change);
-        if next.state() == AuthState::On && !next.rights.has_administrator() {
+        if next.state() == AuthState::On && !next.acls.has_administrator() {
             if change.state() == AuthState::On {
                 return reject(
                     "state",
@@ -57,7 +57,7 @@ impl Access {
                 );
             }
             // A cluster created with `auth.initial = "on"` has no administrator at first.
-            if self.rights.has_administrator() {
+            if self.acls.has_administrator() {
                 return reject(
                     "user",
                     "no other user has 'admin' on the cluster: give it to another user first",
@@ -70,27 +70,29 @@ impl Access {
     /// Whether a user is stored or has ACL rules. A user that authenticates with a certificate or
     /// token needs only rules.
     pub(crate) fn knows_user(&self, name: &str) -> bool {
-        self.users.get(name).is_some() || !self.rights.of(&format!("User:{name}")).is_empty()
+        self.users.get(name).is_some()
+            || !self.acls.for_principal(&format!("User:{name}")).is_empty()
     }
 
     fn plan(&self, edit: &Edit) -> Result<ChangeAccess, Rejection> {
         let mut change = ChangeAccess::default();
         match edit {
             Edit::PutUser(put) => return self.put_user(put),
-            Edit::AlterScram(alter) => return self.alter_scram(alter).map(store),
-            Edit::AddKey(add) => return self.add_key(add).map(store),
-            Edit::RevokeKey(revoke) => return self.revoke_key(revoke).map(store),
+            Edit::AlterScram(alter) => return self.alter_scram(alter).map(store_user),
+            Edit::AddKey(add) => return self.add_key(add).map(store_user),
+            Edit::RevokeKey(revoke) => return self.revoke_key(revoke).map(store_user),
             Edit::SetState(state) => change.state = *state,
             Edit::RemoveUser(name) => change.removed_users.push(self.user(name, true)?.name),
             Edit::AddRules(added) => change.rights.clone_from(&added.rules),
             Edit::RemoveRules(removed) => {
-                let exists = |rule: &&RightImage| self.rights.of(&rule.principal).contains(rule);
+                let exists =
+                    |rule: &&RightImage| self.acls.for_principal(&rule.principal).contains(rule);
                 change.removed_rights = removed.rules.iter().filter(exists).cloned().collect();
             }
             Edit::RemoveMatchingRules(removed) => {
                 let matches =
                     |rule: &&RightImage| removed.filters.iter().any(|it| filter_matches(it, rule));
-                change.removed_rights = self.rights.iter().filter(matches).cloned().collect();
+                change.removed_rights = self.acls.iter().filter(matches).cloned().collect();
             }
             Edit::AlterQuota(alter) => change.quotas.push(self.alter_quota(alter)),
         }
@@ -117,7 +119,7 @@ impl Access {
             user.scram.clone_from(&put.scram);
         }
         let new_users = if is_stored { Vec::new() } else { vec![put.name.clone()] };
-        Ok(ChangeAccess { rights: put.rules.clone(), new_users, ..store(user) })
+        Ok(ChangeAccess { rights: put.rules.clone(), new_users, ..store_user(user) })
     }
 
     /// Returns the user with its SCRAM credentials changed. The newest credential comes last.

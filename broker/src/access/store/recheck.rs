@@ -69,7 +69,7 @@ impl Access {
             _ => Resource::Cluster,
         };
         let decision =
-            self.rights.decide(&format!("User:{user}"), host, Operation(*operation), resource);
+            self.acls.decide(&format!("User:{user}"), host, Operation(*operation), resource);
         decision.map(drop).map_err(|_| Revoked::Permission)
     }
 }

@@ -21,7 +21,7 @@ use tonic::transport::Channel;
 use v1::produce_stream_request::Message as Request;
 use v1::produce_stream_response::Message as Response;
 
-use super::{WARM, batch_of, measured};
+use super::{WARM_UP_OPERATIONS, batch_of, measured};
 
 const BATCHES: u32 = 2_000;
 const USER: &str = "shop";
@@ -31,7 +31,7 @@ const TOPICS: [&str; 2] = ["orders.eu", "payments"];
 const RULES: [&str; 8] =
     ["audit", "bills.*", "carts", "clicks.*", "refunds", "stock.*", "orders.*", "payments"];
 
-type Sent<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+type SendResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 #[derive(Clone, Copy)]
 pub(super) enum Protocol {
@@ -56,9 +56,10 @@ pub(super) fn publish(dir: &Path, protocol: Protocol, is_auth_on: bool) -> Outco
             Protocol::Grpc => Producer::grpc(channel, key).await?,
             Protocol::Kafka => Producer::kafka(kafka, key).await?,
         };
-        producer.send(batch.clone(), WARM).await.map(|producer| (producer, batch))
+        producer.send(batch.clone(), WARM_UP_OPERATIONS).await.map(|producer| (producer, batch))
     };
-    let mut ready = Some(server.block_on(client.spawn(warm_up))?.map_err(|it| it.to_string())?);
+    let mut ready =
+        Some(server.block_on(client.spawn(warm_up))?.map_err(|error| error.to_string())?);
     measured(1, &mut || {
         let (producer, batch) = ready.take().ok_or("counted twice")?;
         let sent = server.block_on(client.spawn(producer.send(batch, BATCHES)))?;
@@ -69,7 +70,7 @@ pub(super) fn publish(dir: &Path, protocol: Protocol, is_auth_on: bool) -> Outco
 }
 
 /// Creates the topics, and returns the user's API key if authorization is to be on.
-async fn set_up(channel: Channel, is_auth_on: bool) -> Sent<Option<String>> {
+async fn set_up(channel: Channel, is_auth_on: bool) -> SendResult<Option<String>> {
     let mut topics = v1::topic_service_client::TopicServiceClient::new(channel.clone());
     for name in TOPICS.map(str::to_owned) {
         topics
@@ -103,7 +104,7 @@ enum Producer {
 }
 
 impl Producer {
-    async fn grpc(channel: Channel, key: Option<String>) -> Sent<Self> {
+    async fn grpc(channel: Channel, key: Option<String>) -> SendResult<Self> {
         let (requests, outbound) = mpsc::channel(1);
         let message = Some(Request::Init(v1::ProduceInit::default()));
         requests.send(v1::ProduceStreamRequest { message }).await?;
@@ -117,7 +118,7 @@ impl Producer {
         Ok(Self::Grpc(requests, Box::new(responses)))
     }
 
-    async fn kafka(address: SocketAddr, key: Option<String>) -> Sent<Self> {
+    async fn kafka(address: SocketAddr, key: Option<String>) -> SendResult<Self> {
         let mut socket = TcpStream::connect(address).await?;
         socket.set_nodelay(true)?;
         if let Some(key) = key {
@@ -128,7 +129,7 @@ impl Producer {
         Ok(Self::Kafka(socket))
     }
 
-    async fn send(mut self, batch: Bytes, count: u32) -> Sent<Self> {
+    async fn send(mut self, batch: Bytes, count: u32) -> SendResult<Self> {
         for (topic, _) in TOPICS.into_iter().cycle().zip(0..count) {
             match &mut self {
                 Self::Grpc(requests, responses) => {
@@ -156,7 +157,7 @@ const PRODUCE: [i16; 2] = [0, 3];
 const SASL_HANDSHAKE: [i16; 2] = [17, 1];
 const SASL_AUTHENTICATE: [i16; 2] = [36, 0];
 
-async fn produce(socket: &mut TcpStream, topic: &str, batch: &[u8]) -> Sent<()> {
+async fn produce(socket: &mut TcpStream, topic: &str, batch: &[u8]) -> SendResult<()> {
     let (transactional_id, acks, timeout_ms, one, partition) = (-1, 1, 30_000, 1, 0);
     // The response repeats this part, and continues with the error code.
     let mut target = Vec::new();
@@ -177,7 +178,11 @@ async fn produce(socket: &mut TcpStream, topic: &str, batch: &[u8]) -> Sent<()> 
 }
 
 /// Sends a request, and returns the body of its response.
-async fn exchange(socket: &mut TcpStream, [key, version]: [i16; 2], body: &[u8]) -> Sent<Vec<u8>> {
+async fn exchange(
+    socket: &mut TcpStream,
+    [key, version]: [i16; 2],
+    body: &[u8],
+) -> SendResult<Vec<u8>> {
     let correlation_id = 0_i32.to_be_bytes();
     let header =
         [&key.to_be_bytes()[..], &version.to_be_bytes(), &correlation_id, &string("count")];

@@ -40,12 +40,12 @@ impl Leader {
     }
 
     /// Advances by `time`, or until a lease expires. Returns the expired ids.
-    fn pass(&mut self, time: Duration, registry: &Registry) -> Vec<String> {
+    fn advance(&mut self, time: Duration, registry: &Registry) -> Vec<String> {
         let until = self.clock + time;
         loop {
-            let over = self.leases.expired(self.epoch, self.clock, registry);
-            if self.clock >= until || !over.is_empty() {
-                return over.into_iter().map(|lease| lease.id).collect();
+            let expired = self.leases.expired(self.epoch, self.clock, registry);
+            if self.clock >= until || !expired.is_empty() {
+                return expired.into_iter().map(|lease| lease.id).collect();
             }
             self.clock = (self.clock + POLL_INTERVAL).min(until);
         }
@@ -60,10 +60,10 @@ impl Leader {
 #[test]
 fn unrenewed_lease_expires_after_its_duration() {
     let (mut leader, registry) = (Leader::new(), registry(&[1, 2]));
-    assert!(leader.pass(LEASE / 2, &registry).is_empty());
+    assert!(leader.advance(LEASE / 2, &registry).is_empty());
     assert!(leader.renew(&registry, 2));
-    assert!(leader.pass(LEASE / 2 - MS, &registry).is_empty());
-    assert_eq!(leader.pass(MS, &registry), ["1"]);
+    assert!(leader.advance(LEASE / 2 - MS, &registry).is_empty());
+    assert_eq!(leader.advance(MS, &registry), ["1"]);
     // An expired lease cannot be renewed, even before its removal is committed.
     assert!(!leader.renew(&registry, 1));
     assert_eq!(leader.leases.expired(3, leader.clock, &registry)[0].granted_index, 1);
@@ -72,21 +72,21 @@ fn unrenewed_lease_expires_after_its_duration() {
 #[test]
 fn registering_again_restarts_the_lease() {
     let (mut leader, mut registry) = (Leader::new(), registry(&[1]));
-    assert!(leader.pass(LEASE - MS, &registry).is_empty());
+    assert!(leader.advance(LEASE - MS, &registry).is_empty());
     grant(&mut registry, 1, 9);
     assert!(leader.renew(&registry, 1));
-    assert!(leader.pass(LEASE - MS, &registry).is_empty());
-    assert_eq!(leader.pass(MS, &registry), ["1"]);
+    assert!(leader.advance(LEASE - MS, &registry).is_empty());
+    assert_eq!(leader.advance(MS, &registry), ["1"]);
 }
 
 #[test]
 fn new_leader_restarts_every_lease() {
     let (mut leader, registry) = (Leader::new(), registry(&[1, 2]));
-    assert!(leader.pass(LEASE - MS, &registry).is_empty());
+    assert!(leader.advance(LEASE - MS, &registry).is_empty());
     leader.epoch += 1;
-    assert!(leader.pass(LEASE - MS, &registry).is_empty());
+    assert!(leader.advance(LEASE - MS, &registry).is_empty());
     assert!(leader.renew(&registry, 2));
-    assert_eq!(leader.pass(MS, &registry), ["1"]);
+    assert_eq!(leader.advance(MS, &registry), ["1"]);
     // A re-elected leader discards its old deadlines.
     leader.epoch += 1;
     assert!(leader.renew(&registry, 1));
@@ -95,24 +95,28 @@ fn new_leader_restarts_every_lease() {
 #[test]
 fn leader_stall_does_not_age_leases() {
     let (mut leader, registry) = (Leader::new(), registry(&[1]));
-    assert!(leader.pass(Duration::ZERO, &registry).is_empty());
+    assert!(leader.advance(Duration::ZERO, &registry).is_empty());
     leader.clock += 60 * LEASE;
-    assert!(leader.pass(LEASE - AGED_MAX - MS, &registry).is_empty());
-    assert_eq!(leader.pass(MS, &registry), ["1"]);
+    assert!(leader.advance(LEASE - TIME_STEP_MAX - MS, &registry).is_empty());
+    assert_eq!(leader.advance(MS, &registry), ["1"]);
 }
 
 #[test]
 fn deadline_of_removed_instance_is_dropped() {
     let (mut leader, mut registry) = (Leader::new(), registry(&[1, 2]));
-    leader.pass(Duration::ZERO, &registry);
-    registry.end(&EndedLease { service: "pricing".into(), id: "1".into(), granted_index: 0 });
-    leader.pass(Duration::ZERO, &registry);
-    assert_eq!(leader.leases.ends.len(), 1);
+    leader.advance(Duration::ZERO, &registry);
+    registry.remove_lease(&EndedLease {
+        service: "pricing".into(),
+        id: "1".into(),
+        granted_index: 0,
+    });
+    leader.advance(Duration::ZERO, &registry);
+    assert_eq!(leader.leases.deadlines.len(), 1);
 }
 
 #[derive(Clone, Debug)]
 enum Step {
-    Pass(u64),
+    Advance(u64),
     Stall(u64),
     Renew(u64),
     Elect,
@@ -120,7 +124,7 @@ enum Step {
 
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
-        4 => (0..6_000u64).prop_map(Step::Pass),
+        4 => (0..6_000u64).prop_map(Step::Advance),
         1 => (0..60_000u64).prop_map(Step::Stall),
         4 => (1..4u64).prop_map(Step::Renew),
         1 => Just(Step::Elect),
@@ -135,26 +139,26 @@ proptest! {
         let (mut leader, registry) = (Leader::new(), registry(&[1, 2, 3]));
         // Per instance: when its lease last restarted, and the time since then without stalls.
         let mut since = [(leader.clock, Duration::ZERO); 3];
-        leader.pass(Duration::ZERO, &registry);
+        leader.advance(Duration::ZERO, &registry);
         for step in steps {
             match step {
-                Step::Pass(ms) => {
+                Step::Advance(ms) => {
                     let from = leader.clock;
-                    let over = leader.pass(Duration::from_millis(ms), &registry);
-                    for it in &mut since {
-                        it.1 += leader.clock - from;
+                    let expired = leader.advance(Duration::from_millis(ms), &registry);
+                    for timer in &mut since {
+                        timer.1 += leader.clock - from;
                     }
                     for (id, (start, elapsed)) in (1u64..).zip(since) {
-                        match over.contains(&id.to_string()) {
+                        match expired.contains(&id.to_string()) {
                             true => prop_assert!(leader.clock - start >= LEASE),
                             false => prop_assert!(elapsed < LEASE + POLL_INTERVAL),
                         }
                     }
                     // Restart all leases, as if the instances had registered again.
-                    if !over.is_empty() {
+                    if !expired.is_empty() {
                         leader.epoch += 1;
                         since = [(leader.clock, Duration::ZERO); 3];
-                        leader.pass(Duration::ZERO, &registry);
+                        leader.advance(Duration::ZERO, &registry);
                     }
                 }
                 Step::Stall(ms) => leader.clock += Duration::from_millis(ms),
@@ -169,7 +173,7 @@ proptest! {
                 Step::Elect => {
                     leader.epoch += 1;
                     since = [(leader.clock, Duration::ZERO); 3];
-                    leader.pass(Duration::ZERO, &registry);
+                    leader.advance(Duration::ZERO, &registry);
                 }
             }
         }

@@ -15,12 +15,12 @@ use crate::replica::Step;
 const DRAINING_MAX: usize = 64;
 
 /// The metadata leader's input to [`plan`].
-pub(super) struct Facts<'a> {
+pub(super) struct PlanInput<'a> {
     pub(super) metadata: &'a Metadata,
     /// Each node's supported feature level; 0 if it has not reported to this leader yet.
     pub(super) levels: HashMap<NodeId, u32>,
     /// The nodes on which replicas may be placed.
-    pub(super) placeable: placement::Nodes,
+    pub(super) eligible_nodes: placement::Nodes,
     /// The nodes with a replica of the metadata group.
     pub(super) followers: BTreeSet<NodeId>,
     /// The metadata group's next step towards its target configuration.
@@ -41,56 +41,56 @@ pub(super) enum Action {
 }
 
 /// Returns the draining nodes.
-pub(super) fn leaving_nodes(metadata: &Metadata) -> BTreeSet<NodeId> {
+pub(super) fn draining_nodes(metadata: &Metadata) -> BTreeSet<NodeId> {
     metadata.nodes.values().filter(|node| node.is_draining).map(|node| node.id).collect()
 }
 
 /// Returns the actions to take now. Each pass plans from scratch.
-pub(super) fn plan(facts: Facts<'_>) -> Vec<Action> {
+pub(super) fn plan(input: PlanInput<'_>) -> Vec<Action> {
     let mut actions: Vec<Action> =
-        raise(&facts).into_iter().map(Action::RaiseFeatureLevel).collect();
-    let leaving = leaving_nodes(facts.metadata);
-    actions.extend(drain(&facts, &leaving));
+        plan_feature_level(&input).into_iter().map(Action::RaiseFeatureLevel).collect();
+    let leaving = draining_nodes(input.metadata);
+    actions.extend(plan_drain(&input, &leaving));
     if !actions.is_empty() {
         // These actions take time, so the quorum check that produced `next_step` would be stale.
         return actions;
     }
-    if facts.next_step != Step::Done {
-        return vec![Action::ChangeMembers(facts.next_step)];
+    if input.next_step != Step::Done {
+        return vec![Action::ChangeMembers(input.next_step)];
     }
-    let holds_nothing =
-        |node: &NodeId| !facts.followers.contains(node) && !facts.metadata.holds_anything(*node);
-    actions.extend(leaving.into_iter().filter(holds_nothing).map(Action::Retire));
+    let has_no_replicas =
+        |node: &NodeId| !input.followers.contains(node) && !input.metadata.has_replicas_on(*node);
+    actions.extend(leaving.into_iter().filter(has_no_replicas).map(Action::Retire));
     actions
 }
 
 /// Raises the feature level to the lowest that any node supports, once all have reported.
-fn raise(facts: &Facts<'_>) -> Option<RaiseFeatureLevel> {
-    let nodes = &facts.metadata.nodes;
-    let level = |node: &NodeId| facts.levels.get(node).copied().unwrap_or(0);
+fn plan_feature_level(input: &PlanInput<'_>) -> Option<RaiseFeatureLevel> {
+    let nodes = &input.metadata.nodes;
+    let level = |node: &NodeId| input.levels.get(node).copied().unwrap_or(0);
     let to = nodes.keys().map(level).min()?;
     let node_ids = nodes.keys().copied().collect();
-    (to > facts.metadata.feature_level).then_some(RaiseFeatureLevel { to, node_ids })
+    (to > input.metadata.feature_level).then_some(RaiseFeatureLevel { to, node_ids })
 }
 
 /// Moves partitions off draining nodes, a bounded number at a time.
-fn drain(facts: &Facts<'_>, leaving: &BTreeSet<NodeId>) -> Vec<Action> {
+fn plan_drain(input: &PlanInput<'_>, leaving: &BTreeSet<NodeId>) -> Vec<Action> {
     if leaving.is_empty() {
         return Vec::new();
     }
-    let metadata = facts.metadata;
-    let mut loads = Loads::new(&facts.placeable, &metadata.topics);
-    let room = DRAINING_MAX.saturating_sub(metadata.topics.moving().count());
+    let metadata = input.metadata;
+    let mut loads = Loads::new(&input.eligible_nodes, &metadata.topics);
+    let free_slots = DRAINING_MAX.saturating_sub(metadata.topics.moving().count());
     let partitions = metadata.topics.partitions();
-    let to_move = partitions.filter(|p| p.destined().any(|node| leaving.contains(&node)));
-    let moved = to_move.take(room).filter_map(|partition| {
-        let holders: Vec<NodeId> = partition.destined().collect();
+    let to_move = partitions.filter(|p| p.target_nodes().any(|node| leaving.contains(&node)));
+    let moves = to_move.take(free_slots).filter_map(|partition| {
+        let holders: Vec<NodeId> = partition.target_nodes().collect();
         // With too few nodes the partition waits, and `GetHealth` reports it.
-        let to = placement::replace_ineligible(&facts.placeable, &mut loads, &holders)?;
+        let to = placement::replace_ineligible(&input.eligible_nodes, &mut loads, &holders)?;
         let (group, reassignments) = (partition.group, partition.reassignments);
         Some(Action::Move { group, reassignments, to })
     });
-    moved.collect()
+    moves.collect()
 }
 
 #[cfg(test)]
@@ -124,14 +124,14 @@ mod tests {
     }
 
     /// Builds facts in which all nodes are alive and support level 2.
-    fn facts(metadata: &Metadata) -> Facts<'_> {
-        let staying: Vec<NodeId> = metadata.staying_nodes().map(|node| node.id).collect();
-        Facts {
+    fn input(metadata: &Metadata) -> PlanInput<'_> {
+        let active: Vec<NodeId> = metadata.active_nodes().map(|node| node.id).collect();
+        PlanInput {
             metadata,
             levels: metadata.nodes.keys().map(|id| (*id, 2)).collect(),
-            placeable: placement::Nodes {
-                racks: staying.iter().map(|id| (*id, String::new())).collect(),
-                alive: staying.into_iter().collect(),
+            eligible_nodes: placement::Nodes {
+                racks: active.iter().map(|id| (*id, String::new())).collect(),
+                alive: active.into_iter().collect(),
             },
             followers: metadata.nodes.keys().copied().collect(),
             next_step: Step::Done,
@@ -140,33 +140,33 @@ mod tests {
 
     #[test]
     fn healthy_cluster_needs_no_action() {
-        assert_eq!(plan(facts(&metadata(3, &[], &[&[1, 2, 3]]))), []);
+        assert_eq!(plan(input(&metadata(3, &[], &[&[1, 2, 3]]))), []);
     }
 
     #[test]
     fn feature_level_rises_once_every_node_supports_it() {
         let metadata = metadata(3, &[], &[]);
         for (levels, to) in [([3, 3, 4], Some(3)), ([3, 3, 2], None), ([9, 9, 0], None)] {
-            let facts = Facts { levels: (1..).zip(levels).collect(), ..facts(&metadata) };
+            let input = PlanInput { levels: (1..).zip(levels).collect(), ..input(&metadata) };
             let raise = to.map(|to| RaiseFeatureLevel { to, node_ids: vec![1, 2, 3] });
             let expected: Vec<Action> = raise.map(Action::RaiseFeatureLevel).into_iter().collect();
-            assert_eq!(plan(facts), expected, "{levels:?}");
+            assert_eq!(plan(input), expected, "{levels:?}");
         }
     }
 
     #[test]
     fn draining_node_is_retired_after_its_replicas_have_moved() {
         let holding = metadata(4, &[3], &[&[1, 2, 3], &[1, 2, 4]]);
-        let moved = Action::Move { group: 1, reassignments: 0, to: vec![1, 2, 4] };
-        assert_eq!(plan(facts(&holding)), [moved]);
+        let moves = Action::Move { group: 1, reassignments: 0, to: vec![1, 2, 4] };
+        assert_eq!(plan(input(&holding)), [moves]);
         let empty = metadata(4, &[3], &[&[1, 2, 4]]);
-        assert_eq!(plan(facts(&empty)), [], "it still follows the metadata group");
+        assert_eq!(plan(input(&empty)), [], "it still follows the metadata group");
         let gone = || BTreeSet::from([1, 2, 4]);
-        assert_eq!(plan(Facts { followers: gone(), ..facts(&empty) }), [Action::Retire(3)]);
+        assert_eq!(plan(PlanInput { followers: gone(), ..input(&empty) }), [Action::Retire(3)]);
         let waits = || Step::Wait(vec![7]);
-        let facts = Facts { followers: gone(), next_step: waits(), ..facts(&empty) };
+        let input = PlanInput { followers: gone(), next_step: waits(), ..input(&empty) };
         assert_eq!(
-            plan(facts),
+            plan(input),
             [Action::ChangeMembers(waits())],
             "the membership change comes first"
         );
@@ -174,18 +174,18 @@ mod tests {
 
     #[test]
     fn drain_moves_nothing_without_an_eligible_destination() {
-        assert_eq!(plan(facts(&metadata(3, &[3], &[&[1, 2, 3]]))), []);
+        assert_eq!(plan(input(&metadata(3, &[3], &[&[1, 2, 3]]))), []);
     }
 
     #[test]
     fn concurrent_drain_moves_are_limited() {
         let placed = vec![[3].as_slice(); DRAINING_MAX + 10];
         let mut metadata = metadata(3, &[3], &placed);
-        assert_eq!(plan(facts(&metadata)).len(), DRAINING_MAX);
+        assert_eq!(plan(input(&metadata)).len(), DRAINING_MAX);
         for group in 1..=60 {
             let partition = metadata.topics.partition(group).unwrap().clone();
             metadata.topics.replace_partition(PartitionView { target: vec![(1, 1)], ..partition });
         }
-        assert_eq!(plan(facts(&metadata)).len(), DRAINING_MAX - 60);
+        assert_eq!(plan(input(&metadata)).len(), DRAINING_MAX - 60);
     }
 }

@@ -8,7 +8,7 @@ use highwater_proto::internal::{
     Authorization, EditAccess, MetadataCommand, MetadataOutcome, TopicLimits,
 };
 
-use super::{Metadata, refused};
+use super::{Metadata, rejected};
 use crate::access::Revoked;
 
 /// The feature level from which commands carry an authorization, a request id and limits.
@@ -22,10 +22,11 @@ impl Metadata {
         command: &MetadataCommand,
     ) -> MetadataOutcome {
         let id = command.request_id.as_ref();
-        if let Some(outcome) = id.and_then(|id| self.requests.settled(id)) {
+        if let Some(outcome) = id.and_then(|id| self.requests.known_outcome(id)) {
             return outcome;
         }
-        let denial = command.authorization.as_ref().and_then(|it| self.denial(it));
+        let denial =
+            command.authorization.as_ref().and_then(|authorization| self.denial(authorization));
         let outcome = denial.unwrap_or_else(|| self.apply(index, command));
         if let Some(id) = id {
             self.requests.record(id, outcome.clone());
@@ -35,14 +36,14 @@ impl Metadata {
 
     fn denial(&self, authorization: &Authorization) -> Option<MetadataOutcome> {
         Some(match self.access.recheck(authorization).err()? {
-            Revoked::Credential => refused(
+            Revoked::Credential => rejected(
                 "NOT_AUTHENTICATED",
                 "the caller had no valid credentials when the change was to be applied",
             ),
             Revoked::Permission => {
                 let user = &authorization.user;
                 let why = format!("User:{user} lost the permission before the change was applied");
-                refused("NOT_ALLOWED", &why)
+                rejected("NOT_ALLOWED", &why)
             }
         })
     }
@@ -58,15 +59,15 @@ impl Metadata {
         let TopicLimits { topics_max, partitions_max } = *limits?;
         let exceeds = |count: usize, limit: u32| count as u64 > u64::from(limit);
         if new_topics > 0 && exceeds(self.topics.len() + new_topics, topics_max) {
-            return Some(refused("TOO_MANY_TOPICS", &topics_max.to_string()));
+            return Some(rejected("TOO_MANY_TOPICS", &topics_max.to_string()));
         }
         exceeds(self.topics.partition_count() + new_partitions, partitions_max)
-            .then(|| refused("TOO_MANY_PARTITIONS", &partitions_max.to_string()))
+            .then(|| rejected("TOO_MANY_PARTITIONS", &partitions_max.to_string()))
     }
 
     pub(super) fn edit_access(&mut self, command: &EditAccess) -> MetadataOutcome {
         let Some(edit) = &command.edit else {
-            return refused("INVALID_ARGUMENT", "this version does not support the edit");
+            return rejected("INVALID_ARGUMENT", "this version does not support the edit");
         };
         match self.access.edited(edit) {
             Ok((access, change)) => {
@@ -79,7 +80,7 @@ impl Metadata {
 }
 
 fn invalid(field: &str, why: &str) -> MetadataOutcome {
-    MetadataOutcome { field: field.to_owned(), ..refused("INVALID_ARGUMENT", why) }
+    MetadataOutcome { field: field.to_owned(), ..rejected("INVALID_ARGUMENT", why) }
 }
 
 #[cfg(test)]
@@ -134,22 +135,23 @@ mod tests {
     fn a_command_is_rejected_once_its_credential_or_permission_is_gone() {
         let mut machine = enforcing();
         apply(&mut machine, 6, add_key());
-        let by = |proof: AuthMethod, topic: &str| {
-            let ada = Principal::authenticated("ada", proof);
+        let by = |method: AuthMethod, topic: &str| {
+            let ada = Principal::authenticated("ada", method);
             let authorization = authorization(&ada, Operation::CREATE, Resource::Topic(topic));
             MetadataCommand { authorization, ..command(create(topic, topic, &[1])) }
         };
         let key = || AuthMethod::Key("k".into());
         assert_eq!(reason(&mut machine, &by(key(), "a")), "");
         apply(&mut machine, 7, revoke_key());
-        for proof in [key(), AuthMethod::Password("old".into()), AuthMethod::Anonymous] {
-            assert_eq!(reason(&mut machine, &by(proof, "b")), "NOT_AUTHENTICATED");
+        for method in [key(), AuthMethod::Password("old".into()), AuthMethod::Anonymous] {
+            assert_eq!(reason(&mut machine, &by(method, "b")), "NOT_AUTHENTICATED");
         }
         assert_eq!(reason(&mut machine, &by(AuthMethod::Certificate, "c")), "");
         apply(&mut machine, 7, edit(Edit::RemoveRules(admin_rules("ada"))));
         assert_eq!(reason(&mut machine, &by(AuthMethod::Certificate, "d")), "NOT_ALLOWED");
         assert_eq!(reason(&mut machine, &by(AuthMethod::AdminSocket, "e")), "");
-        let created: Vec<_> = machine.state.topics.values().map(|it| it.name.as_str()).collect();
+        let created: Vec<_> =
+            machine.state.topics.values().map(|topic| topic.name.as_str()).collect();
         assert_eq!(created, ["a", "c", "e"]);
     }
 

@@ -11,12 +11,12 @@ use highwater_proto::internal::{
     ReplaceMetadataReplica,
 };
 
-use super::{Metadata, VOTERS_MAX, refused};
+use super::{Metadata, VOTERS_MAX, rejected};
 use crate::cluster::log_history::LOG_HISTORY_LEVEL;
 use crate::cluster::{NodeId, ReplicaId};
 
 /// The feature level from which the addresses of removed nodes are kept.
-const ADDRESSES_KEPT_FROM: u32 = 4;
+const REMOVED_ADDRESSES_LEVEL: u32 = 4;
 
 /// Maximum number of nodes in a cluster.
 const NODES_MAX: usize = 1_000;
@@ -40,7 +40,7 @@ impl Metadata {
         for node in nodes {
             if !node.is_draining && target.voters.len() < VOTERS_MAX {
                 target.voters.insert(node.metadata_replica_id, node.id);
-            } else if !node.is_draining || self.holds_anything(node.id) {
+            } else if !node.is_draining || self.has_replicas_on(node.id) {
                 target.learners.insert(node.metadata_replica_id, node.id);
             }
         }
@@ -48,12 +48,12 @@ impl Metadata {
     }
 
     /// Whether any partition has a current or planned replica on a node.
-    pub(crate) fn holds_anything(&self, node: NodeId) -> bool {
+    pub(crate) fn has_replicas_on(&self, node: NodeId) -> bool {
         self.topics.partitions().any(|partition| partition.assigned_to(node).is_some())
     }
 
     /// Returns the nodes that are not draining.
-    pub(crate) fn staying_nodes(&self) -> impl Iterator<Item = &NodeImage> {
+    pub(crate) fn active_nodes(&self) -> impl Iterator<Item = &NodeImage> {
         self.nodes.values().filter(|node| !node.is_draining)
     }
 
@@ -61,7 +61,7 @@ impl Metadata {
     /// log.
     pub(super) fn raise_feature_level(&mut self, raise: &RaiseFeatureLevel) -> MetadataOutcome {
         if !self.nodes.keys().eq(&raise.node_ids) {
-            return refused(
+            return rejected(
                 "STALE_NODES",
                 "the cluster's nodes have changed; check their levels first",
             );
@@ -78,7 +78,7 @@ impl Metadata {
         // The earliest versions report no level.
         let level = level.max(1);
         match level < self.feature_level {
-            true => Err(refused(
+            true => Err(rejected(
                 "OLD_VERSION",
                 &too_old_message(id, version, level, self.feature_level),
             )),
@@ -96,17 +96,17 @@ impl Metadata {
         };
         if node.incarnation != started.incarnation {
             let message = format!("node {} is registered with another data directory", node.id);
-            return refused("FOREIGN_NODE", &message);
+            return rejected("FOREIGN_NODE", &message);
         }
         if started.boot_counter < node.boot_counter {
             let message = format!(
                 "the data directory of node {} is an old copy: its boot counter is {}, but {} was already seen",
                 node.id, started.boot_counter, node.boot_counter
             );
-            return refused(OLD_COPY, &message);
+            return rejected(STALE_DIRECTORY_REASON, &message);
         }
-        if let Err(refusal) = level {
-            return refusal;
+        if let Err(rejection) = level {
+            return rejection;
         }
         // The node returned with its data, so it no longer needs to be replaced.
         node.awaits_directory = false;
@@ -122,11 +122,11 @@ impl Metadata {
     /// operator has allowed to rejoin after losing its directory.
     pub(super) fn join_node(&mut self, join: &JoinNode) -> MetadataOutcome {
         let Some(member) = &join.node else {
-            return refused("INVALID_ARGUMENT", "the join request does not identify a node");
+            return rejected("INVALID_ARGUMENT", "the join request does not identify a node");
         };
         if member.incarnation.is_empty() || member.internal_address.is_empty() {
             let message = "the join request must specify a data directory and an address";
-            return refused("INVALID_ARGUMENT", message);
+            return rejected("INVALID_ARGUMENT", message);
         }
         if self.nodes.values().any(|node| node.incarnation == member.incarnation) {
             // A retry.
@@ -139,14 +139,14 @@ impl Metadata {
         if self.removed_nodes.contains(&id) {
             return was_removed(id);
         }
-        if let Err(refusal) = self.check_level(id, &member.version, member.feature_level) {
-            return refusal;
+        if let Err(rejection) = self.check_level(id, &member.version, member.feature_level) {
+            return rejection;
         }
         let is_lost = match self.nodes.get(&id) {
             None if self.nodes.len() >= NODES_MAX => {
                 let message =
                     format!("the cluster has {NODES_MAX} nodes, and more are not supported");
-                return refused("INVALID_ARGUMENT", &message);
+                return rejected("INVALID_ARGUMENT", &message);
             }
             None => false,
             Some(known) if known.awaits_directory => true,
@@ -155,7 +155,7 @@ impl Metadata {
                     "node {id} of the cluster has another data directory. If that is permanently lost, \
                      'broker-cli cluster add-node {id}' allows this directory to replace it; a new node needs an unused id"
                 );
-                return refused("FOREIGN_NODE", &message);
+                return rejected("FOREIGN_NODE", &message);
             }
         };
         let node = self.new_node(id, member);
@@ -204,7 +204,7 @@ impl Metadata {
         };
         if node.incarnation != lost.incarnation {
             let message = format!("node {} is registered with another data directory", node.id);
-            return refused("FOREIGN_NODE", &message);
+            return rejected("FOREIGN_NODE", &message);
         }
         // If the ids differ, the replica was already replaced and this is a retry.
         if node.metadata_replica_id == lost.replica_id {
@@ -219,7 +219,7 @@ impl Metadata {
         let partitions = self.topics.partitions();
         let affected: Vec<_> = partitions
             .filter_map(|partition| {
-                let nodes: Vec<NodeId> = partition.destined().collect();
+                let nodes: Vec<NodeId> = partition.target_nodes().collect();
                 nodes.contains(&node).then_some((partition.group, nodes, partition.reassignments))
             })
             .collect();
@@ -243,7 +243,7 @@ impl Metadata {
                 "node {id} was never in the cluster. A new node joins automatically: start it with an empty data directory and \
                  the cluster's --seeds"
             );
-            return refused("INVALID_ARGUMENT", &message);
+            return rejected("INVALID_ARGUMENT", &message);
         };
         if std::mem::take(&mut node.is_draining) {
             return MetadataOutcome::default();
@@ -257,8 +257,8 @@ impl Metadata {
             // A retry.
             return MetadataOutcome::default();
         }
-        if self.staying_nodes().all(|node| node.id == id) {
-            return refused("INVALID_ARGUMENT", "the last node cannot leave");
+        if self.active_nodes().all(|node| node.id == id) {
+            return rejected("INVALID_ARGUMENT", "the last node cannot leave");
         }
         match self.nodes.get_mut(&id) {
             Some(node) => {
@@ -274,20 +274,20 @@ impl Metadata {
         if self.removed_nodes.contains(&id) {
             return MetadataOutcome::default();
         }
-        if self.holds_anything(id) {
-            return refused("INVALID_ARGUMENT", &format!("node {id} still holds replicas"));
+        if self.has_replicas_on(id) {
+            return rejected("INVALID_ARGUMENT", &format!("node {id} still holds replicas"));
         }
         match self.nodes.get(&id) {
             Some(node) if node.is_draining => {
-                let left = self.nodes.remove(&id);
+                let removed = self.nodes.remove(&id);
                 self.removed_nodes.insert(id);
                 // Nodes at a lower level would drop the address, and their snapshots would differ.
-                if self.feature_level >= ADDRESSES_KEPT_FROM {
-                    self.removed_addresses.extend(left.map(|node| (id, node.internal_address)));
+                if self.feature_level >= REMOVED_ADDRESSES_LEVEL {
+                    self.removed_addresses.extend(removed.map(|node| (id, node.internal_address)));
                 }
                 MetadataOutcome::default()
             }
-            Some(_) => refused("INVALID_ARGUMENT", &format!("node {id} is not draining")),
+            Some(_) => rejected("INVALID_ARGUMENT", &format!("node {id} is not draining")),
             None => no_such_node(id),
         }
     }
@@ -302,7 +302,7 @@ pub(crate) fn too_old_message(id: NodeId, version: &str, level: u32, cluster: u3
 }
 
 /// Reason code for a start from a stale copy of a data directory, whose boot counter is behind.
-pub(crate) const OLD_COPY: &str = "OLD_COPY";
+pub(crate) const STALE_DIRECTORY_REASON: &str = "OLD_COPY";
 
 /// Formats the error for a node that was removed from the cluster.
 pub(crate) fn removed_message(id: NodeId) -> String {
@@ -314,11 +314,11 @@ pub(crate) fn removed_message(id: NodeId) -> String {
 
 /// Builds the rejection for a node that was removed from the cluster.
 pub(crate) fn was_removed(id: NodeId) -> MetadataOutcome {
-    refused("NODE_REMOVED", &removed_message(id))
+    rejected("NODE_REMOVED", &removed_message(id))
 }
 
 fn no_such_node(id: NodeId) -> MetadataOutcome {
-    refused("INVALID_ARGUMENT", &format!("node {id} is not in the cluster"))
+    rejected("INVALID_ARGUMENT", &format!("node {id} is not in the cluster"))
 }
 
 #[cfg(test)]

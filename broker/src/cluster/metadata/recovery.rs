@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use highwater_proto::internal::{MetadataOutcome, RecoverMetadata};
 
-use super::{Metadata, refused};
+use super::{Metadata, rejected};
 use crate::cluster::view::PartitionView;
 use crate::cluster::{NodeId, ReplicaId};
 
@@ -43,7 +43,7 @@ impl Metadata {
             return MetadataOutcome::default();
         }
         let Ok(producer_id_floor) = i64::try_from(id_floor) else {
-            return refused("INVALID_ARGUMENT", &format!("the id floor {id_floor} is too high"));
+            return rejected("INVALID_ARGUMENT", &format!("the id floor {id_floor} is too high"));
         };
         self.id_floor = id_floor;
         self.feature_level = self.feature_level.max(RECOVERY_LEVEL);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use highwater_proto::internal::{MetadataOutcome, RequestId, RequestImage, RequestsImage};
 
-use super::refused;
+use super::rejected;
 use crate::shared_map::SharedMap;
 
 const OUTCOMES_MAX: usize = if cfg!(test) { 16 } else { 2_048 };
@@ -28,11 +28,11 @@ pub(crate) struct Requests {
 impl Requests {
     /// Returns the outcome of a request that was already applied or is too old; `None` for a new
     /// one.
-    pub(super) fn settled(&self, id: &RequestId) -> Option<MetadataOutcome> {
+    pub(super) fn known_outcome(&self, id: &RequestId) -> Option<MetadataOutcome> {
         match self.outcomes.get(&(id.after_index, id.nonce)) {
             Some(outcome) => Some(MetadataOutcome::clone(outcome)),
             None => (id.after_index < self.floor).then(|| {
-                refused(REQUEST_EXPIRED, "the node was too far behind the cluster's metadata")
+                rejected(REQUEST_EXPIRED, "the node was too far behind the cluster's metadata")
             }),
         }
     }

@@ -23,7 +23,7 @@ use crate::cluster::{FEATURE_LEVEL, METADATA_GROUP, command};
 use crate::replica::simulation::{Runs, Subject};
 
 /// Initial number of nodes. `NODES` is the maximum.
-const FOUNDERS: u64 = 5;
+const INITIAL_NODES: u64 = 5;
 const NODES: usize = 9;
 /// Number of distinct topic names, kept small so that commands conflict.
 const TOPICS: u32 = 8;
@@ -57,9 +57,9 @@ const EXPECTED: &[(&str, u64)] = &[
 /// The simulated clients, and a model of the responses they received.
 struct Clients {
     /// Injected bug: removes data from a snapshot as it is restored.
-    forget: fn(&mut MetadataImage),
+    corrupt_snapshot: fn(&mut MetadataImage),
     /// Injected bug: expires tombstones while `CreateTopic` may still be retried.
-    forgets_early: bool,
+    expires_tombstones_early: bool,
     /// The state after the last committed command.
     state: Metadata,
     /// The owner of every group id ever issued. `replicas` does the same for replica ids.
@@ -77,11 +77,11 @@ struct Clients {
 }
 
 impl Clients {
-    fn new(forget: fn(&mut MetadataImage)) -> Self {
+    fn new(corrupt_snapshot: fn(&mut MetadataImage)) -> Self {
         Self {
-            forget,
-            forgets_early: false,
-            state: Metadata::founded(&founding()),
+            corrupt_snapshot,
+            expires_tombstones_early: false,
+            state: Metadata::bootstrapped(&founding()),
             groups: BTreeMap::new(),
             replicas: BTreeMap::new(),
             producer_ids: BTreeMap::new(),
@@ -91,8 +91,8 @@ impl Clients {
         }
     }
 
-    fn draw(&self, random: &mut SmallRng) -> Command {
-        if self.forgets_early {
+    fn random_command(&self, random: &mut SmallRng) -> Command {
+        if self.expires_tombstones_early {
             return self.undo_new_topic().unwrap_or_else(|| self.create_topic(random));
         }
         let state = &self.state;
@@ -101,7 +101,7 @@ impl Clients {
         let nodes: Vec<&NodeImage> = state.nodes.values().collect();
         let node = nodes.choose(random).expect("a cluster has nodes");
         let node_id = node.id;
-        let drawn = match random.random_range(0..100) {
+        let chosen = match random.random_range(0..100) {
             0..20 => Some(self.create_topic(random)),
             20..28 => topics.choose(random).map(|topic| {
                 let key = ["retention.ms", "segment.ms"].choose(random).expect("two").to_string();
@@ -157,7 +157,7 @@ impl Clients {
             76..80 => {
                 let leaving = nodes.iter().filter(|node| node.is_draining);
                 let (held, free): (Vec<&&NodeImage>, Vec<_>) =
-                    leaving.partition(|node| state.holds_anything(node.id));
+                    leaving.partition(|node| state.has_replicas_on(node.id));
                 let retired = free.first().or(held.first());
                 retired.map(|node| Command::RetireNode(RetireNode { node_id: node.id }))
             }
@@ -201,7 +201,7 @@ impl Clients {
             }),
             _ => None,
         };
-        drawn.unwrap_or_else(|| {
+        chosen.unwrap_or_else(|| {
             let count = random.random_range(1..1_000);
             Command::LeaseProducerIds(LeaseProducerIds { node_id, count })
         })
@@ -239,7 +239,7 @@ impl Clients {
     }
 
     fn some_nodes(&self, random: &mut SmallRng) -> Vec<NodeId> {
-        let mut nodes: Vec<NodeId> = self.state.staying_nodes().map(|node| node.id).collect();
+        let mut nodes: Vec<NodeId> = self.state.active_nodes().map(|node| node.id).collect();
         nodes.shuffle(random);
         nodes.truncate(random.random_range(1..4));
         nodes
@@ -247,9 +247,9 @@ impl Clients {
 
     /// Reassigns a partition, preferring those on draining nodes as the membership controller does.
     fn reassign(&self, random: &mut SmallRng) -> Option<Command> {
-        let leaves = |node: NodeId| self.state.nodes.get(&node).is_some_and(|n| n.is_draining);
+        let is_draining = |node: NodeId| self.state.nodes.get(&node).is_some_and(|n| n.is_draining);
         let all: Vec<&PartitionView> = self.state.topics.partitions().collect();
-        let urgent = all.iter().find(|partition| partition.destined().any(leaves));
+        let urgent = all.iter().find(|partition| partition.target_nodes().any(is_draining));
         let partition = urgent.or_else(|| all.choose(random))?;
         let node_ids = self.some_nodes(random);
         let replace = random.random_range(0..4) == 0;
@@ -277,8 +277,8 @@ impl Clients {
                 assert!(group < state.next_group_id, "group {group} would be allocated again");
                 let owner = self.groups.entry(group).or_insert_with(|| id.clone());
                 assert_eq!(owner, id, "group id {group} was reused for another topic");
-                let PartitionView { replicas: there, target, leaving, removed, .. } = partition;
-                for (replica, node) in there.iter().chain(target).chain(leaving) {
+                let PartitionView { replicas: current, target, leaving, removed, .. } = partition;
+                for (replica, node) in current.iter().chain(target).chain(leaving) {
                     assert!(!removed.contains(replica), "replica {replica} was removed");
                     assert!(
                         state.nodes.contains_key(node),
@@ -300,18 +300,18 @@ impl Clients {
 impl Subject for Clients {
     fn machine(&self) -> Box<dyn StateMachine> {
         let machine = MetadataMachine::new(watch::Sender::new(Arc::default()));
-        Box::new(Forgetful { machine, forget: self.forget })
+        Box::new(LossyRestore { machine, corrupt_snapshot: self.corrupt_snapshot })
     }
 
-    fn founding_image(&self) -> Bytes {
-        Metadata::founded(&founding()).to_image().encode_to_vec().into()
+    fn bootstrap_snapshot(&self) -> Bytes {
+        Metadata::bootstrapped(&founding()).to_image().encode_to_vec().into()
     }
 
     fn next_command(&mut self, random: &mut SmallRng) -> Bytes {
-        command(self.draw(random)).encode_to_vec().into()
+        command(self.random_command(random)).encode_to_vec().into()
     }
 
-    fn committed(&mut self, index: u64, command: &Bytes, outcome: &Bytes, image: &Bytes) {
+    fn check_committed(&mut self, index: u64, command: &Bytes, outcome: &Bytes, image: &Bytes) {
         let command =
             MetadataCommand::decode(command.clone()).expect("the simulator encoded this command");
         let outcome = MetadataOutcome::decode(outcome.clone()).expect("an outcome");
@@ -335,7 +335,7 @@ impl Subject for Clients {
         self.state = state;
     }
 
-    fn answered(&mut self, command: &Bytes, outcome: &Bytes) -> &'static str {
+    fn check_response(&mut self, command: &Bytes, outcome: &Bytes) -> &'static str {
         let command =
             MetadataCommand::decode(command.clone()).expect("the simulator encoded this command");
         let outcome = MetadataOutcome::decode(outcome.clone()).expect("an outcome");
@@ -400,19 +400,19 @@ fn check_retry(state: &Metadata, index: u64, command: &MetadataCommand) {
 }
 
 /// The real state machine, with an injected bug in restoring snapshots.
-struct Forgetful {
+struct LossyRestore {
     machine: MetadataMachine,
-    forget: fn(&mut MetadataImage),
+    corrupt_snapshot: fn(&mut MetadataImage),
 }
 
-impl StateMachine for Forgetful {
+impl StateMachine for LossyRestore {
     fn apply(&mut self, index: u64, command: &Bytes) -> Bytes {
         self.machine.apply(index, command)
     }
 
     fn restore(&mut self, index: u64, image: &Bytes) -> Result<(), String> {
         let mut image = MetadataImage::decode(image.clone()).map_err(|error| error.to_string())?;
-        (self.forget)(&mut image);
+        (self.corrupt_snapshot)(&mut image);
         self.machine.restore(index, &image.encode_to_vec().into())
     }
 
@@ -434,7 +434,7 @@ fn member(node_id: NodeId, directory: u64) -> FoundingMember {
 fn founding() -> Founding {
     Founding {
         cluster_id: "simulated".into(),
-        members: (1..=FOUNDERS).map(|node| member(node, node)).collect(),
+        members: (1..=INITIAL_NODES).map(|node| member(node, node)).collect(),
         seeds: Vec::new(),
         feature_level: 1,
         auth_is_on: false,
@@ -453,35 +453,37 @@ fn the_same_seed_gives_the_same_trace() {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_by_the_metadata_group() {
+fn metadata_group_loses_no_acknowledged_command() {
     METADATA.check_seeds();
 }
 
 #[test]
 fn detects_id_counter_missing_from_snapshot() {
     // Detected when a client receives ids that were already issued.
-    let forgetful = Runs {
+    let lossy = Runs {
         subject: || Some(Box::new(Clients::new(|image| image.next_producer_id = 1))),
         ..METADATA
     };
-    forgetful.assert_detects_bug("a lost id counter", "were already issued", 20, false);
+    lossy.assert_detects_bug("a lost id counter", "were already issued", 20, false);
 }
 
 #[test]
 fn detects_lost_tombstones() {
     // Invisible to clients, but nodes would keep the data of deleted topics.
-    let forgetful = Runs {
+    let lossy = Runs {
         subject: || Some(Box::new(Clients::new(|image| image.deleted_topic_ids.clear()))),
         ..METADATA
     };
-    forgetful.assert_detects_bug("lost tombstones", "has another state", 20, true);
+    lossy.assert_detects_bug("lost tombstones", "has a different state", 20, true);
 }
 
 #[test]
 fn detects_tombstones_that_expire_too_early() {
     // Detected when a retried creation resurrects a deleted topic.
     let expires_early = Runs {
-        subject: || Some(Box::new(Clients { forgets_early: true, ..Clients::new(|_| {}) })),
+        subject: || {
+            Some(Box::new(Clients { expires_tombstones_early: true, ..Clients::new(|_| {}) }))
+        },
         ..METADATA
     };
     expires_early.assert_detects_bug(

@@ -100,7 +100,7 @@ fn draining_node_is_replaced_from_an_unused_rack() {
 fn plan(nodes: &Nodes, placed: &[&[NodeId]]) -> (Vec<Planned<usize>>, Vec<Vec<NodeId>>) {
     let loads = Loads::new(nodes, &Topics::from_iter([topic(placed)]));
     let partitions = placed.iter().map(|nodes| nodes.to_vec()).enumerate().collect();
-    let planned = even_out(nodes, loads, partitions);
+    let planned = plan_rebalance(nodes, loads, partitions);
     let mut after: Vec<Vec<NodeId>> = placed.iter().map(|nodes| nodes.to_vec()).collect();
     for one in &planned {
         after[one.partition].clone_from(&one.to);

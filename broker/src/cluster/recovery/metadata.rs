@@ -8,9 +8,9 @@ use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{GetFoundingStateResponse, JoinClusterResponse, RecoverMetadata};
 use highwater_storage::Identity;
 
-use super::refuse;
+use super::recovery_error;
 use crate::cluster::commands::command;
-use crate::cluster::majority::list;
+use crate::cluster::majority::format_list;
 use crate::cluster::metadata::RECOVERY_LEVEL;
 use crate::cluster::node::Node;
 use crate::cluster::repair::RepairError;
@@ -28,10 +28,10 @@ impl Node {
         if too_old.is_empty() {
             return Ok(());
         }
-        Err(refuse(format!(
+        Err(recovery_error(format!(
             "recovering the metadata needs feature level {RECOVERY_LEVEL}, and node {} runs an \
              older version; upgrade or stop it first",
-            list(&too_old)
+            format_list(&too_old)
         )))
     }
 
@@ -57,7 +57,7 @@ impl Node {
     fn has_unfinished_recovery(&self) -> bool {
         let id_floor = self.inner.fences.get(METADATA_GROUP).first_replica_id;
         self.has_abandoned_metadata()
-            && self.replica(METADATA_GROUP).is_some_and(|it| it.replica_id() == id_floor)
+            && self.replica(METADATA_GROUP).is_some_and(|replica| replica.replica_id() == id_floor)
     }
 
     /// Commits the command that ends a recovery. Safe to repeat.
@@ -77,8 +77,8 @@ impl Node {
             metadata_index: metadata.applied_index,
         };
         let node = self.clone();
-        let held = self.off_thread(move || node.inner.membership.joined.save(joined)).await;
-        held.map_err(|error| BrokerError::Internal(error.to_string()))?;
+        let saved = self.run_blocking(move || node.inner.membership.joined.save(joined)).await;
+        saved.map_err(|error| BrokerError::Internal(error.to_string()))?;
         let recover = RecoverMetadata { node_id: self.id(), id_floor, highest_node_id };
         self.propose_metadata(command(Command::RecoverMetadata(recover))).await.map(drop)
     }
@@ -91,12 +91,13 @@ impl Node {
         if id_floor > 0 && own >= id_floor && self.metadata_leader() != 0 {
             return Ok(());
         }
-        let responses = self.survey(self.other_nodes().into_values()).await;
-        let assigned = responses.into_iter().filter_map(|it| self.assigned_replica(it));
-        let newest = assigned.max_by_key(|it| (it.metadata_replica_id, it.metadata_index));
-        let is_usable = |it: &JoinClusterResponse| {
-            it.metadata_replica_id > own
-                && !self.inner.fences.is_fenced(METADATA_GROUP, it.metadata_replica_id)
+        let responses = self.fetch_peer_states(self.other_nodes().into_values()).await;
+        let assigned = responses.into_iter().filter_map(|response| self.assigned_replica(response));
+        let newest =
+            assigned.max_by_key(|joined| (joined.metadata_replica_id, joined.metadata_index));
+        let is_usable = |joined: &JoinClusterResponse| {
+            joined.metadata_replica_id > own
+                && !self.inner.fences.is_fenced(METADATA_GROUP, joined.metadata_replica_id)
         };
         let Some(joined) = newest.filter(is_usable) else { return Ok(()) };
         // A repair or recovery has locked the directory. The next round retries.
@@ -132,7 +133,7 @@ impl Node {
         // Recreating one empty could give its partition a second leader.
         let metadata = self.metadata();
         let removed = metadata.topics.partitions().flat_map(|partition| &partition.removed);
-        self.inner.fences.note_removed(removed.copied());
+        self.inner.fences.record_removed(removed.copied());
         self.save_fences().await.map_err(|error| error.to_string())?;
         self.save_metadata_replica(joined, abandoned).await?;
         self.install_new_metadata_replica()

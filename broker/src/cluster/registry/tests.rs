@@ -28,12 +28,12 @@ fn registering_again_grants_new_lease_and_reuses_instance() {
     assert!(Arc::ptr_eq(&first.instance, &again.instance));
     assert_eq!((again.granted_index, registry.len()), (6, 1));
     // Expiry of the first lease does not affect the second.
-    registry.end(&ended("pricing", "a", 5));
+    registry.remove_lease(&ended("pricing", "a", 5));
     assert_eq!(registry.len(), 1);
-    registry.end(&ended("pricing", "a", 6));
+    registry.remove_lease(&ended("pricing", "a", 6));
     assert!(registry.is_empty());
     // A retry.
-    registry.end(&ended("pricing", "a", 6));
+    registry.remove_lease(&ended("pricing", "a", 6));
     assert!(registry.service("pricing").is_empty());
 }
 
@@ -47,7 +47,7 @@ fn instance_count_is_limited_and_slots_are_reused() {
     assert!(registry.grant(&one_more, 99_999).unwrap_err().contains("10000 instances"));
     // Existing instances can still be updated.
     registry.grant(&instance("s", "7", "elsewhere"), 99_999).unwrap();
-    registry.end(&ended("s", "8", 0));
+    registry.remove_lease(&ended("s", "8", 0));
     registry.grant(&one_more, 100_000).unwrap();
 }
 
@@ -60,11 +60,11 @@ fn registry_size_is_limited() {
             .collect(),
         ..instance("s", &number.to_string(), "")
     };
-    let fits = (0..INSTANCES_MAX).find(|number| registry.grant(&large(*number), 1).is_err());
-    let fits = fits.expect("the size limit is reached before the count limit");
-    assert_eq!(registry.len(), fits);
+    let accepted = (0..INSTANCES_MAX).find(|number| registry.grant(&large(*number), 1).is_err());
+    let accepted = accepted.expect("the size limit is reached before the count limit");
+    assert_eq!(registry.len(), accepted);
     let image: usize = registry.to_image().iter().map(Message::encoded_len).sum();
-    assert!(image > BYTES_MAX / 2 && image < BYTES_MAX + fits * 16, "{image}");
+    assert!(image > BYTES_MAX / 2 && image < BYTES_MAX + accepted * 16, "{image}");
     // A replacement frees the space of the old instance.
     registry.grant(&instance("s", "0", ""), 2).unwrap();
     registry.grant(&large(0), 3).unwrap();
@@ -73,7 +73,10 @@ fn registry_size_is_limited() {
 #[test]
 fn invalid_instance_is_rejected_with_field_and_limit() {
     let good = || instance("pricing", "5ca1ab1e-0000", "10.0.0.7:9000");
-    assert_eq!(checked(ServiceInstance { lease_ms: 0, ..good() }).unwrap().lease_ms, 10_000);
+    assert_eq!(
+        validate_instance(ServiceInstance { lease_ms: 0, ..good() }).unwrap().lease_ms,
+        10_000
+    );
     let attribute = |key: &str, value: &str| ServiceInstance {
         attributes: BTreeMap::from([(key.to_owned(), value.to_owned())]),
         ..good()
@@ -95,7 +98,7 @@ fn invalid_instance_is_rejected_with_field_and_limit() {
         (ServiceInstance { lease_ms: 3_600_001, ..good() }, "at most 3600000"),
     ];
     for (instance, expected) in cases {
-        let error = checked(instance).unwrap_err();
+        let error = validate_instance(instance).unwrap_err();
         assert_eq!(error.reason(), "INVALID_ARGUMENT");
         assert!(error.to_string().contains(expected), "{error}");
     }
@@ -149,34 +152,34 @@ proptest! {
                 }
                 Step::Expire { service, id, is_old } => {
                     let key = (service.to_string(), id.to_string());
-                    let has = model.get(&key).map_or(index, |(_, granted)| *granted);
-                    let named = if is_old { has.saturating_sub(1).max(1) } else { has };
-                    registry.end(&ended(&key.0, &key.1, named));
-                    if named == has {
+                    let current_index = model.get(&key).map_or(index, |(_, granted)| *granted);
+                    let expired_index = if is_old { current_index.saturating_sub(1).max(1) } else { current_index };
+                    registry.remove_lease(&ended(&key.0, &key.1, expired_index));
+                    if expired_index == current_index {
                         model.remove(&key);
                     }
                 }
                 Step::Release { service, id } => {
                     let key = (service.to_string(), id.to_string());
-                    registry.end(&ended(&key.0, &key.1, 0));
+                    registry.remove_lease(&ended(&key.0, &key.1, 0));
                     model.remove(&key);
                 }
             }
-            let held: BTreeMap<(String, String), (String, u64)> = registry
+            let actual: BTreeMap<(String, String), (String, u64)> = registry
                 .leases()
                 .map(|lease| {
-                    let it = &lease.instance;
-                    let key = (it.service.clone(), it.id.clone());
-                    (key, (it.address.clone(), lease.granted_index))
+                    let registered = &lease.instance;
+                    let key = (registered.service.clone(), registered.id.clone());
+                    (key, (registered.address.clone(), lease.granted_index))
                 })
                 .collect();
-            prop_assert_eq!(&held, &model);
+            prop_assert_eq!(&actual, &model);
             let restored = Registry::from_image(registry.to_image());
             prop_assert_eq!(restored.to_image(), registry.to_image());
-            for it in [&restored, &registry] {
-                let bytes: usize = it.leases().map(|lease| lease.instance.encoded_len()).sum();
-                prop_assert_eq!((it.instances, it.bytes), (model.len(), bytes));
-                prop_assert!(it.services.values().all(|service| !service.is_empty()));
+            for candidate in [&restored, &registry] {
+                let bytes: usize = candidate.leases().map(|lease| lease.instance.encoded_len()).sum();
+                prop_assert_eq!((candidate.instances, candidate.bytes), (model.len(), bytes));
+                prop_assert!(candidate.services.values().all(|service| !service.is_empty()));
             }
         }
     }

@@ -11,13 +11,13 @@ use crate::cluster::{GroupId, NodeId};
 use crate::replica::ReplicaError;
 
 /// The state of the local replicas, as input to [`plan`].
-pub(super) struct Facts<'a> {
+pub(super) struct PlanInput<'a> {
     /// Replicas that are closed and unusable.
     pub(super) out: &'a LiteMap<GroupId, OutOfService>,
     /// Corrupt replicas, whether closed yet or not.
     pub(super) damaged: &'a [GroupId],
     /// Replicas that are under repair or waiting for a replacement.
-    pub(super) taken: &'a BTreeSet<GroupId>,
+    pub(super) in_progress: &'a BTreeSet<GroupId>,
 }
 
 /// A step for the repair loop to execute.
@@ -54,19 +54,19 @@ pub(super) enum FetchFailure {
 }
 
 /// Returns the actions to take now. Each pass plans from scratch.
-pub(super) fn plan(facts: &Facts<'_>) -> Vec<Action> {
-    let is_out = |group: &GroupId| facts.out.contains_key(group);
-    let released = facts.taken.iter().copied().filter(|group| !is_out(group));
+pub(super) fn plan(input: &PlanInput<'_>) -> Vec<Action> {
+    let is_out = |group: &GroupId| input.out.contains_key(group);
+    let released = input.in_progress.iter().copied().filter(|group| !is_out(group));
     let mut actions: Vec<Action> = released.map(Action::Release).collect();
     let mut seen = BTreeSet::new();
-    for group in facts.damaged {
+    for group in input.damaged {
         // A replica that is being closed is listed twice.
-        if seen.insert(*group) && !(facts.taken.contains(group) && is_out(group)) {
+        if seen.insert(*group) && !(input.in_progress.contains(group) && is_out(group)) {
             actions.push(Action::Repair(*group));
         }
     }
-    let lacking_room = facts.out.iter().filter(|(_, out)| out.lacks_room);
-    actions.extend(lacking_room.map(|(group, _)| Action::Reopen(*group)));
+    let disk_full = input.out.iter().filter(|(_, out)| out.lacks_room);
+    actions.extend(disk_full.map(|(group, _)| Action::Reopen(*group)));
     actions
 }
 
@@ -84,8 +84,8 @@ pub(super) fn repair_sources(
 
 /// Classifies a round in which no node filled the gap. The error is permanent only if every node
 /// has already deleted the entries.
-pub(super) fn after_misses(misses: &[(NodeId, FetchFailure)]) -> RepairError {
-    let describe = |(node, miss): &(NodeId, FetchFailure)| match miss {
+pub(super) fn classify_fetch_failures(failures: &[(NodeId, FetchFailure)]) -> RepairError {
+    let describe = |(node, failure): &(NodeId, FetchFailure)| match failure {
         FetchFailure::RequestFailed(error) => error.clone(),
         FetchFailure::Dropped { first_index } => {
             format!("node {node} only has entries from index {first_index}")
@@ -93,16 +93,17 @@ pub(super) fn after_misses(misses: &[(NodeId, FetchFailure)]) -> RepairError {
         FetchFailure::Behind => format!("node {node} has none of the missing entries"),
         FetchFailure::Rejected(error) => format!("node {node}: {error}"),
     };
-    let why = misses.iter().map(describe).collect::<Vec<_>>().join("; ");
-    let all_dropped = misses.iter().all(|(_, miss)| matches!(miss, FetchFailure::Dropped { .. }));
-    match all_dropped && !misses.is_empty() {
+    let why = failures.iter().map(describe).collect::<Vec<_>>().join("; ");
+    let all_dropped =
+        failures.iter().all(|(_, failure)| matches!(failure, FetchFailure::Dropped { .. }));
+    match all_dropped && !failures.is_empty() {
         true => RepairError::Permanent(why),
         false => RepairError::Transient(why),
     }
 }
 
 /// Classifies a failure to scan the log for corruption.
-pub(super) fn after_failed_start(error: &ReplicaError) -> RepairError {
+pub(super) fn classify_scan_failure(error: &ReplicaError) -> RepairError {
     match error {
         ReplicaError::Storage(error @ StorageError::Corrupt { .. }) => {
             RepairError::Permanent(error.to_string())
@@ -113,7 +114,7 @@ pub(super) fn after_failed_start(error: &ReplicaError) -> RepairError {
 
 /// Classifies a failure to open a repaired replica. `Ok` leaves it out of service without a
 /// replacement.
-pub(super) fn after_failed_reopening(error: &ReplicaError) -> Result<(), RepairError> {
+pub(super) fn classify_reopen_failure(error: &ReplicaError) -> Result<(), RepairError> {
     match error {
         // Not corruption, so a new replica would fail too: a failing disk, or a file from a newer
         // release.
@@ -140,9 +141,13 @@ mod tests {
 
     #[test]
     fn corruption_is_repaired_once_and_full_disk_is_retried() {
-        let planned = |out: Option<ReplicaError>, damaged: &[GroupId], taken: &[GroupId]| {
+        let planned = |out: Option<ReplicaError>, damaged: &[GroupId], in_progress: &[GroupId]| {
             let out = out.iter().map(|error| (7, OutOfService::new(error))).collect();
-            plan(&Facts { out: &out, damaged, taken: &taken.iter().copied().collect() })
+            plan(&PlanInput {
+                out: &out,
+                damaged,
+                in_progress: &in_progress.iter().copied().collect(),
+            })
         };
         let (full, denied) = (ErrorKind::StorageFull, ErrorKind::PermissionDenied);
         for (case, planned, expected) in [
@@ -175,25 +180,34 @@ mod tests {
     fn gap_is_unrepairable_only_if_all_sources_dropped_its_entries() {
         let dropped = |node| (node, FetchFailure::Dropped { first_index: 90 });
         let both = "node 2 only has entries from index 90; node 3 only has entries from index 90";
-        assert_eq!(after_misses(&[dropped(2), dropped(3)]), RepairError::Permanent(both.into()));
-        for (miss, why) in [
+        assert_eq!(
+            classify_fetch_failures(&[dropped(2), dropped(3)]),
+            RepairError::Permanent(both.into())
+        );
+        for (failure, why) in [
             (FetchFailure::RequestFailed("host3 is unreachable".into()), "host3 is unreachable"),
             (FetchFailure::Behind, "node 3 has none of the missing entries"),
             (FetchFailure::Rejected("another term".into()), "node 3: another term"),
         ] {
             let why = format!("node 2 only has entries from index 90; {why}");
-            assert_eq!(after_misses(&[dropped(2), (3, miss)]), RepairError::Transient(why));
+            assert_eq!(
+                classify_fetch_failures(&[dropped(2), (3, failure)]),
+                RepairError::Transient(why)
+            );
         }
-        assert!(matches!(after_misses(&[]), RepairError::Transient(_)), "no source was available");
+        assert!(
+            matches!(classify_fetch_failures(&[]), RepairError::Transient(_)),
+            "no source was available"
+        );
     }
 
     #[test]
     fn replica_is_replaced_for_corruption_but_not_for_a_failing_disk() {
-        assert!(matches!(after_failed_start(&corrupt()), RepairError::Permanent(_)));
-        assert!(matches!(after_failed_reopening(&corrupt()), Err(RepairError::Permanent(_))));
+        assert!(matches!(classify_scan_failure(&corrupt()), RepairError::Permanent(_)));
+        assert!(matches!(classify_reopen_failure(&corrupt()), Err(RepairError::Permanent(_))));
         for kind in [ErrorKind::StorageFull, ErrorKind::PermissionDenied] {
-            assert!(matches!(after_failed_start(&failing(kind)), RepairError::Transient(_)));
-            assert_eq!(after_failed_reopening(&failing(kind)), Ok(()));
+            assert!(matches!(classify_scan_failure(&failing(kind)), RepairError::Transient(_)));
+            assert_eq!(classify_reopen_failure(&failing(kind)), Ok(()));
         }
     }
 }

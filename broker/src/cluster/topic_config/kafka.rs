@@ -29,43 +29,53 @@ enum AcceptedValues {
 const VALUE_BYTES_MAX: usize = 4 << 10;
 
 const DESCRIPTION: &str = "A Kafka setting that is stored for compatibility and has no effect.";
-const NEVER: &str = "9223372036854775807";
-const TIERED: &str = "tiered storage is not supported";
-const TIMESTAMPS: &str = "any timestamp is accepted";
+const LONG_MAX: &str = "9223372036854775807";
+const NO_TIERED_STORAGE: &str = "tiered storage is not supported";
+const NO_TIMESTAMP_LIMITS: &str = "any timestamp is accepted";
 
 const KEYS: &[KafkaKey] = &[
-    anything("compression.gzip.level", Int, "-1"),
-    anything("compression.lz4.level", Int, "9"),
-    anything("compression.zstd.level", Int, "3"),
-    anything("file.delete.delay.ms", Long, "60000"),
+    accept_any("compression.gzip.level", Int, "-1"),
+    accept_any("compression.lz4.level", Int, "9"),
+    accept_any("compression.zstd.level", Int, "3"),
+    accept_any("file.delete.delay.ms", Long, "60000"),
     // Any value is satisfied: every record is fsynced before it is acknowledged.
-    anything("flush.messages", Long, NEVER),
-    anything("flush.ms", Long, NEVER),
-    anything("follower.replication.throttled.replicas", List, ""),
-    anything("index.interval.bytes", Int, "4096"),
-    anything("leader.replication.throttled.replicas", List, ""),
-    only("local.retention.bytes", Long, &["-2"], TIERED),
-    only("local.retention.ms", Long, &["-2"], TIERED),
-    only("max.compaction.lag.ms", Long, &[NEVER], "compaction has no deadline"),
-    past(anything("message.downconversion.enable", Boolean, "")),
-    past(anything("message.format.version", ValueKind::Text, "")),
-    only("message.timestamp.after.max.ms", Long, &[NEVER, "3600000"], TIMESTAMPS),
-    only("message.timestamp.before.max.ms", Long, &[NEVER], TIMESTAMPS),
-    past(only("message.timestamp.difference.max.ms", Long, &[NEVER], TIMESTAMPS)),
-    anything("min.cleanable.dirty.ratio", Double, "0.5"),
-    only(
+    accept_any("flush.messages", Long, LONG_MAX),
+    accept_any("flush.ms", Long, LONG_MAX),
+    accept_any("follower.replication.throttled.replicas", List, ""),
+    accept_any("index.interval.bytes", Int, "4096"),
+    accept_any("leader.replication.throttled.replicas", List, ""),
+    accept_only("local.retention.bytes", Long, &["-2"], NO_TIERED_STORAGE),
+    accept_only("local.retention.ms", Long, &["-2"], NO_TIERED_STORAGE),
+    accept_only("max.compaction.lag.ms", Long, &[LONG_MAX], "compaction has no deadline"),
+    removed_from_kafka(accept_any("message.downconversion.enable", Boolean, "")),
+    removed_from_kafka(accept_any("message.format.version", ValueKind::Text, "")),
+    accept_only(
+        "message.timestamp.after.max.ms",
+        Long,
+        &[LONG_MAX, "3600000"],
+        NO_TIMESTAMP_LIMITS,
+    ),
+    accept_only("message.timestamp.before.max.ms", Long, &[LONG_MAX], NO_TIMESTAMP_LIMITS),
+    removed_from_kafka(accept_only(
+        "message.timestamp.difference.max.ms",
+        Long,
+        &[LONG_MAX],
+        NO_TIMESTAMP_LIMITS,
+    )),
+    accept_any("min.cleanable.dirty.ratio", Double, "0.5"),
+    accept_only(
         "min.insync.replicas",
         Int,
         &["1", "2"],
         "an acknowledged record is always on a majority of the replicas (2 of 3, 3 of 5), and this cannot be changed",
     ),
-    anything("preallocate", Boolean, "false"),
-    anything("remote.log.copy.disable", Boolean, "false"),
-    anything("remote.log.delete.on.disable", Boolean, "false"),
-    only("remote.storage.enable", Boolean, &["false"], TIERED),
-    anything("segment.index.bytes", Int, "10485760"),
-    anything("segment.jitter.ms", Long, "0"),
-    only(
+    accept_any("preallocate", Boolean, "false"),
+    accept_any("remote.log.copy.disable", Boolean, "false"),
+    accept_any("remote.log.delete.on.disable", Boolean, "false"),
+    accept_only("remote.storage.enable", Boolean, &["false"], NO_TIERED_STORAGE),
+    accept_any("segment.index.bytes", Int, "10485760"),
+    accept_any("segment.jitter.ms", Long, "0"),
+    accept_only(
         "unclean.leader.election.enable",
         Boolean,
         &["false"],
@@ -73,12 +83,12 @@ const KEYS: &[KafkaKey] = &[
     ),
 ];
 
-const fn anything(name: &'static str, kind: ValueKind, default_value: &'static str) -> KafkaKey {
+const fn accept_any(name: &'static str, kind: ValueKind, default_value: &'static str) -> KafkaKey {
     KafkaKey { name, kind, default_value: Some(default_value), accepted: AcceptedValues::Anything }
 }
 
 /// Builds a setting that accepts only `values`. The first is the default.
-const fn only(
+const fn accept_only(
     name: &'static str,
     kind: ValueKind,
     values: &'static [&'static str],
@@ -93,7 +103,7 @@ const fn only(
 }
 
 /// Marks a setting that Kafka has removed.
-const fn past(key: KafkaKey) -> KafkaKey {
+const fn removed_from_kafka(key: KafkaKey) -> KafkaKey {
     KafkaKey { default_value: None, ..key }
 }
 

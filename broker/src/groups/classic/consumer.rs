@@ -21,16 +21,17 @@ pub(crate) fn subscribed_topics(subscription: &Bytes) -> Vec<String> {
 /// Returns a subscription's topics; `None` if it cannot be decoded.
 pub(super) fn decode_topics(subscription: &Bytes) -> Option<Vec<String>> {
     let mut rest = subscription.clone();
-    read_version(&mut rest).and_then(|()| list(&mut rest, text))
+    read_version(&mut rest).and_then(|()| read_array(&mut rest, read_string))
 }
 
 /// Returns a subscription's topics, and those of the partitions that it reports as owned.
 pub(crate) fn topics_mentioned(subscription: &Bytes) -> Vec<String> {
     let mut rest = subscription.clone();
-    let mut topics = read_version(&mut rest).and_then(|()| list(&mut rest, text));
+    let mut topics = read_version(&mut rest).and_then(|()| read_array(&mut rest, read_string));
     if let Some(topics) = &mut topics {
         // Version 0 ends after the user data.
-        let owned = skip_user_data(&mut rest).and_then(|()| list(&mut rest, topic_partitions));
+        let owned =
+            skip_user_data(&mut rest).and_then(|()| read_array(&mut rest, read_topic_partitions));
         topics.extend(owned.into_iter().flatten().map(|(topic, _)| topic));
     }
     topics.unwrap_or_default()
@@ -40,7 +41,7 @@ pub(crate) fn topics_mentioned(subscription: &Bytes) -> Vec<String> {
 pub(crate) fn filter_subscription(encoded: &Bytes, mut keep: impl FnMut(&str) -> bool) -> Bytes {
     let Some(mut topics) = decode_topics(encoded) else { return Bytes::new() };
     topics.retain(|topic| keep(topic));
-    subscription(topics.iter())
+    encode_subscription(topics.iter())
 }
 
 /// Re-encodes an assignment with only the topics that `keep` accepts and no user data.
@@ -49,13 +50,14 @@ pub(crate) fn filter_assignment(encoded: &Bytes, mut keep: impl FnMut(&str) -> b
         // A member has no assignment during a rebalance.
         return Bytes::new();
     }
-    assignment(assigned_partitions(encoded).iter().filter(|(topic, _)| keep(topic)))
+    encode_assignment(assigned_partitions(encoded).iter().filter(|(topic, _)| keep(topic)))
 }
 
 /// Decodes the partitions of an assignment.
 pub(crate) fn assigned_partitions(assignment: &Bytes) -> Vec<TopicPartition> {
     let mut rest = assignment.clone();
-    let topics = read_version(&mut rest).and_then(|()| list(&mut rest, topic_partitions));
+    let topics =
+        read_version(&mut rest).and_then(|()| read_array(&mut rest, read_topic_partitions));
     let expand = |(topic, partitions): (String, Vec<u32>)| {
         partitions.into_iter().map(move |partition| (topic.clone(), partition))
     };
@@ -63,17 +65,17 @@ pub(crate) fn assigned_partitions(assignment: &Bytes) -> Vec<TopicPartition> {
 }
 
 /// Encodes a subscription.
-pub(crate) fn subscription<'a>(topics: impl ExactSizeIterator<Item = &'a String>) -> Bytes {
+pub(crate) fn encode_subscription<'a>(topics: impl ExactSizeIterator<Item = &'a String>) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(0);
     put_count(&mut out, topics.len());
-    topics.for_each(|topic| put_text(&mut out, topic));
+    topics.for_each(|topic| put_string(&mut out, topic));
     out.put_i32(-1);
     out.freeze()
 }
 
 /// Encodes an assignment.
-pub(crate) fn assignment<'a>(assigned: impl Iterator<Item = &'a TopicPartition>) -> Bytes {
+pub(crate) fn encode_assignment<'a>(assigned: impl Iterator<Item = &'a TopicPartition>) -> Bytes {
     let mut by_topic: LiteMap<&str, Vec<u32>> = LiteMap::new();
     for (topic, partition) in assigned {
         by_topic.entry(topic).or_default().push(*partition);
@@ -82,7 +84,7 @@ pub(crate) fn assignment<'a>(assigned: impl Iterator<Item = &'a TopicPartition>)
     out.put_i16(0);
     put_count(&mut out, by_topic.len());
     for (topic, partitions) in by_topic {
-        put_text(&mut out, topic);
+        put_string(&mut out, topic);
         put_count(&mut out, partitions.len());
         partitions.into_iter().for_each(|partition| out.put_u32(partition));
     }
@@ -95,8 +97,11 @@ fn read_version(rest: &mut Bytes) -> Option<()> {
     (rest.try_get_i16().ok()? >= 0).then_some(())
 }
 
-fn topic_partitions(rest: &mut Bytes) -> Option<(String, Vec<u32>)> {
-    Some((text(rest)?, list(rest, |rest| u32::try_from(rest.try_get_i32().ok()?).ok())?))
+fn read_topic_partitions(rest: &mut Bytes) -> Option<(String, Vec<u32>)> {
+    Some((
+        read_string(rest)?,
+        read_array(rest, |rest| u32::try_from(rest.try_get_i32().ok()?).ok())?,
+    ))
 }
 
 fn skip_user_data(rest: &mut Bytes) -> Option<()> {
@@ -105,14 +110,14 @@ fn skip_user_data(rest: &mut Bytes) -> Option<()> {
     (length <= rest.len()).then(|| rest.advance(length))
 }
 
-fn text(rest: &mut Bytes) -> Option<String> {
+fn read_string(rest: &mut Bytes) -> Option<String> {
     let length = usize::try_from(rest.try_get_i16().ok()?).ok()?;
     let bytes = (length <= rest.len()).then(|| rest.split_to(length))?;
     String::from_utf8(bytes.into()).ok()
 }
 
 /// Decodes an array without preallocating, because its length is untrusted.
-fn list<T>(rest: &mut Bytes, item: impl Fn(&mut Bytes) -> Option<T>) -> Option<Vec<T>> {
+fn read_array<T>(rest: &mut Bytes, item: impl Fn(&mut Bytes) -> Option<T>) -> Option<Vec<T>> {
     let count = rest.try_get_i32().ok()?;
     let mut items = Vec::new();
     for _ in 0..count {
@@ -121,7 +126,7 @@ fn list<T>(rest: &mut Bytes, item: impl Fn(&mut Bytes) -> Option<T>) -> Option<V
     Some(items)
 }
 
-fn put_text(out: &mut BytesMut, text: &str) {
+fn put_string(out: &mut BytesMut, text: &str) {
     // Topic names are far shorter than `i16::MAX`.
     out.put_i16(i16::try_from(text.len()).unwrap_or(i16::MAX));
     out.put_slice(text.as_bytes());
@@ -138,11 +143,11 @@ mod tests {
     #[test]
     fn subscriptions_and_assignments_round_trip() {
         let topics = ["orders".to_owned(), "payments".to_owned()];
-        assert_eq!(subscribed_topics(&subscription(topics.iter())), topics);
+        assert_eq!(subscribed_topics(&encode_subscription(topics.iter())), topics);
         let assigned =
             [("orders".to_owned(), 0), ("orders".to_owned(), 2), ("payments".to_owned(), 1)];
-        assert_eq!(assigned_partitions(&assignment(assigned.iter())), assigned);
-        assert_eq!(assigned_partitions(&assignment([].iter())), []);
+        assert_eq!(assigned_partitions(&encode_assignment(assigned.iter())), assigned);
+        assert_eq!(assigned_partitions(&encode_assignment([].iter())), []);
     }
 
     #[test]
@@ -153,11 +158,11 @@ mod tests {
         );
         assert_eq!(topics_mentioned(&encoded), ["a", "b", "d"]);
         let filtered = filter_subscription(&encoded, |topic| topic == "b");
-        assert_eq!(filtered, subscription(["b".to_owned()].iter()));
+        assert_eq!(filtered, encode_subscription(["b".to_owned()].iter()));
         assert_eq!(topics_mentioned(&filtered), ["b"]);
 
         let assigned = [("a".to_owned(), 0), ("b".to_owned(), 1)];
-        let filtered = filter_assignment(&assignment(assigned.iter()), |topic| topic == "b");
+        let filtered = filter_assignment(&encode_assignment(assigned.iter()), |topic| topic == "b");
         assert_eq!(assigned_partitions(&filtered), assigned[1..]);
     }
 

@@ -21,7 +21,7 @@ pub(crate) struct JoinRequest {
     /// The id assigned earlier; empty for a new member.
     pub(crate) member_id: String,
     /// A unique id from the protocol layer, assigned if the member is new.
-    pub(crate) new_id: String,
+    pub(crate) generated_id: String,
     /// The static membership id (KIP-345), which identifies a member across restarts.
     pub(crate) instance_id: Option<String>,
     pub(crate) client_id: String,
@@ -35,14 +35,14 @@ pub(crate) struct JoinRequest {
     pub(crate) protocols: Vec<(String, Bytes)>,
     /// Whether a new member must first obtain an id and rejoin with it (KIP-394), so that a lost
     /// response leaves no ghost member.
-    pub(crate) needs_id_first: bool,
+    pub(crate) requires_known_member_id: bool,
     /// Whether the client can be made leader without computing a new assignment (KIP-814).
     pub(crate) may_skip_assignment: bool,
 }
 
 /// A successful `JoinGroup` response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Joined {
+pub(crate) struct JoinResponse {
     pub(crate) generation: i32,
     pub(crate) protocol_type: String,
     pub(crate) protocol: String,
@@ -55,7 +55,7 @@ pub(crate) struct Joined {
 
 /// A successful `SyncGroup` response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Synced {
+pub(crate) struct SyncResponse {
     pub(crate) protocol_type: String,
     pub(crate) protocol: String,
     pub(crate) assignment: Bytes,
@@ -64,16 +64,16 @@ pub(crate) struct Synced {
 /// A response to a pending `JoinGroup` or `SyncGroup` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Reply {
-    Joined(Joined),
-    Synced(Synced),
-    Refused(ClassicError),
+    Joined(JoinResponse),
+    Synced(SyncResponse),
+    Error(ClassicError),
 }
 
 /// An error of the classic protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ClassicError {
     /// `MEMBER_ID_REQUIRED`: rejoin with this id.
-    NeedsId(String),
+    MemberIdRequired(String),
     UnknownMember,
     IllegalGeneration,
     RebalanceInProgress,
@@ -106,11 +106,11 @@ pub(crate) enum Phase {
 pub(super) struct Member<W> {
     request: JoinRequest,
     assignment: Bytes,
-    session_ends: Duration,
+    session_deadline: Duration,
     /// Whether it has sent `SyncGroup` in this generation.
     has_synced: bool,
-    joining: Option<W>,
-    syncing: Option<W>,
+    pending_join: Option<W>,
+    pending_sync: Option<W>,
 }
 
 impl<W> Member<W> {
@@ -131,11 +131,11 @@ pub(crate) struct ClassicGroup<W> {
     leader_id: String,
     members: LiteMap<String, Member<W>>,
     /// Ids issued to members that have not rejoined with them yet, and their deadlines.
-    awaited: HashMap<String, Duration>,
+    pending_ids: HashMap<String, Duration>,
     /// The deadline of the current phase.
-    phase_ends: Duration,
+    phase_deadline: Duration,
     /// The latest time to which the initial rebalance may be delayed for more members.
-    gathers_until: Option<Duration>,
+    initial_delay_limit: Option<Duration>,
     replies: Vec<(W, Reply)>,
 }
 
@@ -148,9 +148,9 @@ impl<W> Default for ClassicGroup<W> {
             protocol: String::new(),
             leader_id: String::new(),
             members: LiteMap::new(),
-            awaited: HashMap::new(),
-            phase_ends: Duration::ZERO,
-            gathers_until: None,
+            pending_ids: HashMap::new(),
+            phase_deadline: Duration::ZERO,
+            initial_delay_limit: None,
             replies: Vec::new(),
         }
     }
@@ -179,14 +179,14 @@ pub(crate) struct ClassicMember {
 impl<W> ClassicGroup<W> {
     /// Whether the group has no members, not even pending ones.
     pub(crate) fn is_empty(&self) -> bool {
-        self.members.is_empty() && self.awaited.is_empty()
+        self.members.is_empty() && self.pending_ids.is_empty()
     }
 
     /// Whether a member subscribes to `topic`, or has a subscription that cannot be decoded.
-    pub(crate) fn may_read(&self, topic: &str) -> bool {
+    pub(crate) fn may_be_subscribed_to(&self, topic: &str) -> bool {
         self.members.values().any(|member| {
-            let named = consumer::decode_topics(&member.metadata(&self.protocol));
-            named.is_none_or(|topics| topics.iter().any(|it| it == topic))
+            let subscribed = consumer::decode_topics(&member.metadata(&self.protocol));
+            subscribed.is_none_or(|topics| topics.iter().any(|it| it == topic))
         })
     }
 
@@ -220,25 +220,25 @@ impl<W> ClassicGroup<W> {
         }
     }
 
-    /// Handles `JoinGroup`. `gather` delays the first rebalance of an empty group. Returns
+    /// Handles `JoinGroup`. `initial_delay` delays the first rebalance of an empty group. Returns
     /// false if the group is full.
     pub(crate) fn join(
         &mut self,
         now: Duration,
         request: JoinRequest,
-        gather: Duration,
+        initial_delay: Duration,
         members_max: usize,
-        waiting: W,
+        waiter: W,
     ) -> bool {
         match self.admit(now, &request, members_max) {
-            Err(refusal) => {
-                let has_room = refusal != ClassicError::GroupFull;
-                self.replies.push((waiting, Reply::Refused(refusal)));
-                return has_room;
+            Err(error) => {
+                let has_capacity = error != ClassicError::GroupFull;
+                self.replies.push((waiter, Reply::Error(error)));
+                return has_capacity;
             }
-            Ok(Admission::Replaces(old)) => self.replace(now, &old, request, waiting),
-            Ok(Admission::New(id)) => self.add(now, id, request, gather, waiting),
-            Ok(Admission::Rejoin(id)) => self.rejoin(now, &id, request, waiting),
+            Ok(Admission::Replaces(old)) => self.replace(now, &old, request, waiter),
+            Ok(Admission::New(id)) => self.add(now, id, request, initial_delay, waiter),
+            Ok(Admission::Rejoin(id)) => self.rejoin(now, &id, request, waiter),
         }
         true
     }
@@ -250,10 +250,10 @@ impl<W> ClassicGroup<W> {
         members_max: usize,
     ) -> Result<Admission, ClassicError> {
         let is_complete = !request.protocol_type.is_empty() && !request.protocols.is_empty();
-        let known = request.instance_id.as_ref().and_then(|it| self.holder_of(it));
+        let known = request.instance_id.as_ref().and_then(|it| self.member_id_of_instance(it));
         // A replacement need not share a protocol with the member that it replaces.
-        let leaves_out = known.as_deref().unwrap_or(&request.member_id);
-        if !is_complete || !self.has_common_protocol(request, leaves_out) {
+        let excluded_id = known.as_deref().unwrap_or(&request.member_id);
+        if !is_complete || !self.has_common_protocol(request, excluded_id) {
             return Err(ClassicError::InconsistentProtocol);
         }
         let id = &request.member_id;
@@ -265,35 +265,35 @@ impl<W> ClassicGroup<W> {
         if self.members.contains_key(id) {
             return Ok(Admission::Rejoin(id.clone()));
         }
-        if !id.is_empty() && self.awaited.remove(id).is_none() {
+        if !id.is_empty() && self.pending_ids.remove(id).is_none() {
             return Err(ClassicError::UnknownMember);
         }
-        if self.members.len() + self.awaited.len() >= members_max {
+        if self.members.len() + self.pending_ids.len() >= members_max {
             return Err(ClassicError::GroupFull);
         }
         if !id.is_empty() {
             return Ok(Admission::New(id.clone()));
         }
-        if request.needs_id_first && request.instance_id.is_none() {
-            self.awaited.insert(request.new_id.clone(), now + request.session_timeout);
-            return Err(ClassicError::NeedsId(request.new_id.clone()));
+        if request.requires_known_member_id && request.instance_id.is_none() {
+            self.pending_ids.insert(request.generated_id.clone(), now + request.session_timeout);
+            return Err(ClassicError::MemberIdRequired(request.generated_id.clone()));
         }
-        Ok(Admission::New(request.new_id.clone()))
+        Ok(Admission::New(request.generated_id.clone()))
     }
 
     /// Returns the id of the member with this static id.
-    fn holder_of(&self, instance_id: &str) -> Option<String> {
+    fn member_id_of_instance(&self, instance_id: &str) -> Option<String> {
         let holds = |member: &Member<W>| member.request.instance_id.as_deref() == Some(instance_id);
         self.members.iter().find(|(_, member)| holds(member)).map(|(id, _)| id.clone())
     }
 
-    /// Whether `request` shares a protocol with all members other than `leaves_out`.
-    fn has_common_protocol(&self, request: &JoinRequest, leaves_out: &str) -> bool {
-        let others = || self.members.iter().filter(|(id, _)| *id != leaves_out);
-        let knows = |member: &Member<W>, name: &str| {
+    /// Whether `request` shares a protocol with all members other than `excluded_id`.
+    fn has_common_protocol(&self, request: &JoinRequest, excluded_id: &str) -> bool {
+        let others = || self.members.iter().filter(|(id, _)| *id != excluded_id);
+        let supports = |member: &Member<W>, name: &str| {
             member.request.protocols.iter().any(|(known, _)| known == name)
         };
-        let is_common = |name: &str| others().all(|(_, member)| knows(member, name));
+        let is_common = |name: &str| others().all(|(_, member)| supports(member, name));
         others().next().is_none()
             || (self.protocol_type == request.protocol_type
                 && request.protocols.iter().any(|(name, _)| is_common(name)))
@@ -304,45 +304,45 @@ impl<W> ClassicGroup<W> {
         now: Duration,
         id: String,
         request: JoinRequest,
-        gather: Duration,
-        waiting: W,
+        initial_delay: Duration,
+        waiter: W,
     ) {
         let was_empty = self.members.is_empty();
         let timeout = request.rebalance_timeout;
         self.protocol_type.clone_from(&request.protocol_type);
         let member = Member {
-            session_ends: now + request.session_timeout,
+            session_deadline: now + request.session_timeout,
             request,
             assignment: Bytes::new(),
             has_synced: false,
-            joining: Some(waiting),
-            syncing: None,
+            pending_join: Some(waiter),
+            pending_sync: None,
         };
         self.members.insert(id, member);
         if was_empty && self.phase == Phase::Empty {
             self.phase = Phase::Preparing;
-            self.phase_ends = now + gather;
-            self.gathers_until = Some(now + timeout.max(gather));
-        } else if let Some(latest) = self.gathers_until {
+            self.phase_deadline = now + initial_delay;
+            self.initial_delay_limit = Some(now + timeout.max(initial_delay));
+        } else if let Some(latest) = self.initial_delay_limit {
             // Extend the initial delay, so that members that start together cause only one
             // rebalance.
-            self.phase_ends = (now + gather).min(latest);
+            self.phase_deadline = (now + initial_delay).min(latest);
         } else {
             self.rebalance(now);
         }
-        self.complete(now);
+        self.try_complete_join(now);
     }
 
     /// Replaces a static member with its new process, under a new member id.
-    fn replace(&mut self, now: Duration, old: &str, request: JoinRequest, waiting: W) {
+    fn replace(&mut self, now: Duration, old: &str, request: JoinRequest, waiter: W) {
         let Some(mut member) = self.members.remove(old) else { return };
-        for waiting in member.joining.take().into_iter().chain(member.syncing.take()) {
-            self.replies.push((waiting, Reply::Refused(ClassicError::FencedInstance)));
+        for waiter in member.pending_join.take().into_iter().chain(member.pending_sync.take()) {
+            self.replies.push((waiter, Reply::Error(ClassicError::FencedInstance)));
         }
-        let id = request.new_id.clone();
-        let before = member.metadata(&self.protocol);
+        let id = request.generated_id.clone();
+        let previous = member.metadata(&self.protocol);
         let may_skip = request.may_skip_assignment;
-        member.session_ends = now + request.session_timeout;
+        member.session_deadline = now + request.session_timeout;
         member.request = request;
         // Compare only topics: other metadata, such as owned partitions, always changes after a
         // restart.
@@ -350,49 +350,52 @@ impl<W> ClassicGroup<W> {
             true => consumer::decode_topics(metadata).map(|it| it.into_iter().collect()),
             false => None::<BTreeSet<String>>,
         };
-        let has_same_topics = topics(&before) == topics(&member.metadata(&self.protocol));
+        let has_same_topics = topics(&previous) == topics(&member.metadata(&self.protocol));
         self.members.insert(id.clone(), member);
-        let is_same = self.phase == Phase::Stable
+        let is_unchanged = self.phase == Phase::Stable
             && has_same_topics
             && self.select_protocol() == self.protocol;
-        let did_lead = self.leader_id == old;
-        if did_lead {
+        let was_leader = self.leader_id == old;
+        if was_leader {
             self.leader_id.clone_from(&id);
         }
-        if !is_same {
+        if !is_unchanged {
             if let Some(member) = self.members.get_mut(&id) {
-                member.joining = Some(waiting);
+                member.pending_join = Some(waiter);
             }
             self.rebalance(now);
-            return self.complete(now);
+            return self.try_complete_join(now);
         }
         // The member keeps its assignment, without a rebalance. A leader that cannot skip
         // assignment is sent the old leader id, so that it acts as a follower.
-        let mut joined = self.joined(&id);
-        joined.skips_assignment = did_lead && may_skip;
-        if did_lead && !may_skip {
+        let mut joined = self.join_response(&id);
+        joined.skips_assignment = was_leader && may_skip;
+        if was_leader && !may_skip {
             old.clone_into(&mut joined.leader_id);
             joined.members.clear();
         }
-        self.replies.push((waiting, Reply::Joined(joined)));
+        self.replies.push((waiter, Reply::Joined(joined)));
     }
 
-    fn rejoin(&mut self, now: Duration, id: &str, request: JoinRequest, waiting: W) {
+    fn rejoin(&mut self, now: Duration, id: &str, request: JoinRequest, waiter: W) {
         let Some(member) = self.members.get_mut(id) else { return };
-        member.session_ends = now + request.session_timeout;
-        let is_same = member.request.protocols == request.protocols;
-        let leads_stable = self.phase == Phase::Stable && self.leader_id == id;
+        member.session_deadline = now + request.session_timeout;
+        let is_unchanged = member.request.protocols == request.protocols;
+        let is_stable_leader = self.phase == Phase::Stable && self.leader_id == id;
         member.request = request;
-        if is_same && !leads_stable && matches!(self.phase, Phase::Completing | Phase::Stable) {
+        if is_unchanged
+            && !is_stable_leader
+            && matches!(self.phase, Phase::Completing | Phase::Stable)
+        {
             // A retry after a lost response.
-            let joined = self.joined(id);
-            return self.replies.push((waiting, Reply::Joined(joined)));
+            let joined = self.join_response(id);
+            return self.replies.push((waiter, Reply::Joined(joined)));
         }
-        if let Some(before) = member.joining.replace(waiting) {
-            self.replies.push((before, Reply::Refused(ClassicError::RebalanceInProgress)));
+        if let Some(previous) = member.pending_join.replace(waiter) {
+            self.replies.push((previous, Reply::Error(ClassicError::RebalanceInProgress)));
         }
         self.rebalance(now);
-        self.complete(now);
+        self.try_complete_join(now);
     }
 
     /// Starts a rebalance, unless one is already being prepared.
@@ -401,23 +404,23 @@ impl<W> ClassicGroup<W> {
             return;
         }
         for (_, member) in &mut self.members {
-            if let Some(waiting) = member.syncing.take() {
-                self.replies.push((waiting, Reply::Refused(ClassicError::RebalanceInProgress)));
+            if let Some(waiter) = member.pending_sync.take() {
+                self.replies.push((waiter, Reply::Error(ClassicError::RebalanceInProgress)));
             }
         }
         let timeout = self.members.values().map(|member| member.request.rebalance_timeout).max();
         self.phase = Phase::Preparing;
-        self.phase_ends = now + timeout.unwrap_or_default();
-        self.gathers_until = None;
+        self.phase_deadline = now + timeout.unwrap_or_default();
+        self.initial_delay_limit = None;
     }
 
     /// Ends the join phase if every member has joined.
-    fn complete(&mut self, now: Duration) {
-        let all_are_here = self.members.values().all(|member| member.joining.is_some());
+    fn try_complete_join(&mut self, now: Duration) {
+        let all_have_joined = self.members.values().all(|member| member.pending_join.is_some());
         if self.phase == Phase::Preparing
-            && self.gathers_until.is_none()
-            && self.awaited.is_empty()
-            && all_are_here
+            && self.initial_delay_limit.is_none()
+            && self.pending_ids.is_empty()
+            && all_have_joined
         {
             self.begin_generation(now);
         }
@@ -426,11 +429,11 @@ impl<W> ClassicGroup<W> {
     fn begin_generation(&mut self, now: Duration) {
         // Increment even for an empty generation, so that no member can return to an old one.
         self.generation = self.generation.checked_add(1).unwrap_or(1);
-        self.gathers_until = None;
-        let here = |member: &Member<W>| member.joining.is_some();
-        self.members.retain(|_, member| here(member) || member.request.instance_id.is_some());
-        if !self.members.get(&self.leader_id).is_some_and(here) {
-            let next = self.members.iter().find(|(_, member)| here(member));
+        self.initial_delay_limit = None;
+        let has_joined = |member: &Member<W>| member.pending_join.is_some();
+        self.members.retain(|_, member| has_joined(member) || member.request.instance_id.is_some());
+        if !self.members.get(&self.leader_id).is_some_and(has_joined) {
+            let next = self.members.iter().find(|(_, member)| has_joined(member));
             self.leader_id = next.map(|(id, _)| id.clone()).unwrap_or_default();
         }
         if self.leader_id.is_empty() {
@@ -438,7 +441,7 @@ impl<W> ClassicGroup<W> {
             self.phase = if self.members.is_empty() { Phase::Empty } else { Phase::Preparing };
             let timeout =
                 self.members.values().map(|member| member.request.rebalance_timeout).max();
-            self.phase_ends = now + timeout.unwrap_or_default();
+            self.phase_deadline = now + timeout.unwrap_or_default();
             return;
         }
         self.phase = Phase::Completing;
@@ -447,24 +450,24 @@ impl<W> ClassicGroup<W> {
         for (_, member) in &mut self.members {
             member.assignment = Bytes::new();
             member.has_synced = false;
-            member.session_ends = now + member.request.session_timeout;
+            member.session_deadline = now + member.request.session_timeout;
             timeout = timeout.max(member.request.rebalance_timeout);
         }
-        self.phase_ends = now + timeout;
+        self.phase_deadline = now + timeout;
         let ids: Vec<String> = self.members.keys().cloned().collect();
         for id in ids {
-            let joined = self.joined(&id);
-            let waiting = self.members.get_mut(&id).and_then(|member| member.joining.take());
-            self.replies.extend(waiting.map(|waiting| (waiting, Reply::Joined(joined))));
+            let joined = self.join_response(&id);
+            let waiter = self.members.get_mut(&id).and_then(|member| member.pending_join.take());
+            self.replies.extend(waiter.map(|waiter| (waiter, Reply::Joined(joined))));
         }
     }
 
     /// Selects the protocol with the most votes among those that all members support.
     fn select_protocol(&self) -> String {
-        let knows = |member: &Member<W>, name: &str| {
+        let supports = |member: &Member<W>, name: &str| {
             member.request.protocols.iter().any(|(known, _)| known == name)
         };
-        let is_common = |name: &str| self.members.values().all(|member| knows(member, name));
+        let is_common = |name: &str| self.members.values().all(|member| supports(member, name));
         let mut votes: LiteMap<&str, usize> = LiteMap::new();
         for member in self.members.values() {
             let mut names = member.request.protocols.iter().map(|(name, _)| name.as_str());
@@ -476,12 +479,12 @@ impl<W> ClassicGroup<W> {
         best.map(|(name, _)| name.to_owned()).unwrap_or_default()
     }
 
-    fn joined(&self, id: &str) -> Joined {
+    fn join_response(&self, id: &str) -> JoinResponse {
         let member = |(id, member): (&String, &Member<W>)| {
             (id.clone(), member.request.instance_id.clone(), member.metadata(&self.protocol))
         };
         let is_leader = self.leader_id == id;
-        Joined {
+        JoinResponse {
             generation: self.generation,
             protocol_type: self.protocol_type.clone(),
             protocol: self.protocol.clone(),
@@ -493,13 +496,13 @@ impl<W> ClassicGroup<W> {
     }
 
     /// Checks the sender's membership and, if given, its generation.
-    fn check(
+    fn check_member(
         &self,
         sender: MemberIdentity<'_>,
         generation: Option<i32>,
     ) -> Result<(), ClassicError> {
         if let Some(instance) = sender.instance_id {
-            match self.holder_of(instance) {
+            match self.member_id_of_instance(instance) {
                 None => return Err(ClassicError::UnknownMember),
                 Some(holder) if holder != sender.member_id => {
                     return Err(ClassicError::FencedInstance);
@@ -526,27 +529,27 @@ impl<W> ClassicGroup<W> {
         generation: i32,
         protocol: Option<(&str, &str)>,
         assignments: Vec<(String, Bytes)>,
-        waiting: W,
+        waiter: W,
     ) {
-        let is_other = |(kind, name): (&str, &str)| {
+        let is_mismatch = |(kind, name): (&str, &str)| {
             (!kind.is_empty() && kind != self.protocol_type)
                 || (!name.is_empty() && name != self.protocol)
         };
-        let refusal = match self.check(sender, Some(generation)) {
-            Err(refusal) => Some(refusal),
-            Ok(()) if protocol.is_some_and(is_other) => Some(ClassicError::InconsistentProtocol),
+        let error = match self.check_member(sender, Some(generation)) {
+            Err(error) => Some(error),
+            Ok(()) if protocol.is_some_and(is_mismatch) => Some(ClassicError::InconsistentProtocol),
             Ok(()) if self.phase == Phase::Preparing => Some(ClassicError::RebalanceInProgress),
             Ok(()) => None,
         };
         let id = sender.member_id;
-        let (true, Some(member)) = (refusal.is_none(), self.members.get_mut(id)) else {
-            let refusal = refusal.unwrap_or(ClassicError::UnknownMember);
-            return self.replies.push((waiting, Reply::Refused(refusal)));
+        let (true, Some(member)) = (error.is_none(), self.members.get_mut(id)) else {
+            let error = error.unwrap_or(ClassicError::UnknownMember);
+            return self.replies.push((waiter, Reply::Error(error)));
         };
-        member.session_ends = now + member.request.session_timeout;
+        member.session_deadline = now + member.request.session_timeout;
         member.has_synced = true;
-        if let Some(before) = member.syncing.replace(waiting) {
-            self.replies.push((before, Reply::Refused(ClassicError::RebalanceInProgress)));
+        if let Some(previous) = member.pending_sync.replace(waiter) {
+            self.replies.push((previous, Reply::Error(ClassicError::RebalanceInProgress)));
         }
         if self.phase == Phase::Completing && self.leader_id == id {
             for (id, assignment) in assignments {
@@ -563,14 +566,14 @@ impl<W> ClassicGroup<W> {
 
     fn complete_syncs(&mut self, now: Duration) {
         for (_, member) in &mut self.members {
-            let Some(waiting) = member.syncing.take() else { continue };
-            member.session_ends = now + member.request.session_timeout;
-            let synced = Synced {
+            let Some(waiter) = member.pending_sync.take() else { continue };
+            member.session_deadline = now + member.request.session_timeout;
+            let synced = SyncResponse {
                 protocol_type: self.protocol_type.clone(),
                 protocol: self.protocol.clone(),
                 assignment: member.assignment.clone(),
             };
-            self.replies.push((waiting, Reply::Synced(synced)));
+            self.replies.push((waiter, Reply::Synced(synced)));
         }
     }
 
@@ -581,9 +584,9 @@ impl<W> ClassicGroup<W> {
         sender: MemberIdentity<'_>,
         generation: i32,
     ) -> Result<(), ClassicError> {
-        self.check(sender, Some(generation))?;
+        self.check_member(sender, Some(generation))?;
         if let Some(member) = self.members.get_mut(sender.member_id) {
-            member.session_ends = now + member.request.session_timeout;
+            member.session_deadline = now + member.request.session_timeout;
         }
         match self.phase {
             Phase::Preparing => Err(ClassicError::RebalanceInProgress),
@@ -597,15 +600,15 @@ impl<W> ClassicGroup<W> {
         now: Duration,
         sender: MemberIdentity<'_>,
     ) -> Result<(), ClassicError> {
-        if self.awaited.remove(sender.member_id).is_some() {
-            self.complete(now);
+        if self.pending_ids.remove(sender.member_id).is_some() {
+            self.try_complete_join(now);
             return Ok(());
         }
-        let holder = sender.instance_id.and_then(|instance| self.holder_of(instance));
+        let holder = sender.instance_id.and_then(|instance| self.member_id_of_instance(instance));
         let id = match holder {
             Some(holder) if sender.member_id.is_empty() => holder,
             _ => {
-                self.check(sender, None)?;
+                self.check_member(sender, None)?;
                 sender.member_id.to_owned()
             }
         };
@@ -615,19 +618,19 @@ impl<W> ClassicGroup<W> {
 
     fn remove(&mut self, now: Duration, id: &str) {
         let Some(member) = self.members.remove(id) else { return };
-        for waiting in member.joining.into_iter().chain(member.syncing) {
-            self.replies.push((waiting, Reply::Refused(ClassicError::UnknownMember)));
+        for waiter in member.pending_join.into_iter().chain(member.pending_sync) {
+            self.replies.push((waiter, Reply::Error(ClassicError::UnknownMember)));
         }
-        if self.members.is_empty() && self.gathers_until.is_none() {
+        if self.members.is_empty() && self.initial_delay_limit.is_none() {
             self.begin_generation(now);
             return;
         }
         self.rebalance(now);
-        self.complete(now);
+        self.try_complete_join(now);
     }
 
     /// Checks whether the sender may commit offsets.
-    pub(crate) fn may_commit(
+    pub(crate) fn check_commit(
         &mut self,
         now: Duration,
         sender: MemberIdentity<'_>,
@@ -637,9 +640,9 @@ impl<W> ClassicGroup<W> {
             // The sender is an admin tool, or a consumer with manually assigned partitions.
             return if self.members.is_empty() { Ok(()) } else { Err(ClassicError::UnknownMember) };
         }
-        self.check(sender, Some(generation))?;
+        self.check_member(sender, Some(generation))?;
         if let Some(member) = self.members.get_mut(sender.member_id) {
-            member.session_ends = now + member.request.session_timeout;
+            member.session_deadline = now + member.request.session_timeout;
         }
         match self.phase {
             Phase::Completing => Err(ClassicError::RebalanceInProgress),
@@ -649,20 +652,22 @@ impl<W> ClassicGroup<W> {
 
     /// Expires sessions, pending member ids and the current phase.
     pub(crate) fn tick(&mut self, now: Duration) {
-        let awaited = self.awaited.len();
-        self.awaited.retain(|_, until| now < *until);
+        let pending_before = self.pending_ids.len();
+        self.pending_ids.retain(|_, until| now < *until);
         // A member with a pending request counts as alive.
-        let is_silent = |member: &Member<W>| {
-            now >= member.session_ends && member.joining.is_none() && member.syncing.is_none()
+        let is_expired = |member: &Member<W>| {
+            now >= member.session_deadline
+                && member.pending_join.is_none()
+                && member.pending_sync.is_none()
         };
-        let silent = self.members.iter().filter(|(_, member)| is_silent(member));
-        for id in silent.map(|(id, _)| id.clone()).collect::<Vec<String>>() {
+        let expired = self.members.iter().filter(|(_, member)| is_expired(member));
+        for id in expired.map(|(id, _)| id.clone()).collect::<Vec<String>>() {
             self.remove(now, &id);
         }
-        if awaited != self.awaited.len() {
-            self.complete(now);
+        if pending_before != self.pending_ids.len() {
+            self.try_complete_join(now);
         }
-        if now < self.phase_ends {
+        if now < self.phase_deadline {
             return;
         }
         match self.phase {
@@ -683,11 +688,11 @@ impl<W> ClassicGroup<W> {
         let sessions = self
             .members
             .values()
-            .filter(|member| member.joining.is_none() && member.syncing.is_none())
-            .map(|member| member.session_ends);
+            .filter(|member| member.pending_join.is_none() && member.pending_sync.is_none())
+            .map(|member| member.session_deadline);
         let phase = matches!(self.phase, Phase::Preparing | Phase::Completing);
-        let all = sessions.chain(self.awaited.values().copied());
-        all.chain(phase.then_some(self.phase_ends)).min()
+        let all = sessions.chain(self.pending_ids.values().copied());
+        all.chain(phase.then_some(self.phase_deadline)).min()
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
-const GATHER: Duration = Duration::from_secs(3);
+const INITIAL_DELAY: Duration = Duration::from_secs(3);
 
 /// A group whose pending requests are identified by numbers.
 #[derive(Default)]
@@ -16,10 +16,10 @@ struct Harness {
 }
 
 impl Harness {
-    fn request(id: &str, new_id: &str) -> JoinRequest {
+    fn request(id: &str, generated_id: &str) -> JoinRequest {
         JoinRequest {
             member_id: id.into(),
-            new_id: new_id.into(),
+            generated_id: generated_id.into(),
             session_timeout: SECOND * 10,
             rebalance_timeout: SECOND * 60,
             protocol_type: "consumer".into(),
@@ -28,16 +28,23 @@ impl Harness {
         }
     }
 
-    fn join(&mut self, waiting: u32, request: JoinRequest) {
-        self.group.join(self.now, request, GATHER, 100, waiting);
-        self.gather();
+    fn join(&mut self, waiter: u32, request: JoinRequest) {
+        self.group.join(self.now, request, INITIAL_DELAY, 100, waiter);
+        self.collect_replies();
     }
 
-    fn sync(&mut self, waiting: u32, id: &str, generation: i32, given: &[(&str, &'static [u8])]) {
-        let given = given.iter().map(|(id, it)| ((*id).to_owned(), Bytes::from_static(it)));
+    fn sync(
+        &mut self,
+        waiter: u32,
+        id: &str,
+        generation: i32,
+        assignments: &[(&str, &'static [u8])],
+    ) {
+        let assignments =
+            assignments.iter().map(|(id, it)| ((*id).to_owned(), Bytes::from_static(it)));
         let identity = MemberIdentity { member_id: id, instance_id: None };
-        self.group.sync(self.now, identity, generation, None, given.collect(), waiting);
-        self.gather();
+        self.group.sync(self.now, identity, generation, None, assignments.collect(), waiter);
+        self.collect_replies();
     }
 
     fn heartbeat(&mut self, id: &str, generation: i32) -> Result<(), ClassicError> {
@@ -45,37 +52,37 @@ impl Harness {
         self.group.heartbeat(self.now, identity, generation)
     }
 
-    fn pass(&mut self, time: Duration) {
+    fn advance_time(&mut self, time: Duration) {
         self.now += time;
         self.group.tick(self.now);
-        self.gather();
+        self.collect_replies();
     }
 
-    fn gather(&mut self) {
+    fn collect_replies(&mut self) {
         self.replies.extend(self.group.take_replies());
     }
 
-    fn joined(&mut self, waiting: u32) -> Joined {
-        match self.replies.remove(&waiting) {
+    fn joined(&mut self, waiter: u32) -> JoinResponse {
+        match self.replies.remove(&waiter) {
             Some(Reply::Joined(joined)) => joined,
-            other => panic!("{waiting}: {other:?}"),
+            other => panic!("{waiter}: {other:?}"),
         }
     }
 
-    fn assignment(&mut self, waiting: u32) -> Bytes {
-        match self.replies.remove(&waiting) {
+    fn assignment(&mut self, waiter: u32) -> Bytes {
+        match self.replies.remove(&waiter) {
             Some(Reply::Synced(synced)) => synced.assignment,
-            other => panic!("{waiting}: {other:?}"),
+            other => panic!("{waiter}: {other:?}"),
         }
     }
 
     /// Two members in a stable group, 'a' leading.
-    fn two() -> Self {
+    fn with_two_members() -> Self {
         let mut harness = Self::default();
         harness.join(1, Self::request("", "a"));
         harness.join(2, Self::request("", "b"));
         assert!(harness.replies.is_empty(), "the first members wait for others");
-        harness.pass(GATHER);
+        harness.advance_time(INITIAL_DELAY);
         let (first, second) = (harness.joined(1), harness.joined(2));
         assert_eq!((first.generation, second.generation), (1, 1));
         assert_eq!((first.leader_id.as_str(), first.members.len()), ("a", 2));
@@ -90,7 +97,7 @@ impl Harness {
 
 #[test]
 fn generation_starts_when_all_join_and_new_member_triggers_rebalance() {
-    let mut harness = Harness::two();
+    let mut harness = Harness::with_two_members();
     assert_eq!(harness.heartbeat("a", 1), Ok(()));
     harness.join(5, Harness::request("", "c"));
     for _ in 0..2 {
@@ -110,37 +117,40 @@ fn generation_starts_when_all_join_and_new_member_triggers_rebalance() {
 
 #[test]
 fn member_that_misses_rebalance_timeout_is_removed() {
-    let mut harness = Harness::two();
+    let mut harness = Harness::with_two_members();
     harness.join(5, Harness::request("a", ""));
     for _ in 0..11 {
         // 'b' sends heartbeats, but does not rejoin.
-        harness.pass(SECOND * 5);
+        harness.advance_time(SECOND * 5);
         assert_eq!(harness.heartbeat("b", 1), Err(ClassicError::RebalanceInProgress));
     }
-    harness.pass(SECOND * 5);
+    harness.advance_time(SECOND * 5);
     assert_eq!(harness.joined(5).members.len(), 1);
     assert_eq!(harness.heartbeat("b", 1), Err(ClassicError::UnknownMember));
 }
 
 #[test]
 fn session_expires_unless_a_request_is_pending() {
-    let mut harness = Harness::two();
+    let mut harness = Harness::with_two_members();
     harness.join(5, Harness::request("a", ""));
-    harness.pass(SECOND * 10);
+    harness.advance_time(SECOND * 10);
     assert_eq!(harness.joined(5).members.len(), 1, "'b' expired; 'a' had a pending join");
 }
 
 #[test]
 fn new_member_gets_member_id_required_if_supported() {
-    let mut harness = Harness::two();
-    let request = JoinRequest { needs_id_first: true, ..Harness::request("", "c") };
+    let mut harness = Harness::with_two_members();
+    let request = JoinRequest { requires_known_member_id: true, ..Harness::request("", "c") };
     harness.join(5, request.clone());
-    assert_eq!(harness.replies.remove(&5), Some(Reply::Refused(ClassicError::NeedsId("c".into()))));
+    assert_eq!(
+        harness.replies.remove(&5),
+        Some(Reply::Error(ClassicError::MemberIdRequired("c".into())))
+    );
     assert_eq!(harness.heartbeat("a", 1), Ok(()), "the new member has not joined yet");
     harness.join(6, JoinRequest { member_id: "c".into(), ..request });
     assert_eq!(harness.heartbeat("a", 1), Err(ClassicError::RebalanceInProgress));
     harness.join(7, Harness::request("ghost", ""));
-    assert_eq!(harness.replies.remove(&7), Some(Reply::Refused(ClassicError::UnknownMember)));
+    assert_eq!(harness.replies.remove(&7), Some(Reply::Error(ClassicError::UnknownMember)));
 }
 
 #[test]
@@ -148,11 +158,11 @@ fn restarted_static_member_keeps_its_assignment_and_fences_its_predecessor() {
     let mut harness = Harness::default();
     let with = |request| JoinRequest { instance_id: Some("one".into()), ..request };
     harness.join(1, with(Harness::request("", "a")));
-    harness.pass(GATHER);
+    harness.advance_time(INITIAL_DELAY);
     harness.joined(1);
     let identity = MemberIdentity { member_id: "a", instance_id: Some("one") };
     harness.group.sync(harness.now, identity, 1, None, vec![("a".into(), "all".into())], 2);
-    harness.gather();
+    harness.collect_replies();
     assert_eq!(harness.assignment(2), "all");
     harness.join(3, with(Harness::request("", "a2")));
     let joined = harness.joined(3);
@@ -164,15 +174,15 @@ fn restarted_static_member_keeps_its_assignment_and_fences_its_predecessor() {
     );
     let identity = MemberIdentity { member_id: "a2", instance_id: Some("one") };
     harness.group.sync(harness.now, identity, 1, None, Vec::new(), 4);
-    harness.gather();
+    harness.collect_replies();
     assert_eq!(harness.assignment(4), "all");
 }
 
 #[test]
 fn restarted_static_member_triggers_rebalance_only_if_its_topics_changed() {
-    let subscribed_to = |topic: &str, had: &'static [u8]| {
+    let subscribed_to = |topic: &str, user_data: &'static [u8]| {
         let topics = [topic.to_owned()];
-        let metadata = [&consumer::subscription(topics.iter())[..], had].concat();
+        let metadata = [&consumer::encode_subscription(topics.iter())[..], user_data].concat();
         JoinRequest {
             instance_id: Some("one".into()),
             protocols: vec![("range".into(), metadata.into())],
@@ -181,13 +191,13 @@ fn restarted_static_member_triggers_rebalance_only_if_its_topics_changed() {
     };
     let mut harness = Harness::default();
     harness.join(1, subscribed_to("orders", b"two partitions in generation 7"));
-    harness.pass(GATHER);
+    harness.advance_time(INITIAL_DELAY);
     let identity = MemberIdentity { member_id: "orders", instance_id: Some("one") };
     assert_eq!(harness.joined(1).generation, 1);
     harness.group.sync(harness.now, identity, 1, None, Vec::new(), 2);
-    harness.gather();
+    harness.collect_replies();
     // After its restart it reports no owned partitions.
-    let again = JoinRequest { new_id: "again".into(), ..subscribed_to("orders", b"") };
+    let again = JoinRequest { generated_id: "again".into(), ..subscribed_to("orders", b"") };
     harness.join(3, again);
     assert_eq!(harness.joined(3).generation, 1);
     harness.join(4, subscribed_to("payments", b""));
@@ -196,25 +206,25 @@ fn restarted_static_member_triggers_rebalance_only_if_its_topics_changed() {
 
 #[test]
 fn members_must_share_an_assignment_protocol() {
-    let mut harness = Harness::two();
+    let mut harness = Harness::with_two_members();
     let other = |kind: &str, name: &str| JoinRequest {
         protocol_type: kind.into(),
         protocols: vec![(name.into(), Bytes::new())],
         ..Harness::request("", "c")
     };
-    for (waiting, request) in [(5, other("consumer", "sticky")), (6, other("connect", "range"))] {
-        harness.join(waiting, request);
-        let refused = Some(Reply::Refused(ClassicError::InconsistentProtocol));
-        assert_eq!(harness.replies.remove(&waiting), refused);
+    for (waiter, request) in [(5, other("consumer", "sticky")), (6, other("connect", "range"))] {
+        harness.join(waiter, request);
+        let expected = Some(Reply::Error(ClassicError::InconsistentProtocol));
+        assert_eq!(harness.replies.remove(&waiter), expected);
     }
 }
 
 #[test]
 fn commit_needs_current_generation_or_empty_group() {
-    let mut harness = Harness::two();
+    let mut harness = Harness::with_two_members();
     let commit = |harness: &mut Harness, member_id, generation| {
         let identity = MemberIdentity { member_id, instance_id: None };
-        harness.group.may_commit(harness.now, identity, generation)
+        harness.group.check_commit(harness.now, identity, generation)
     };
     assert_eq!(commit(&mut harness, "a", 1), Ok(()));
     assert_eq!(commit(&mut harness, "a", 0), Err(ClassicError::IllegalGeneration));
@@ -235,13 +245,13 @@ fn leader_that_never_syncs_is_removed() {
     let mut harness = Harness::default();
     harness.join(1, Harness::request("", "a"));
     harness.join(2, Harness::request("", "b"));
-    harness.pass(GATHER);
+    harness.advance_time(INITIAL_DELAY);
     harness.sync(3, "b", 1, &[]);
     for _ in 0..12 {
-        harness.pass(SECOND * 5);
+        harness.advance_time(SECOND * 5);
         let _ = harness.heartbeat("a", 1);
     }
-    assert_eq!(harness.replies.remove(&3), Some(Reply::Refused(ClassicError::RebalanceInProgress)));
+    assert_eq!(harness.replies.remove(&3), Some(Reply::Error(ClassicError::RebalanceInProgress)));
     harness.join(4, Harness::request("b", ""));
     assert_eq!(harness.joined(4).leader_id, "b");
 }
@@ -249,10 +259,10 @@ fn leader_that_never_syncs_is_removed() {
 #[test]
 fn every_pending_join_gets_a_response() {
     let mut harness = Harness::default();
-    for waiting in 0..20 {
-        harness.join(waiting, Harness::request("", &format!("m{waiting}")));
+    for waiter in 0..20 {
+        harness.join(waiter, Harness::request("", &format!("m{waiter}")));
     }
-    harness.pass(GATHER);
+    harness.advance_time(INITIAL_DELAY);
     assert_eq!(harness.replies.len(), 20);
     assert!(harness.group.next_deadline().is_some());
 }

@@ -12,43 +12,46 @@ use litemap::LiteMap;
 
 use super::TopicPartition;
 
-/// Returns the target owner of each subscribed partition. `owned` returns the current owner, which
-/// must subscribe to its topic.
+/// Returns the target owner of each subscribed partition. `owner_of` returns the current owner,
+/// which must subscribe to its topic.
 pub(super) fn target<'a>(
     partitions: &BTreeSet<TopicPartition>,
     members: &LiteMap<&'a str, &'a BTreeSet<String>>,
-    owned: impl Fn(&TopicPartition) -> Option<&'a str>,
+    owner_of: impl Fn(&TopicPartition) -> Option<&'a str>,
 ) -> BTreeMap<TopicPartition, String> {
-    let mut held: LiteMap<&str, BTreeSet<&TopicPartition>> =
+    let mut assigned: LiteMap<&str, BTreeSet<&TopicPartition>> =
         members.keys().map(|id| (*id, BTreeSet::new())).collect();
-    let mut free = Vec::new();
+    let mut unowned = Vec::new();
     for partition in partitions {
-        match owned(partition).and_then(|id| held.get_mut(id)) {
-            Some(has) => _ = has.insert(partition),
-            None => free.push(partition),
+        match owner_of(partition).and_then(|id| assigned.get_mut(id)) {
+            Some(owned_partitions) => _ = owned_partitions.insert(partition),
+            None => unowned.push(partition),
         }
     }
-    let reads = |id: &str, partition: &TopicPartition| {
+    let subscribes = |id: &str, partition: &TopicPartition| {
         members.get(id).is_some_and(|it| it.contains(&partition.0))
     };
-    for partition in free {
-        let least = held.iter_mut().filter(|(id, _)| reads(id, partition));
+    for partition in unowned {
+        let candidates = assigned.iter_mut().filter(|(id, _)| subscribes(id, partition));
         // Ties go to the first member, so the result is deterministic.
-        if let Some((_, has)) = least.min_by_key(|(_, has)| has.len()) {
-            has.insert(partition);
+        if let Some((_, owned_partitions)) =
+            candidates.min_by_key(|(_, owned_partitions)| owned_partitions.len())
+        {
+            owned_partitions.insert(partition);
         }
     }
-    while let Some((from, partition, to)) = next_move(&held, &reads) {
-        if let Some(has) = held.get_mut(from) {
-            has.remove(partition);
+    while let Some((from, partition, to)) = next_move(&assigned, &subscribes) {
+        if let Some(owned_partitions) = assigned.get_mut(from) {
+            owned_partitions.remove(partition);
         }
-        if let Some(has) = held.get_mut(to) {
-            has.insert(partition);
+        if let Some(owned_partitions) = assigned.get_mut(to) {
+            owned_partitions.insert(partition);
         }
     }
-    held.into_iter()
-        .flat_map(|(id, has)| {
-            has.into_iter().map(move |partition| (partition.clone(), id.to_owned()))
+    assigned
+        .into_iter()
+        .flat_map(|(id, owned_partitions)| {
+            owned_partitions.into_iter().map(move |partition| (partition.clone(), id.to_owned()))
         })
         .collect()
 }
@@ -56,19 +59,21 @@ pub(super) fn target<'a>(
 /// Finds the move from the most to the least loaded member, among pairs between which a partition
 /// can move.
 fn next_move<'a, 'p>(
-    held: &LiteMap<&'a str, BTreeSet<&'p TopicPartition>>,
-    reads: &impl Fn(&str, &TopicPartition) -> bool,
+    assigned: &LiteMap<&'a str, BTreeSet<&'p TopicPartition>>,
+    subscribes: &impl Fn(&str, &TopicPartition) -> bool,
 ) -> Option<(&'a str, &'p TopicPartition, &'a str)> {
-    let mut by_count: Vec<(&&str, &BTreeSet<&TopicPartition>)> = held.iter().collect();
-    by_count.sort_by_key(|(id, has)| (has.len(), **id));
-    for (from, has) in by_count.iter().rev() {
-        for (to, has_less) in &by_count {
-            if has_less.len() + 2 > has.len() {
+    let mut by_count: Vec<(&&str, &BTreeSet<&TopicPartition>)> = assigned.iter().collect();
+    by_count.sort_by_key(|(id, owned_partitions)| (owned_partitions.len(), **id));
+    for (from, owned_partitions) in by_count.iter().rev() {
+        for (to, recipient_partitions) in &by_count {
+            if recipient_partitions.len() + 2 > owned_partitions.len() {
                 break;
             }
             // Move the last partition, so that members keep contiguous ranges, which are easier for
             // operators to read.
-            if let Some(partition) = has.iter().rev().find(|partition| reads(to, partition)) {
+            if let Some(partition) =
+                owned_partitions.iter().rev().find(|partition| subscribes(to, partition))
+            {
                 return Some((from, partition, to));
             }
         }

@@ -59,9 +59,9 @@ pub(crate) struct OwnedPartition {
 pub(crate) struct Member {
     pub(crate) spec: JoinSpec,
     /// When the session expires without another heartbeat.
-    pub(crate) session_ends: Duration,
+    pub(crate) session_deadline: Duration,
     /// The deadline for reporting progress.
-    pub(crate) progress_due: Duration,
+    pub(crate) progress_deadline: Duration,
 }
 
 /// A partition's current owner.
@@ -71,7 +71,7 @@ pub(crate) struct Ownership {
     /// The group's epoch when the partition was assigned.
     pub(crate) epoch: u64,
     /// Whether the partition is being revoked for another member.
-    pub(crate) is_wanted_back: bool,
+    pub(crate) is_revoking: bool,
 }
 
 /// Why a member was removed.
@@ -95,7 +95,7 @@ pub(crate) struct Effects {
     /// Members whose partitions changed.
     pub(crate) notify: BTreeSet<String>,
     /// Members that were removed.
-    pub(crate) gone: Vec<(String, RemovalReason)>,
+    pub(crate) removed: Vec<(String, RemovalReason)>,
 }
 
 /// A consumer group whose partitions the coordinator assigns.
@@ -112,14 +112,14 @@ pub(crate) struct Group {
     /// The subscribed topics that exist, by name.
     topics: LiteMap<String, Topic>,
     /// Whether `set_topics` has been called. Until then a restored group keeps its assignment.
-    knows_topics: bool,
+    has_topics: bool,
     /// Number of subscribed partitions excluded by the size limit.
-    left_out: usize,
+    unassigned_over_limit: usize,
     effects: Effects,
     /// Whether the epoch has increased since effects were last taken.
     has_new_epoch: bool,
     /// Whether the assignment must be recomputed.
-    is_unbalanced: bool,
+    needs_rebalance: bool,
 }
 
 impl Group {
@@ -149,17 +149,17 @@ impl Group {
             self.replace_static(&spec);
         }
         let member = Member {
-            session_ends: now + spec.session_timeout,
-            progress_due: now + spec.progress_timeout,
+            session_deadline: now + spec.session_timeout,
+            progress_deadline: now + spec.progress_timeout,
             spec,
         };
         let known = self.members.get(&id).is_some_and(|known| known.spec == member.spec);
         self.effects.must_store |= !known;
         self.members.insert(id.clone(), member);
         // It may have been removed since effects were last taken.
-        self.effects.gone.retain(|(gone, _)| *gone != id);
+        self.effects.removed.retain(|(removed, _)| *removed != id);
         self.effects.notify.insert(id);
-        self.is_unbalanced = true;
+        self.needs_rebalance = true;
     }
 
     /// Whether another member has taken a returning member's static id.
@@ -181,7 +181,7 @@ impl Group {
             return;
         };
         self.members.remove(&old);
-        self.effects.gone.push((old.clone(), RemovalReason::Replaced));
+        self.effects.removed.push((old.clone(), RemovalReason::Replaced));
         self.effects.must_store = true;
         let epoch = self.new_epoch();
         for owner in self.owners.values_mut().filter(|owner| owner.member_id == old) {
@@ -199,11 +199,12 @@ impl Group {
         extend: Duration,
     ) -> bool {
         let Some(member) = self.members.get_mut(member_id) else { return false };
-        member.session_ends = now + member.spec.session_timeout;
+        member.session_deadline = now + member.spec.session_timeout;
         if has_progressed {
-            member.progress_due = member.progress_due.max(now + member.spec.progress_timeout);
+            member.progress_deadline =
+                member.progress_deadline.max(now + member.spec.progress_timeout);
         }
-        member.progress_due = member.progress_due.max(now + extend);
+        member.progress_deadline = member.progress_deadline.max(now + extend);
         true
     }
 
@@ -218,7 +219,7 @@ impl Group {
                 self.effects.notify.insert(member_id.to_owned());
             }
         }
-        self.is_unbalanced |= self.owners.len() != before;
+        self.needs_rebalance |= self.owners.len() != before;
     }
 
     /// Reassigns a partition to its current owner at a new epoch. The owner restarts at the
@@ -244,7 +245,7 @@ impl Group {
     /// Removes a member at its own request.
     pub(crate) fn leave(&mut self, member_id: &str) {
         self.remove(member_id, RemovalReason::Left);
-        self.is_unbalanced = true;
+        self.needs_rebalance = true;
     }
 
     fn remove(&mut self, member_id: &str, why: RemovalReason) {
@@ -254,27 +255,27 @@ impl Group {
         self.owners.retain(|_, owner| owner.member_id != member_id);
         self.effects.must_store = true;
         self.effects.notify.remove(member_id);
-        self.effects.gone.push((member_id.to_owned(), why));
+        self.effects.removed.push((member_id.to_owned(), why));
     }
 
     /// Removes members whose deadlines have passed. A member that owns nothing need not report
     /// progress.
     pub(crate) fn tick(&mut self, now: Duration) {
-        let mut over = Vec::new();
+        let mut expired = Vec::new();
         for (id, member) in &self.members {
-            if member.session_ends <= now {
-                over.push((id.clone(), RemovalReason::SessionExpired));
-            } else if member.progress_due <= now && self.owns_any(id) {
-                over.push((id.clone(), RemovalReason::ProgressTimedOut));
+            if member.session_deadline <= now {
+                expired.push((id.clone(), RemovalReason::SessionExpired));
+            } else if member.progress_deadline <= now && self.owns_any(id) {
+                expired.push((id.clone(), RemovalReason::ProgressTimedOut));
             }
         }
-        if over.is_empty() {
+        if expired.is_empty() {
             return;
         }
-        for (id, why) in over {
+        for (id, why) in expired {
             self.remove(&id, why);
         }
-        self.is_unbalanced = true;
+        self.needs_rebalance = true;
     }
 
     fn owns_any(&self, member_id: &str) -> bool {
@@ -284,8 +285,8 @@ impl Group {
     /// Returns the next time at which [`Group::tick`] has work.
     pub(crate) fn next_deadline(&self) -> Option<Duration> {
         let due = self.members.iter().map(|(id, member)| match self.owns_any(id) {
-            true => member.session_ends.min(member.progress_due),
-            false => member.session_ends,
+            true => member.session_deadline.min(member.progress_deadline),
+            false => member.session_deadline,
         });
         due.min()
     }
@@ -299,7 +300,7 @@ impl Group {
         partitions_max: usize,
     ) {
         let mut topics: LiteMap<String, Topic> = self
-            .topics_read()
+            .subscribed_topics()
             .into_iter()
             .filter_map(|name| topic_of(name).map(|topic| (name.to_owned(), topic)))
             .collect();
@@ -308,17 +309,17 @@ impl Group {
             known.map_or(0, |known| known.partitions)
         };
         let kept = topics.iter().map(|(name, topic)| known(name, topic) as usize).sum();
-        let mut room = partitions_max.saturating_sub(kept);
-        let mut left_out = 0;
+        let mut capacity = partitions_max.saturating_sub(kept);
+        let mut unassigned_over_limit = 0;
         for (name, topic) in &mut topics {
-            let more = topic.partitions.saturating_sub(known(name, topic));
-            let taken = more.min(u32::try_from(room).unwrap_or(u32::MAX));
-            room -= taken as usize;
-            topic.partitions -= more - taken;
-            left_out += (more - taken) as usize;
+            let added = topic.partitions.saturating_sub(known(name, topic));
+            let accepted = added.min(u32::try_from(capacity).unwrap_or(u32::MAX));
+            capacity -= accepted as usize;
+            topic.partitions -= added - accepted;
+            unassigned_over_limit += (added - accepted) as usize;
         }
-        self.left_out = left_out;
-        if self.knows_topics && self.topics == topics {
+        self.unassigned_over_limit = unassigned_over_limit;
+        if self.has_topics && self.topics == topics {
             return;
         }
         let Self { owners, effects, .. } = self;
@@ -333,8 +334,8 @@ impl Group {
         });
         self.effects.must_store |= self.topics != topics;
         self.topics = topics;
-        self.knows_topics = true;
-        self.is_unbalanced = true;
+        self.has_topics = true;
+        self.needs_rebalance = true;
     }
 
     /// Returns the subscribed topics that exist, by name.
@@ -343,37 +344,37 @@ impl Group {
     }
 
     /// Returns the number of partitions left unassigned because of the size limit.
-    pub(crate) fn left_out(&self) -> usize {
-        self.left_out
+    pub(crate) fn unassigned_over_limit(&self) -> usize {
+        self.unassigned_over_limit
     }
 
     /// Returns the subscribed topics.
-    pub(crate) fn topics_read(&self) -> BTreeSet<&str> {
+    pub(crate) fn subscribed_topics(&self) -> BTreeSet<&str> {
         let topics = self.members.values().flat_map(|member| &member.spec.topics);
         topics.map(String::as_str).collect()
     }
 
     /// Returns every partition to assign.
     pub(crate) fn partitions(&self) -> impl Iterator<Item = TopicPartition> + '_ {
-        let of = |(name, topic): (&String, &Topic)| {
+        let partitions_of = |(name, topic): (&String, &Topic)| {
             let name = name.clone();
             (0..topic.partitions).map(move |partition| (name.clone(), partition))
         };
-        self.topics.iter().flat_map(of)
+        self.topics.iter().flat_map(partitions_of)
     }
 
     /// Moves ownership towards the target: assigns unowned partitions, and revokes those that must
     /// move.
     pub(crate) fn balance(&mut self) {
-        if !std::mem::take(&mut self.is_unbalanced) || !self.knows_topics {
+        if !std::mem::take(&mut self.needs_rebalance) || !self.has_topics {
             return;
         }
         let topic_partitions: BTreeSet<TopicPartition> = self.partitions().collect();
         let before = self.owners.len();
         self.owners.retain(|topic_partition, owner| {
-            let reads = |member: &Member| member.spec.topics.contains(&topic_partition.0);
+            let subscribes = |member: &Member| member.spec.topics.contains(&topic_partition.0);
             let stays = topic_partitions.contains(topic_partition)
-                && self.members.get(&owner.member_id).is_some_and(reads);
+                && self.members.get(&owner.member_id).is_some_and(subscribes);
             if !stays {
                 self.effects.notify.insert(owner.member_id.clone());
             }
@@ -388,15 +389,15 @@ impl Group {
         for (topic_partition, to) in assign::target(&topic_partitions, &members, owned) {
             match self.owners.get_mut(&topic_partition) {
                 Some(owner) => {
-                    let is_wanted_back = owner.member_id != to;
-                    if owner.is_wanted_back != is_wanted_back {
-                        owner.is_wanted_back = is_wanted_back;
+                    let is_revoking = owner.member_id != to;
+                    if owner.is_revoking != is_revoking {
+                        owner.is_revoking = is_revoking;
                         self.effects.notify.insert(owner.member_id.clone());
                     }
                 }
                 None => {
                     let epoch = self.new_epoch();
-                    let owner = Ownership { member_id: to.clone(), epoch, is_wanted_back: false };
+                    let owner = Ownership { member_id: to.clone(), epoch, is_revoking: false };
                     self.owners.insert(topic_partition, owner);
                     self.effects.must_store = true;
                     self.effects.notify.insert(to);
@@ -408,7 +409,7 @@ impl Group {
 
     /// Whether no partition is being revoked.
     pub(crate) fn is_stable(&self) -> bool {
-        !self.owners.values().any(|owner| owner.is_wanted_back)
+        !self.owners.values().any(|owner| owner.is_revoking)
     }
 
     /// Returns a member's partitions.
@@ -430,13 +431,13 @@ impl Group {
         for (spec, owned) in members {
             let id = spec.member_id.clone();
             for OwnedPartition { topic, partition, epoch } in owned {
-                let owner = Ownership { member_id: id.clone(), epoch, is_wanted_back: false };
+                let owner = Ownership { member_id: id.clone(), epoch, is_revoking: false };
                 group.epoch = group.epoch.max(epoch);
                 group.owners.insert((topic, partition), owner);
             }
-            let session_ends = now + spec.session_timeout;
-            let progress_due = now + spec.progress_timeout;
-            group.members.insert(id, Member { spec, session_ends, progress_due });
+            let session_deadline = now + spec.session_timeout;
+            let progress_deadline = now + spec.progress_timeout;
+            group.members.insert(id, Member { spec, session_deadline, progress_deadline });
         }
         group
     }

@@ -25,7 +25,7 @@ struct Client {
     /// Assignments that it has not processed yet.
     inbox: VecDeque<Vec<(OwnedPartition, bool)>>,
     /// The time at which it stops reading unless it receives another response.
-    lease_ends: Duration,
+    lease_deadline: Duration,
     is_frozen: bool,
 }
 
@@ -54,9 +54,9 @@ impl World {
     }
 
     /// Delivers the group's effects to the members.
-    fn settle(&mut self) {
+    fn deliver_effects(&mut self) {
         let effects = self.group.take_effects();
-        for (id, _) in effects.gone {
+        for (id, _) in effects.removed {
             // The member may never be notified, so safety must rest on its lease.
             if let Some(client) = self.clients.get_mut(&id) {
                 client.inbox.clear();
@@ -65,7 +65,7 @@ impl World {
         for id in effects.notify {
             let owned = self.group.owned_by(&id).map(|(topic_partition, owner)| {
                 let (topic, partition) = topic_partition.clone();
-                (OwnedPartition { topic, partition, epoch: owner.epoch }, owner.is_wanted_back)
+                (OwnedPartition { topic, partition, epoch: owner.epoch }, owner.is_revoking)
             });
             let owned = owned.collect();
             if let Some(client) = self.clients.get_mut(&id) {
@@ -79,7 +79,7 @@ impl World {
         self.group.balance();
         let again = self.group.effects.clone();
         if again != super::Effects::default() {
-            self.settle();
+            self.deliver_effects();
         }
     }
 
@@ -96,29 +96,29 @@ impl World {
         client.is_frozen = false;
         // Messages on an earlier stream are lost.
         client.inbox.clear();
-        if client.lease_ends <= self.now {
+        if client.lease_deadline <= self.now {
             client.reads.clear();
             client.revoked.clear();
         }
-        client.lease_ends = self.now + SESSION;
+        client.lease_deadline = self.now + SESSION;
         self.group.join(self.now, spec);
-        self.settle();
+        self.deliver_effects();
     }
 
     fn heartbeat(&mut self, id: &str) {
         let Some(client) = self.clients.get_mut(id) else { return };
-        if client.is_frozen || client.lease_ends <= self.now {
+        if client.is_frozen || client.lease_deadline <= self.now {
             return;
         }
         if self.group.renew_deadlines(self.now, id, true, Duration::ZERO) {
-            client.lease_ends = self.now + SESSION;
+            client.lease_deadline = self.now + SESSION;
         }
     }
 
     /// Makes a member process its next assignment.
     fn process_assignment(&mut self, id: &str) {
         let Some(client) = self.clients.get_mut(id) else { return };
-        if client.is_frozen || client.lease_ends <= self.now {
+        if client.is_frozen || client.lease_deadline <= self.now {
             return;
         }
         if let Some(owned) = client.inbox.pop_front() {
@@ -141,7 +141,7 @@ impl World {
                 let already_released: Vec<OwnedPartition> =
                     already_released.into_iter().map(|(it, _)| it).collect();
                 self.group.release(id, &already_released);
-                self.settle();
+                self.deliver_effects();
             }
         }
     }
@@ -150,7 +150,7 @@ impl World {
     /// before storing the release.
     fn release(&mut self, id: &str, is_stored: bool) {
         let Some(client) = self.clients.get_mut(id) else { return };
-        if client.is_frozen || client.lease_ends <= self.now {
+        if client.is_frozen || client.lease_deadline <= self.now {
             return;
         }
         let Some(topic_partition) = client.revoked.pop_first() else { return };
@@ -162,7 +162,7 @@ impl World {
         let owned =
             OwnedPartition { topic: topic_partition.0, partition: topic_partition.1, epoch };
         self.group.release(id, &[owned]);
-        self.settle();
+        self.deliver_effects();
     }
 
     /// Restores the group on a new coordinator, and reconnects the live members.
@@ -177,27 +177,27 @@ impl World {
         });
         let members = members.collect::<Vec<_>>();
         self.group = Group::restore(self.now, group.epoch, group.topics().clone(), members);
-        self.settle();
+        self.deliver_effects();
         let (now, members) = (self.now, self.group.members.keys().cloned().collect::<Vec<_>>());
         for id in members {
-            let is_awake = |client: &Client| !client.is_frozen && client.lease_ends > now;
-            if self.clients.get(&id).is_some_and(is_awake) {
+            let is_live = |client: &Client| !client.is_frozen && client.lease_deadline > now;
+            if self.clients.get(&id).is_some_and(is_live) {
                 self.join(&id);
             }
         }
     }
 
-    fn pass(&mut self, time: Duration) {
+    fn advance_time(&mut self, time: Duration) {
         self.now += time;
         self.group.tick(self.now);
-        self.settle();
+        self.deliver_effects();
     }
 
     /// Checks that no two members read the same partition of the same topic.
     fn check(&self) {
         let mut readers: BTreeMap<(&TopicPartition, usize), &str> = BTreeMap::new();
         for (id, client) in &self.clients {
-            if client.is_frozen || client.lease_ends <= self.now {
+            if client.is_frozen || client.lease_deadline <= self.now {
                 continue;
             }
             for (topic_partition, epoch) in &client.reads {
@@ -217,22 +217,22 @@ impl World {
     /// Runs all live members until nothing changes.
     fn converge(&mut self) {
         let ids: Vec<String> = self.clients.keys().cloned().collect();
-        self.quiet(&ids);
+        self.run_until_idle(&ids);
         // Long enough for the sessions of frozen members to expire.
         for _ in 0..3 {
-            self.pass(SESSION / 2);
+            self.advance_time(SESSION / 2);
             for id in &ids {
                 self.heartbeat(id);
             }
         }
-        self.quiet(&ids);
+        self.run_until_idle(&ids);
     }
 
-    fn quiet(&mut self, ids: &[String]) {
+    fn run_until_idle(&mut self, ids: &[String]) {
         let has_work = |client: &Client| !client.inbox.is_empty() || !client.revoked.is_empty();
         let now = self.now;
-        let is_awake = |client: &Client| !client.is_frozen && client.lease_ends > now;
-        while self.clients.values().any(|client| is_awake(client) && has_work(client)) {
+        let is_live = |client: &Client| !client.is_frozen && client.lease_deadline > now;
+        while self.clients.values().any(|client| is_live(client) && has_work(client)) {
             for id in ids {
                 self.heartbeat(id);
                 self.process_assignment(id);
@@ -249,7 +249,7 @@ impl World {
             1 => {
                 if self.clients.remove(&id).is_some() {
                     self.group.leave(&id);
-                    self.settle();
+                    self.deliver_effects();
                 }
             }
             // It crashes, and may return later with the same id.
@@ -257,15 +257,15 @@ impl World {
             3 => self.heartbeat(&id),
             4 | 5 => self.process_assignment(&id),
             6 => self.release(&id, amount < 128),
-            7 => self.pass(Duration::from_millis(u64::from(amount) * 20)),
+            7 => self.advance_time(Duration::from_millis(u64::from(amount) * 20)),
             _ if amount > 250 => {
                 self.incarnation += 1;
                 self.created_at.push(self.group.epoch);
-                self.settle();
+                self.deliver_effects();
             }
             _ => {
                 self.partitions = (self.partitions + u32::from(amount % 3)).min(40);
-                self.settle();
+                self.deliver_effects();
             }
         }
         self.check();
@@ -338,7 +338,7 @@ proptest! {
         prop_assert!(moved.clone().all(|(topic_partition, _)| with[topic_partition] == "newcomer"));
         world.clients.remove("newcomer");
         world.group.leave("newcomer");
-        world.settle();
+        world.deliver_effects();
         world.converge();
         let after = owners(&world);
         let moved = with.iter().filter(|(topic_partition, owner)| after[*topic_partition] != **owner).count();

@@ -40,7 +40,7 @@ fn group(members: &[&str]) -> Group {
 
 fn revoked_partitions(group: &mut Group) -> Vec<(String, OwnedPartition)> {
     group.balance();
-    let revoked = group.owners.iter().filter(|(_, owner)| owner.is_wanted_back);
+    let revoked = group.owners.iter().filter(|(_, owner)| owner.is_revoking);
     revoked
         .map(|((topic, partition), owner)| {
             let (topic, partition, epoch) = (topic.clone(), *partition, owner.epoch);
@@ -90,7 +90,7 @@ fn former_owner_is_fenced() {
 }
 
 #[test]
-fn silent_member_is_removed_exactly_at_session_timeout() {
+fn member_without_heartbeats_is_removed_exactly_at_session_timeout() {
     let mut group = group(&["a", "b"]);
     assert_eq!(group.next_deadline(), Some(SECOND * 10));
     group.renew_deadlines(SECOND * 9, "b", false, Duration::ZERO);
@@ -98,7 +98,7 @@ fn silent_member_is_removed_exactly_at_session_timeout() {
     assert_eq!(group.take_effects(), Effects::default());
     group.tick(SECOND * 10);
     let effects = group.take_effects();
-    assert_eq!(effects.gone, [("a".to_owned(), RemovalReason::SessionExpired)]);
+    assert_eq!(effects.removed, [("a".to_owned(), RemovalReason::SessionExpired)]);
     assert!(effects.must_store);
     assert_eq!(owned(&mut group, "b"), [0, 1, 2, 3]);
 }
@@ -111,13 +111,13 @@ fn slow_member_is_removed_only_when_it_stops_extending_its_deadline() {
         group.renew_deadlines(SECOND * second, "a", false, Duration::ZERO);
         group.tick(SECOND * second);
     }
-    assert_eq!(group.take_effects().gone, []);
+    assert_eq!(group.take_effects().removed, []);
     group.tick(SECOND * 155);
-    assert_eq!(group.take_effects().gone, [("a".to_owned(), RemovalReason::ProgressTimedOut)]);
+    assert_eq!(group.take_effects().removed, [("a".to_owned(), RemovalReason::ProgressTimedOut)]);
 }
 
 #[test]
-fn a_member_without_partitions_need_not_show_progress() {
+fn member_without_partitions_need_not_report_progress() {
     let mut group = group(&["a"]);
     set_partitions(&mut group, 0);
     group.take_effects();
@@ -125,7 +125,7 @@ fn a_member_without_partitions_need_not_show_progress() {
         group.renew_deadlines(SECOND * second, "a", false, Duration::ZERO);
         group.tick(SECOND * second);
     }
-    assert_eq!(group.take_effects().gone, []);
+    assert_eq!(group.take_effects().removed, []);
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn a_static_member_that_restarts_keeps_its_partitions_and_fences_its_old_process
     let old = ownership_epoch(&mut group, "a1");
     group.join(SECOND, spec("a2", "a"));
     let effects = group.take_effects();
-    assert_eq!(effects.gone, [("a1".to_owned(), RemovalReason::Replaced)]);
+    assert_eq!(effects.removed, [("a1".to_owned(), RemovalReason::Replaced)]);
     assert_eq!(effects.notify, BTreeSet::from(["a2".to_owned()]), "no other member is notified");
     assert_eq!(owned(&mut group, "a2"), before);
     assert!(ownership_epoch(&mut group, "a2") > old);
@@ -211,19 +211,23 @@ fn added_partitions_are_assigned_only_up_to_the_limit() {
     let mut group = group(&["a"]);
     group.set_topics(|_| topic("1", 100), 10);
     group.balance();
-    assert_eq!((group.owners.len(), group.left_out()), (10, 90));
+    assert_eq!((group.owners.len(), group.unassigned_over_limit()), (10, 90));
     group.set_topics(|_| topic("1", 100), 5);
     group.balance();
-    assert_eq!((group.owners.len(), group.left_out()), (10, 90), "a lower limit revokes nothing");
+    assert_eq!(
+        (group.owners.len(), group.unassigned_over_limit()),
+        (10, 90),
+        "a lower limit revokes nothing"
+    );
     group.set_topics(|_| topic("1", 100), 1_000);
     group.balance();
-    assert_eq!((group.owners.len(), group.left_out()), (100, 0));
+    assert_eq!((group.owners.len(), group.unassigned_over_limit()), (100, 0));
 }
 
 #[test]
 fn empty_release_changes_nothing() {
     let mut group = group(&["a"]);
-    group.owners.get_mut(&("orders".to_owned(), 0)).unwrap().is_wanted_back = true;
+    group.owners.get_mut(&("orders".to_owned(), 0)).unwrap().is_revoking = true;
     group.release("a", &[]);
     assert!(!group.is_stable(), "the assignment was not recomputed");
 }

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use super::super::classic::{ClassicError, MemberIdentity, Reply};
-use super::super::commands::{ClassicCall, MemberName, NotStored};
+use super::super::commands::{ClassicCall, MemberName, OffsetRejection};
 use super::super::engine::TopicPartition;
 use super::super::offsets::NewOffset;
 use super::super::options::METADATA_BYTES_MAX;
-use super::{Shard, committed, group_full};
+use super::{Shard, group_full, to_committed_offset};
 use crate::error::BrokerError;
 
 fn identity_of(member: &MemberName) -> MemberIdentity<'_> {
@@ -16,29 +16,29 @@ fn identity_of(member: &MemberName) -> MemberIdentity<'_> {
 }
 
 impl Shard {
-    pub(super) fn take_classic(&mut self, group: String, call: ClassicCall) {
+    pub(super) fn handle_classic(&mut self, group: String, call: ClassicCall) {
         let now = self.now();
         let options = &self.deps.options;
-        let (gather, members_max) = (options.gather, options.members_max);
+        let (initial_delay, members_max) = (options.initial_delay, options.members_max);
         match call {
             ClassicCall::Join { request, reply_to } => match self.group(&group) {
                 Err(error) => {
-                    self.note_refused(&group, &error);
+                    self.record_rejected_join(&group, &error);
                     self.respond(reply_to, Err(error));
                 }
                 // The group already has members whose partitions the coordinator assigns.
                 Ok(state) if !state.group.members.is_empty() => {
-                    self.respond(reply_to, Ok(Reply::Refused(ClassicError::InconsistentProtocol)));
+                    self.respond(reply_to, Ok(Reply::Error(ClassicError::InconsistentProtocol)));
                 }
                 Ok(state) => {
-                    if !state.classic.join(now, request, gather, members_max, reply_to) {
-                        self.note_refused(&group, &group_full(members_max));
+                    if !state.classic.join(now, request, initial_delay, members_max, reply_to) {
+                        self.record_rejected_join(&group, &group_full(members_max));
                     }
                 }
             },
             ClassicCall::Sync { member, generation, protocol, assignments, reply_to } => {
                 let Some(state) = self.groups.get_mut(&group) else {
-                    return self.respond(reply_to, Ok(Reply::Refused(ClassicError::UnknownMember)));
+                    return self.respond(reply_to, Ok(Reply::Error(ClassicError::UnknownMember)));
                 };
                 let protocol = protocol.as_ref().map(|(kind, name)| (kind.as_str(), name.as_str()));
                 let (member, classic) = (identity_of(&member), &mut state.classic);
@@ -46,10 +46,10 @@ impl Shard {
             }
             ClassicCall::Heartbeat { member, generation, reply_to } => {
                 let state = self.groups.get_mut(&group);
-                let outcome = state.map_or(Err(ClassicError::UnknownMember), |state| {
+                let result = state.map_or(Err(ClassicError::UnknownMember), |state| {
                     state.classic.heartbeat(now, identity_of(&member), generation)
                 });
-                self.respond(reply_to, Ok(outcome));
+                self.respond(reply_to, Ok(result));
             }
             ClassicCall::Leave { members, reply_to } => {
                 let mut state = self.groups.get_mut(&group);
@@ -61,8 +61,8 @@ impl Shard {
                 self.respond(reply_to, Ok(outcomes));
             }
             ClassicCall::Commit { member, generation, offsets, reply_to } => {
-                let outcome = self.commit_classic(&group, &member, generation, offsets);
-                self.respond(reply_to, outcome);
+                let result = self.commit_classic(&group, &member, generation, offsets);
+                self.respond(reply_to, result);
             }
         }
     }
@@ -74,48 +74,48 @@ impl Shard {
         member: &MemberName,
         generation: i32,
         offsets: Vec<NewOffset>,
-    ) -> Result<Result<Vec<(TopicPartition, NotStored)>, ClassicError>, BrokerError> {
+    ) -> Result<Result<Vec<(TopicPartition, OffsetRejection)>, ClassicError>, BrokerError> {
         let (now, wall_ms) = (self.now(), self.deps.clock.wall_ms());
         let view = Arc::clone(&self.view);
         let state = self.group(group)?;
         let checked = match state.group.members.is_empty() {
-            true => state.classic.may_commit(now, identity_of(member), generation),
+            true => state.classic.check_commit(now, identity_of(member), generation),
             false => Err(ClassicError::UnknownMember),
         };
-        if let Err(refusal) = checked {
-            return Ok(Err(refusal));
+        if let Err(error) = checked {
+            return Ok(Err(error));
         }
-        let mut outcome = std::mem::take(&mut self.outcome);
+        let mut output = std::mem::take(&mut self.output);
         let state = self.groups.entry(group.to_owned()).or_default();
-        state.touch(group, now, &mut outcome);
-        let mut not_stored = Vec::new();
+        state.touch(group, now, &mut output);
+        let mut rejected = Vec::new();
         for new in offsets {
             let NewOffset { topic, topic_id: _, partition, offset, metadata, leader_epoch } = new;
             let found =
                 view.topics.get(&topic).filter(|it| (partition as usize) < it.partitions.len());
             let topic_id = match found {
                 None => {
-                    not_stored.push(((topic, partition), NotStored::NoSuchPartition));
+                    rejected.push(((topic, partition), OffsetRejection::NoSuchPartition));
                     continue;
                 }
                 Some(_) if metadata.len() > METADATA_BYTES_MAX => {
-                    not_stored.push(((topic, partition), NotStored::MetadataTooLarge));
+                    rejected.push(((topic, partition), OffsetRejection::MetadataTooLarge));
                     continue;
                 }
                 Some(found) => found.id.clone(),
             };
             let new = NewOffset { topic, topic_id, partition, offset, metadata, leader_epoch };
-            let (topic_partition, progress) = committed(&view, new, wall_ms);
-            state.reset(group, topic_partition, progress, &mut outcome);
+            let (topic_partition, committed) = to_committed_offset(&view, new, wall_ms);
+            state.reset(group, topic_partition, committed, &mut output);
         }
-        self.outcome = outcome;
+        self.output = output;
         self.deps.metrics.group_committed();
-        Ok(Ok(not_stored))
+        Ok(Ok(rejected))
     }
 
     /// Deletes committed offsets. Returns the partitions that were skipped because members
     /// subscribe to their topics.
-    pub(super) fn forget(
+    pub(super) fn delete_offsets(
         &mut self,
         group: &str,
         topic_partitions: Vec<TopicPartition>,
@@ -123,19 +123,19 @@ impl Shard {
         let Some(state) = self.groups.get_mut(group) else {
             return Err(BrokerError::UnknownGroup { group: group.to_owned() });
         };
-        let (kept, gone): (Vec<TopicPartition>, Vec<TopicPartition>) =
-            topic_partitions.into_iter().partition(|(topic, _)| state.may_read(topic));
-        for topic_partition in gone {
-            state.forget(group, &topic_partition, &mut self.outcome);
+        let (skipped, deletable): (Vec<TopicPartition>, Vec<TopicPartition>) =
+            topic_partitions.into_iter().partition(|(topic, _)| state.may_be_subscribed_to(topic));
+        for topic_partition in deletable {
+            state.delete_offset(group, &topic_partition, &mut self.output);
         }
-        Ok(kept)
+        Ok(skipped)
     }
 
     /// Queues the pending classic responses of all groups.
     pub(super) fn send_classic_replies(&mut self) {
         let replies = self.groups.values_mut().flat_map(|state| state.classic.take_replies());
-        for (waiting, reply) in replies.collect::<Vec<_>>() {
-            self.respond(waiting, Ok(reply));
+        for (waiter, reply) in replies.collect::<Vec<_>>() {
+            self.respond(waiter, Ok(reply));
         }
     }
 }

@@ -15,29 +15,29 @@ impl Shard {
     pub(super) fn rewind_truncated(&mut self) {
         let (view, now) = (&*self.view, self.now());
         for (name, state) in &mut self.groups {
-            let stale = state.offsets.iter().filter_map(|(topic_partition, progress)| {
+            let stale = state.offsets.iter().filter_map(|(topic_partition, committed)| {
                 Some((
                     topic_partition.clone(),
-                    progress.offset,
-                    rewound(view, topic_partition, progress)?,
+                    committed.offset,
+                    rewound(view, topic_partition, committed)?,
                 ))
             });
-            for (topic_partition, from, progress) in stale.collect::<Vec<_>>() {
-                if progress.offset < from {
+            for (topic_partition, from, committed) in stale.collect::<Vec<_>>() {
+                if committed.offset < from {
                     tracing::warn!(
                         group = name,
                         topic = topic_partition.0,
                         partition = topic_partition.1,
                         from,
-                        to = progress.offset,
+                        to = committed.offset,
                         "a recovery truncated the partition; the committed offset was rewound"
                     );
                 }
                 // The owner may have read further than it committed.
                 state.group.renew_ownership(&topic_partition);
-                state.reset(name, topic_partition, progress, &mut self.outcome);
+                state.reset(name, topic_partition, committed, &mut self.output);
             }
-            state.apply_effects(name, now, &mut self.outcome);
+            state.apply_effects(name, now, &mut self.output);
         }
     }
 }
@@ -46,7 +46,7 @@ impl Shard {
 ///
 /// A Kafka client sends the epoch of the last record that it read. If a recovery has since
 /// truncated that record, the commit is capped at the truncation point.
-pub(super) fn committed(
+pub(super) fn to_committed_offset(
     view: &SharedView,
     new: NewOffset,
     now_ms: i64,
@@ -55,9 +55,10 @@ pub(super) fn committed(
     let raft_group = raft_group(view, &topic, partition);
     let latest = raft_group.map_or(0, |it| view.log_history.recovery_epoch(it));
     // No record has epoch 0, which some clients send instead of -1.
-    let read_in = leader_epoch.and_then(|it| u64::try_from(it).ok()).filter(|epoch| *epoch > 0);
-    let recovery_epoch = read_in.map_or(latest, |epoch| epoch.min(latest));
-    let progress = CommittedOffset {
+    let record_epoch =
+        leader_epoch.and_then(|it| u64::try_from(it).ok()).filter(|epoch| *epoch > 0);
+    let recovery_epoch = record_epoch.map_or(latest, |epoch| epoch.min(latest));
+    let committed = CommittedOffset {
         offset,
         topic_id,
         metadata,
@@ -66,8 +67,8 @@ pub(super) fn committed(
         recovery_epoch,
     };
     let topic_partition = (topic, partition);
-    let progress = rewound(view, &topic_partition, &progress).unwrap_or(progress);
-    (topic_partition, progress)
+    let committed = rewound(view, &topic_partition, &committed).unwrap_or(committed);
+    (topic_partition, committed)
 }
 
 /// Returns the committed offset, capped by the recoveries that it does not account for yet; `None`
@@ -75,16 +76,16 @@ pub(super) fn committed(
 fn rewound(
     view: &SharedView,
     topic_partition: &TopicPartition,
-    progress: &CommittedOffset,
+    committed: &CommittedOffset,
 ) -> Option<CommittedOffset> {
     let raft_group = raft_group(view, &topic_partition.0, topic_partition.1)?;
-    let end = view.log_history.truncated_since(raft_group, progress.recovery_epoch)?;
-    let offset = progress.offset.min(i64::try_from(end).unwrap_or(i64::MAX));
+    let end = view.log_history.truncated_since(raft_group, committed.recovery_epoch)?;
+    let offset = committed.offset.min(i64::try_from(end).unwrap_or(i64::MAX));
     Some(CommittedOffset {
         offset,
-        leader_epoch: progress.leader_epoch.filter(|_| offset == progress.offset),
+        leader_epoch: committed.leader_epoch.filter(|_| offset == committed.offset),
         recovery_epoch: view.log_history.recovery_epoch(raft_group),
-        ..progress.clone()
+        ..committed.clone()
     })
 }
 

@@ -13,16 +13,17 @@ use std::sync::Arc;
 
 use highwater_proto::internal::{ReplicaCheckpoint, ReplicaState};
 use highwater_storage::{
-    DiskFile, DiskReserve, Dropped, LogReader, NewStart, StagedNewest, StagedStart, StorageError,
+    DiskFile, DiskReserve, DroppedSegments, LogReader, NewStart, StagedStart, StagedVersion,
+    StorageError,
 };
 
 use super::{Core, Effects, Quarantine, rebuild};
-use crate::replica::checkpoint::SmallFiles;
+use crate::replica::checkpoint::ReplicaFiles;
 
 /// The state that must be durable before segments are dropped.
 #[derive(Debug)]
 pub(crate) struct DiscardRequest {
-    files: SmallFiles,
+    files: ReplicaFiles,
     reserve: Arc<DiskReserve>,
     log: LogReader,
     state: ReplicaState,
@@ -42,8 +43,8 @@ pub(crate) struct DurableDiscard {
 /// Segments that have left the log. Their files and older checkpoints still have to be removed.
 #[derive(Debug)]
 pub(crate) struct DiscardedSegments {
-    files: SmallFiles,
-    dropped: Dropped,
+    files: ReplicaFiles,
+    dropped: DroppedSegments,
     first_index: u64,
 }
 
@@ -88,12 +89,12 @@ impl DiscardRequest {
         let checkpoints = checkpoints.collect::<Result<Vec<_>, _>>()?;
         let staged =
             discards.iter().map(|discard| discard.stage()).collect::<Result<Vec<_>, _>>()?;
-        let files: Vec<_> = staged.iter().flat_map(Staged::files).cloned().collect();
+        let files: Vec<_> = staged.iter().flat_map(StagedFiles::files).cloned().collect();
         sync(&files, &[])?;
         let mut starts = Vec::new();
         let mut states = Vec::new();
-        for Staged { mut state, start, .. } in staged {
-            state.place(disk)?;
+        for StagedFiles { mut state, start, .. } in staged {
+            state.rename_into_place(disk)?;
             states.push(state);
             starts.extend(start);
         }
@@ -101,7 +102,7 @@ impl DiscardRequest {
         sync(&[], &dirs)?;
         drop(states);
         if !starts.is_empty() {
-            starts.iter_mut().try_for_each(|start| start.place(disk))?;
+            starts.iter_mut().try_for_each(|start| start.rename_into_place(disk))?;
             sync(&[], &dirs)?;
         }
         let outcome =
@@ -118,19 +119,19 @@ impl DiscardRequest {
         let Self { files, log, applied, start, .. } = self;
         let Some(start) = start else { return Ok(None) };
         let before = start.first_index() - 1;
-        let fits = |found: &ReplicaCheckpoint| log.term(before) == Some(found.term);
-        if let Some(found) = files.load_checkpoint(before)?.filter(fits) {
+        let matches_log = |found: &ReplicaCheckpoint| log.term(before) == Some(found.term);
+        if let Some(found) = files.load_checkpoint(before)?.filter(matches_log) {
             return Ok(Some(found));
         }
-        let rebuilt = rebuild::as_of(before, files, log)?;
-        let made = rebuilt.state.checkpoint(log, before, (*applied).min(before));
-        files.write_checkpoint_unsynced(log, &made)?;
-        Ok(Some(made))
+        let rebuilt = rebuild::state_after(before, files, log)?;
+        let checkpoint = rebuilt.state.checkpoint(log, before, (*applied).min(before));
+        files.write_checkpoint_unsynced(log, &checkpoint)?;
+        Ok(Some(checkpoint))
     }
 
-    fn stage(&self) -> Result<Staged<'_>, StorageError> {
+    fn stage(&self) -> Result<StagedFiles<'_>, StorageError> {
         let checkpoint = |start: &NewStart| self.files.checkpoint_file(start.first_index() - 1);
-        Ok(Staged {
+        Ok(StagedFiles {
             state: self.files.stage_state(&self.state)?,
             start: self.start.as_ref().map(NewStart::stage).transpose()?,
             checkpoint: self.start.as_ref().map(checkpoint).transpose()?,
@@ -139,16 +140,16 @@ impl DiscardRequest {
 }
 
 /// One replica's files, written but not yet fsynced.
-struct Staged<'a> {
-    state: StagedNewest<'a>,
+struct StagedFiles<'a> {
+    state: StagedVersion<'a>,
     start: Option<StagedStart<'a>>,
     checkpoint: Option<Arc<dyn DiskFile>>,
 }
 
-impl Staged<'_> {
+impl StagedFiles<'_> {
     fn files(&self) -> impl Iterator<Item = &Arc<dyn DiskFile>> {
-        let of_start = self.start.iter().flat_map(StagedStart::files);
-        self.state.file().into_iter().chain(&self.checkpoint).chain(of_start)
+        let start_files = self.start.iter().flat_map(StagedStart::files);
+        self.state.file().into_iter().chain(&self.checkpoint).chain(start_files)
     }
 }
 
@@ -168,7 +169,7 @@ impl Core {
     /// compacted. The driver stores [`Effects::discard`] and then calls [`Self::discard`]. Does
     /// nothing while a discard is in progress.
     pub(crate) fn begin_discard(&mut self, effects: &mut Effects) {
-        if self.discarding.is_some() || self.broken.is_some() {
+        if self.discarding.is_some() || self.quarantined.is_some() {
             return;
         }
         let log_start = self.state.log_start_offset;
@@ -176,17 +177,17 @@ impl Core {
         let segments = self.log.segments();
         let sealed = &segments[..segments.len().saturating_sub(1)];
         let compacted_to = self.compacted.end().map(|end| end.first_index);
-        let condemned = sealed.iter().take_while(|s| {
+        let obsolete = sealed.iter().take_while(|s| {
             // The log must continue where the compacted part ends, regardless of the log start
             // offset. The next compaction moves that boundary.
-            let superfluous = match compacted_to {
+            let is_obsolete = match compacted_to {
                 Some(compacted_to) => s.end_index <= compacted_to,
                 None => s.end_offset <= log_start,
             };
-            superfluous && s.end_index <= applied + 1
+            is_obsolete && s.end_index <= applied + 1
         });
         // A state machine's log is truncated when it is checkpointed instead.
-        let last = condemned.last().filter(|_| self.machine.is_none());
+        let last = obsolete.last().filter(|_| self.machine.is_none());
         let first_index = last.map(|last| last.end_index);
         let start = first_index.and_then(|first_index| self.log.new_start(first_index));
         if start.is_none() && !self.state_unsaved {
@@ -218,11 +219,11 @@ impl Core {
         stored: Result<DurableDiscard, StorageError>,
         effects: &mut Effects,
     ) {
-        let begun_at = self.discarding.take();
-        if self.broken.is_some() {
+        let first_index_at_start = self.discarding.take();
+        if self.quarantined.is_some() {
             return;
         }
-        if begun_at != Some(self.log.first_index()) {
+        if first_index_at_start != Some(self.log.first_index()) {
             // A snapshot replaced the log in the meantime, so the result is stale.
             return self.begin_discard(effects);
         }

@@ -28,7 +28,7 @@ struct Member {
 struct Group {
     members: BTreeMap<u64, Member>,
     cut: BTreeSet<u64>,
-    answers: HashMap<u64, Result<CoreResponse, BrokerError>>,
+    responses: HashMap<u64, Result<CoreResponse, BrokerError>>,
     tokens: u64,
 }
 
@@ -37,24 +37,24 @@ impl Group {
         let mut group = Self {
             members: BTreeMap::new(),
             cut: BTreeSet::new(),
-            answers: HashMap::new(),
+            responses: HashMap::new(),
             tokens: 0,
         };
         for replica in 1..=replicas {
             let disk = SimDisk::new(replica);
             disk.create_dir_all(Path::new("/data/groups")).unwrap();
             let (config, reserve) = config(&disk, replica, reserve_bytes);
-            let birth = NewCore {
+            let new = NewCore {
                 group: 7,
                 replica,
                 topic_id: "topic".into(),
                 partition: 0,
                 voters: (1..=replicas).map(|id| (id, id)).collect(),
                 learners: BTreeMap::new(),
-                image: Bytes::new(),
+                snapshot: Bytes::new(),
                 preferred: replica == 1,
             };
-            let core = Core::create(config, birth).unwrap();
+            let core = Core::create(config, new).unwrap();
             group.members.insert(replica, Member { core, disk, reserve });
         }
         for replica in 1..=replicas {
@@ -68,7 +68,7 @@ impl Group {
     fn call(&mut self, replica: u64, call: impl FnOnce(&mut Core, &mut Effects)) {
         let mut effects = Effects::default();
         call(&mut self.members.get_mut(&replica).unwrap().core, &mut effects);
-        let mut messages = self.carry_out(replica, effects);
+        let mut messages = self.execute_effects(replica, effects);
         while let Some((from, message)) = messages.pop_front() {
             let to = message.to;
             if self.cut.contains(&from) || self.cut.contains(&to) {
@@ -76,22 +76,22 @@ impl Group {
             }
             let mut effects = Effects::default();
             let _ = self.members.get_mut(&to).unwrap().core.step(message, false, &mut effects);
-            messages.extend(self.carry_out(to, effects));
+            messages.extend(self.execute_effects(to, effects));
         }
     }
 
     /// Executes `effects` and returns the messages to send, each with its sender.
-    fn carry_out(&mut self, replica: u64, mut effects: Effects) -> VecDeque<(u64, Message)> {
+    fn execute_effects(&mut self, replica: u64, mut effects: Effects) -> VecDeque<(u64, Message)> {
         let core = &mut self.members.get_mut(&replica).unwrap().core;
         while let Some(persist) = effects.persist.take() {
             persist.point.sync().unwrap();
             core.persisted(persist.number, &persist.point, &mut effects);
         }
-        core.carry_out_discard(&mut effects);
+        core.complete_discard(&mut effects);
         for checkpoint in effects.checkpoints {
             let _ = core.files().store_checkpoint(&checkpoint);
         }
-        self.answers.extend(effects.responses);
+        self.responses.extend(effects.responses);
         effects.messages.into_iter().map(|outbound| (replica, outbound.message)).collect()
     }
 
@@ -105,7 +105,7 @@ impl Group {
 
     fn wait_for_leader(&mut self, replica: u64) {
         for _ in 0..2_000 {
-            if self.core(replica).visible().is_settled {
+            if self.core(replica).view().is_established_leader {
                 return;
             }
             self.ticks(1);
@@ -141,7 +141,7 @@ impl Group {
     }
 
     fn outcome(&self, token: u64) -> &'static str {
-        match self.answers.get(&token) {
+        match self.responses.get(&token) {
             Some(Ok(_)) => "ok",
             Some(Err(BrokerError::DiskFull)) => "full",
             Some(Err(_)) => "error",
@@ -150,19 +150,19 @@ impl Group {
     }
 
     /// Limits the disk to its current usage plus `more` bytes.
-    fn fill(&mut self, replica: u64, more: u64) {
+    fn fill_disk(&mut self, replica: u64, more: u64) {
         let disk = &self.members[&replica].disk;
         disk.set_capacity(Some(disk.used_bytes() + more));
     }
 
-    fn make_room(&mut self, replica: u64) {
+    fn free_disk(&mut self, replica: u64) {
         self.members[&replica].disk.set_capacity(None);
         self.members[&replica].reserve.refill().unwrap();
     }
 
     fn wait_for_any_leader(&mut self) {
         for _ in 0..2_000 {
-            if self.members.values().any(|member| member.core.visible().is_settled) {
+            if self.members.values().any(|member| member.core.view().is_established_leader) {
                 return;
             }
             self.ticks(1);
@@ -183,7 +183,7 @@ impl Group {
 
     fn assert_in_service(&self) {
         for (replica, member) in &self.members {
-            assert_eq!(member.core.broken(), None, "replica {replica}");
+            assert_eq!(member.core.quarantined(), None, "replica {replica}");
         }
     }
 }
@@ -193,7 +193,7 @@ fn config(disk: &SimDisk, seed: u64, reserve_bytes: u64) -> (CoreConfig, Arc<Dis
     let reserve = DiskReserve::open(Arc::clone(&disk), Path::new("/data"), reserve_bytes);
     let reserve = Arc::new(reserve.unwrap());
     let config = CoreConfig {
-        settled: None,
+        synced_tree: None,
         disk,
         dir: PathBuf::from(DIR),
         log: LogOptions {
@@ -204,7 +204,7 @@ fn config(disk: &SimDisk, seed: u64, reserve_bytes: u64) -> (CoreConfig, Arc<Dis
         reserve: Arc::clone(&reserve),
         heartbeat_ticks: 2,
         election_ticks: 10,
-        quiet_ticks: 0,
+        sleep_after_ticks: 0,
         seed,
         machine: None,
         logger: slog::Logger::root(slog::Discard, slog::o!()),
@@ -215,15 +215,15 @@ fn config(disk: &SimDisk, seed: u64, reserve_bytes: u64) -> (CoreConfig, Arc<Dis
 #[test]
 fn proposals_beyond_the_free_space_are_rejected() {
     let mut group = Group::new(1, RESERVE_BYTES);
-    group.fill(1, 2 * SEGMENT_BYTES);
+    group.fill_disk(1, 2 * SEGMENT_BYTES);
     let tokens = group.publish(1, 20, 20 << 10);
     let outcomes: Vec<&str> = tokens.iter().map(|token| group.outcome(*token)).collect();
-    let taken = outcomes.iter().take_while(|outcome| **outcome == "ok").count();
-    assert!((2..19).contains(&taken), "{outcomes:?}");
-    assert!(outcomes[taken..].iter().all(|outcome| *outcome == "full"), "{outcomes:?}");
+    let accepted = outcomes.iter().take_while(|outcome| **outcome == "ok").count();
+    assert!((2..19).contains(&accepted), "{outcomes:?}");
+    assert!(outcomes[accepted..].iter().all(|outcome| *outcome == "full"), "{outcomes:?}");
     group.assert_in_service();
-    assert_eq!(group.core(1).visible().high_watermark, taken as u64);
-    group.make_room(1);
+    assert_eq!(group.core(1).view().high_watermark, accepted as u64);
+    group.free_disk(1);
     let tokens = group.publish(1, 3, 100);
     assert!(tokens.iter().all(|token| group.outcome(*token) == "ok"));
 }
@@ -232,18 +232,18 @@ fn proposals_beyond_the_free_space_are_rejected() {
 fn full_disk_rejects_batches_but_accepts_a_new_log_start() {
     let mut group = Group::new(1, RESERVE_BYTES);
     group.publish(1, 8, 20 << 10);
-    group.fill(1, 0);
-    let refused = loop {
+    group.fill_disk(1, 0);
+    let rejected = loop {
         let token = group.publish(1, 1, 20 << 10)[0];
         if group.outcome(token) == "full" {
             break token;
         }
     };
-    assert_eq!(group.outcome(refused), "full");
+    assert_eq!(group.outcome(rejected), "full");
     let trim = Proposal { token: 1_000, body: ProposalBody::AdvanceLogStart(6) };
     group.call(1, |core, effects| core.propose(vec![trim], 1, effects));
     assert_eq!(group.outcome(1_000), "ok");
-    assert_eq!(group.core(1).visible().log_start_offset, 6);
+    assert_eq!(group.core(1).view().log_start_offset, 6);
     group.assert_in_service();
 }
 
@@ -253,10 +253,10 @@ fn full_disk_rejects_batches_but_accepts_a_new_log_start() {
 fn new_log_start_reaches_followers_with_full_disks() {
     let mut group = Group::new(3, RESERVE_BYTES);
     group.publish(1, 8, 20 << 10);
-    group.fill(2, 0);
-    group.fill(3, 0);
+    group.fill_disk(2, 0);
+    group.fill_disk(3, 0);
     let mut published = 8;
-    while group.members[&2].reserve.is_whole() || group.members[&3].reserve.is_whole() {
+    while group.members[&2].reserve.is_intact() || group.members[&3].reserve.is_intact() {
         let token = group.publish(1, 1, 20 << 10)[0];
         assert_eq!(group.outcome(token), "ok", "after {published}");
         published += 1;
@@ -277,7 +277,7 @@ fn new_log_start_reaches_followers_with_full_disks() {
     }
     let waiting = waiting.expect("followers stop accepting batches");
     group.assert_in_service();
-    group.make_room(2);
+    group.free_disk(2);
     group.ticks(20);
     assert_eq!(group.outcome(waiting), "ok");
     group.assert_in_service();
@@ -288,7 +288,7 @@ fn a_restarted_replica_is_elected_on_a_full_disk() {
     let mut group = Group::new(3, RESERVE_BYTES);
     group.publish(1, 3, 20 << 10);
     for replica in 1..=3 {
-        group.fill(replica, 0);
+        group.fill_disk(replica, 0);
         group.restart(replica);
     }
     group.wait_for_any_leader();
@@ -305,7 +305,7 @@ fn diverge(reserve_bytes: u64) -> Group {
     group.call(2, |core, _| core.campaign());
     group.wait_for_leader(2);
     group.publish(2, 1, 1 << 10);
-    group.fill(1, 0);
+    group.fill_disk(1, 0);
     group.cut.clear();
     group.ticks(60);
     assert!(lost.iter().all(|token| group.outcome(*token) == "error"));
@@ -316,18 +316,18 @@ fn diverge(reserve_bytes: u64) -> Group {
 fn diverged_replica_truncates_on_a_full_disk_and_catches_up_later() {
     let mut group = diverge(RESERVE_BYTES);
     group.assert_in_service();
-    group.make_room(1);
+    group.free_disk(1);
     group.ticks(60);
     group.assert_in_service();
-    assert_eq!(group.core(1).visible().high_watermark, group.core(2).visible().high_watermark);
-    assert_eq!(group.core(1).visible().high_watermark, 3);
+    assert_eq!(group.core(1).view().high_watermark, group.core(2).view().high_watermark);
+    assert_eq!(group.core(1).view().high_watermark, 3);
 }
 
 /// Shows that the previous test can fail: without a reserve, the replica is quarantined.
 #[test]
 fn diverged_replica_without_a_reserve_is_quarantined() {
     let group = diverge(0);
-    assert!(group.core(1).broken().is_some());
+    assert!(group.core(1).quarantined().is_some());
 }
 
 #[test]
@@ -339,13 +339,13 @@ fn a_snapshot_is_installed_on_a_full_disk() {
     let trim = Proposal { token: 1_000, body: ProposalBody::AdvanceLogStart(12) };
     group.call(1, |core, effects| core.propose(vec![trim], 1, effects));
     assert_eq!(group.outcome(1_000), "ok");
-    group.fill(3, 0);
+    group.fill_disk(3, 0);
     group.cut.clear();
     group.ticks(60);
     group.assert_in_service();
-    group.make_room(3);
+    group.free_disk(3);
     group.ticks(60);
-    assert_eq!(group.core(3).visible().high_watermark, 14);
-    assert_eq!(group.core(3).visible().log_start_offset, 12);
+    assert_eq!(group.core(3).view().high_watermark, 14);
+    assert_eq!(group.core(3).view().log_start_offset, 12);
     group.assert_in_service();
 }

@@ -24,11 +24,11 @@ fn config(disk: &Arc<dyn Disk>) -> CoreConfig {
         disk: Arc::clone(disk),
         dir: PathBuf::from(DIR),
         log: LogOptions::default(),
-        settled: None,
+        synced_tree: None,
         reserve: Arc::new(DiskReserve::open(Arc::clone(disk), Path::new("data"), 0).unwrap()),
         heartbeat_ticks: 2,
         election_ticks: 10,
-        quiet_ticks: 0,
+        sleep_after_ticks: 0,
         seed: 1,
         machine: None,
         logger: slog::Logger::root(slog::Discard, slog::o!()),
@@ -42,17 +42,17 @@ fn replica(sim: &SimDisk) -> (Arc<dyn Disk>, Core) {
     for dir in ["", "data"] {
         disk.sync_dir(Path::new(dir)).unwrap();
     }
-    let birth = NewCore {
+    let new = NewCore {
         group: 1,
         replica: 101,
         topic_id: "t".into(),
         partition: 0,
         voters: [(101, 1), (102, 2), (103, 3)].into(),
         learners: BTreeMap::new(),
-        image: Bytes::new(),
+        snapshot: Bytes::new(),
         preferred: false,
     };
-    let mut core = Core::create(config(&disk), birth).unwrap();
+    let mut core = Core::create(config(&disk), new).unwrap();
     core.start(&mut Effects::default());
     (disk, core)
 }
@@ -92,14 +92,14 @@ fn snapshot(core: &Core) -> (Message, highwater_storage::StagedCompaction) {
 }
 
 /// Returns whether the snapshot was installed, and asserts that it was not installed partially.
-fn is_new(core: &mut Core) -> bool {
+fn is_installed(core: &mut Core) -> bool {
     let read = core.partition_reader().read_offsets(0, u64::MAX, u64::MAX).unwrap();
     if core.log_mut().first_index() < END.first_index {
         assert!(read.entries.is_empty());
         return false;
     }
     assert_eq!(core.log_mut().start(), END);
-    assert_eq!(core.visible().high_watermark, 500);
+    assert_eq!(core.view().high_watermark, 500);
     assert_eq!(read.entries[0].payload, &b"retained"[..]);
     true
 }
@@ -123,7 +123,7 @@ fn interrupted_snapshot_installation_is_atomic() {
         }
         for _ in 0..2 {
             let mut core = Core::open(config(&disk), None).unwrap().expect("the replica exists");
-            let count = if is_new(&mut core) { &mut new } else { &mut old };
+            let count = if is_installed(&mut core) { &mut new } else { &mut old };
             *count += 1;
             sim.crash();
         }
@@ -135,14 +135,14 @@ fn interrupted_snapshot_installation_is_atomic() {
 fn snapshot_is_not_passed_to_raft_before_its_files_arrive() {
     let (_, mut core) = replica(&SimDisk::new(1));
     let (message, staged) = snapshot(&core);
-    assert_eq!(core.files_wanted(&message).as_ref(), Some(staged.manifest()));
-    let refused = core.step(message.clone(), false, &mut Effects::default());
-    assert!(refused.unwrap_err().contains("fetched first"));
-    assert!(!is_new(&mut core));
+    assert_eq!(core.segments_to_fetch(&message).as_ref(), Some(staged.manifest()));
+    let rejected = core.step(message.clone(), false, &mut Effects::default());
+    assert!(rejected.unwrap_err().contains("fetched first"));
+    assert!(!is_installed(&mut core));
     core.step_snapshot(message.clone(), staged, &mut Effects::default()).unwrap();
-    assert!(is_new(&mut core));
-    assert_eq!(core.files_wanted(&message), None, "the snapshot is already installed");
-    assert_eq!(core.broken(), None);
+    assert!(is_installed(&mut core));
+    assert_eq!(core.segments_to_fetch(&message), None, "the snapshot is already installed");
+    assert_eq!(core.quarantined(), None);
 }
 
 #[test]
@@ -152,6 +152,6 @@ fn manifest_that_does_not_end_at_the_snapshot_is_rejected() {
     let mut checkpoint = super::decode_snapshot(message.get_snapshot()).unwrap();
     checkpoint.next_offset = 499;
     message.mut_snapshot().data = checkpoint.encode_to_vec().into();
-    let refused = core.step_snapshot(message, staged, &mut Effects::default());
-    assert!(refused.unwrap_err().contains("do not end"));
+    let rejected = core.step_snapshot(message, staged, &mut Effects::default());
+    assert!(rejected.unwrap_err().contains("do not end"));
 }

@@ -21,8 +21,8 @@ const UNKNOWN_SENDERS_MAX: usize = 16;
 impl Core {
     /// Rejects changes that raft would silently replace with an empty entry.
     pub(super) fn check_members_change(&self, change: &MembersChange) -> Result<(), BrokerError> {
-        let refuse = |why: String| BrokerError::InvalidArgument { field: "members".into(), why };
-        members::to_raft(change).map_err(refuse)?;
+        let invalid = |why: String| BrokerError::InvalidArgument { field: "members".into(), why };
+        members::to_raft(change).map_err(invalid)?;
         let raft = &self.raw.raft;
         if raft.has_pending_conf() {
             return Err(BrokerError::NotReady {
@@ -34,12 +34,12 @@ impl Core {
         // request.
         let is_known =
             |id: &u64| self.state.nodes.contains_key(id) || change.nodes.contains_key(id);
-        let mut stay = change.changes.iter().filter(|it| !members::removes(it));
-        if let Some(gone) = stay.find(|it| !is_known(&it.replica_id)) {
+        let mut remaining = change.changes.iter().filter(|member| !members::removes(member));
+        if let Some(removed) = remaining.find(|member| !is_known(&member.replica_id)) {
             return Err(BrokerError::NotReady {
                 why: format!(
                     "replica {} is no longer a member: the change was planned for an earlier membership",
-                    gone.replica_id
+                    removed.replica_id
                 ),
             });
         }
@@ -50,7 +50,7 @@ impl Core {
             } else {
                 "there is no joint configuration to leave"
             };
-            return Err(refuse(why.into()));
+            return Err(invalid(why.into()));
         }
         Ok(())
     }
@@ -71,9 +71,9 @@ impl Core {
             conf.map(|conf| (conf, change)).map_err(|error| error.to_string())
         });
         self.state.members_index = entry.index;
-        let answer = match changed {
+        let response = match changed {
             Ok((conf, change)) => {
-                self.take_members(conf, change);
+                self.set_members(conf, change);
                 Ok(CoreResponse::MembersChanged)
             }
             // The failure is deterministic, so the entry is a no-op on every replica.
@@ -88,12 +88,12 @@ impl Core {
         self.stored_applied = entry.index;
         let snapshot = std::mem::take(&mut self.raw.mut_store().snapshot);
         self.raw.mut_store().snapshot = self.with_members(snapshot);
-        self.waiters.respond(entry.index, answer, effects);
+        self.waiters.respond(entry.index, response, effects);
         self.step_down_if_removed();
         Ok(())
     }
 
-    fn take_members(&mut self, conf: ConfState, change: MembersChange) {
+    fn set_members(&mut self, conf: ConfState, change: MembersChange) {
         let state = &mut self.state;
         state.highest_replica_id =
             change.nodes.keys().copied().fold(state.highest_replica_id, u64::max);
@@ -114,9 +114,9 @@ impl Core {
     /// election.
     fn step_down_if_removed(&mut self) {
         let members = &self.raw.store().members;
-        let votes =
+        let is_voter =
             [&members.voters, &members.voters_outgoing].iter().any(|v| v.contains(&self.replica));
-        if self.raw.raft.state == StateRole::Leader && !votes {
+        if self.raw.raft.state == StateRole::Leader && !is_voter {
             // Send the followers the commit index that covers the removal.
             self.raw.ping();
             let term = self.raw.raft.term;
@@ -128,14 +128,14 @@ impl Core {
     /// newer than the checkpoint's entries: a new replica then finds itself in it, and skips the
     /// changes that it already reflects.
     pub(super) fn with_members(&self, mut checkpoint: ReplicaCheckpoint) -> ReplicaCheckpoint {
-        describe_members(&self.state, &mut checkpoint);
+        copy_members_to_checkpoint(&self.state, &mut checkpoint);
         checkpoint
     }
 
     /// Adopts the membership and node mapping of a snapshot.
     pub(super) fn install_members(&mut self, checkpoint: &ReplicaCheckpoint, conf: &ConfState) {
         self.state.members = Some(convert::members_to_wire(conf));
-        take_from_checkpoint(checkpoint, &mut self.state);
+        copy_members_from_checkpoint(checkpoint, &mut self.state);
         self.unknown_senders.retain(|id, _| !self.state.nodes.contains_key(id));
         self.members_changed = true;
     }
@@ -199,9 +199,8 @@ impl Core {
             .map(|(id, progress)| Follower {
                 replica: *id,
                 lag_entries: last_index.saturating_sub(progress.matched),
-                in_sync: progress.matched >= self.committed_before[0],
-                caught_up: self.committed_before[0] > 0
-                    && progress.matched >= self.committed_before[0],
+                in_sync: progress.matched >= self.commit_samples[0],
+                caught_up: self.commit_samples[0] > 0 && progress.matched >= self.commit_samples[0],
                 is_active: progress.recent_active,
             })
             .collect();
@@ -227,7 +226,7 @@ impl Core {
 }
 
 /// Copies the membership from `state` into a checkpoint.
-pub(super) fn describe_members(state: &ReplicaState, checkpoint: &mut ReplicaCheckpoint) {
+pub(super) fn copy_members_to_checkpoint(state: &ReplicaState, checkpoint: &mut ReplicaCheckpoint) {
     checkpoint.members.clone_from(&state.members);
     checkpoint.nodes.clone_from(&state.nodes);
     checkpoint.members_index = state.members_index;
@@ -235,7 +234,10 @@ pub(super) fn describe_members(state: &ReplicaState, checkpoint: &mut ReplicaChe
 }
 
 /// Copies a checkpoint's membership data into `state`, except for the `members` field itself.
-pub(super) fn take_from_checkpoint(checkpoint: &ReplicaCheckpoint, state: &mut ReplicaState) {
+pub(super) fn copy_members_from_checkpoint(
+    checkpoint: &ReplicaCheckpoint,
+    state: &mut ReplicaState,
+) {
     if !checkpoint.nodes.is_empty() {
         // Checkpoints that predate membership changes list no nodes. In that case, keep the known
         // nodes.

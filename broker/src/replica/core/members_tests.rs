@@ -53,11 +53,11 @@ impl Group {
         let leader = self.leader().expect("a leader exists");
         let now = *self.core(leader).members().voters.iter().next_back().unwrap();
         assert!(ids.contains(&now));
-        let end = self.core(leader).visible().high_watermark;
+        let end = self.core(leader).view().high_watermark;
         assert!(end >= self.acknowledged && self.acknowledged > 0);
         for id in ids {
             let core = self.core(*id);
-            assert_eq!(core.visible().high_watermark, end, "replica {id}");
+            assert_eq!(core.view().high_watermark, end, "replica {id}");
             assert_eq!(core.members().voters, ids.iter().copied().collect(), "replica {id}");
             assert!(core.members().outgoing.is_empty() && core.members().learners.is_empty());
             let nodes: Vec<u64> = core.nodes().keys().copied().collect();
@@ -73,27 +73,27 @@ fn target(ids: &[u64]) -> BTreeMap<u64, u64> {
 }
 
 #[test]
-fn a_batch_for_another_leader_epoch_is_refused() {
+fn batch_for_another_leader_epoch_is_rejected() {
     let mut group = Group::new();
     group.run(|group| group.leader().is_some());
     let leader = group.leader().unwrap();
-    let term = group.core(leader).visible().term;
-    for (only_in, is_taken) in [(term, true), (term - 1, false), (term + 1, false)] {
+    let term = group.core(leader).view().term;
+    for (leader_epoch, is_accepted) in [(term, true), (term - 1, false), (term + 1, false)] {
         let mut builder = BatchBuilder::new(Compression::None);
         builder.push(1, None, Some(b"v"), &[]).unwrap();
         let batch = builder.build().unwrap();
         let header = BatchHeader::read(&batch).unwrap();
-        let conditions = Conditions { only_in: Some(only_in), ..Conditions::default() };
+        let conditions = Conditions { leader_epoch: Some(leader_epoch), ..Conditions::default() };
         let acks = Acks::Leader;
         let token = group.propose(leader, ProposalBody::Batch { batch, header, acks, conditions });
-        let is_refused =
-            matches!(group.answers.get(&token), Some(Err(BrokerError::NotLeader { .. })));
-        assert_eq!(is_refused, !is_taken, "{only_in:?} in {term}");
+        let is_rejected =
+            matches!(group.responses.get(&token), Some(Err(BrokerError::NotLeader { .. })));
+        assert_eq!(is_rejected, !is_accepted, "{leader_epoch:?} in {term}");
     }
 }
 
 #[test]
-fn a_replica_joins_as_a_learner_and_takes_the_place_of_another() {
+fn replica_joins_as_a_learner_and_replaces_a_voter() {
     let mut group = Group::new();
     for _ in 0..20 {
         group.publish(1, Acks::QuorumFsync);
@@ -123,9 +123,9 @@ fn all_replicas_including_the_leader_are_replaced_in_one_change() {
 fn change_planned_for_another_membership_is_rejected() {
     let mut group = Group::new();
     group.join(4);
-    let with_it = target(&[1, 2, 4]);
+    let with_learner = target(&[1, 2, 4]);
     let leader = loop {
-        assert!(!group.step_towards(&with_it), "the change must still be in progress");
+        assert!(!group.step_towards(&with_learner), "the change must still be in progress");
         let leader = group.leader().unwrap();
         if group.core(leader).members().learners.contains(&4) {
             break leader;
@@ -137,7 +137,7 @@ fn change_planned_for_another_membership_is_rejected() {
         let core = group.core(leader);
         let followers = core.followers();
         if let Step::Change(change) =
-            core.members().step_towards(&with_it, &BTreeMap::new(), leader, &followers)
+            core.members().step_towards(&with_learner, &BTreeMap::new(), leader, &followers)
         {
             break change;
         }
@@ -147,8 +147,8 @@ fn change_planned_for_another_membership_is_rejected() {
     assert!(group.core(leader).members().learners.is_empty());
     let token = group.propose(leader, ProposalBody::Members(planned));
     group.ticks(5);
-    let refused = group.answers.get(&token);
-    assert!(matches!(refused, Some(Err(BrokerError::NotReady { .. }))), "{refused:?}");
+    let rejected = group.responses.get(&token);
+    assert!(matches!(rejected, Some(Err(BrokerError::NotReady { .. }))), "{rejected:?}");
 }
 
 /// Every replica loses power after every step, and the next leader continues the change.
@@ -200,7 +200,7 @@ fn removed_replica_is_ignored_and_cannot_raise_the_term() {
     group.cut.insert(3);
     group.join(4);
     group.change_to(&[1, 2, 4]);
-    let term = group.core(1).visible().term;
+    let term = group.core(1).view().term;
     group.cut.clear();
     // Replica 3 never learned of its removal, so it keeps requesting votes.
     for _ in 0..5 {
@@ -209,11 +209,11 @@ fn removed_replica_is_ignored_and_cannot_raise_the_term() {
     }
     group.crash(3);
     group.ticks(100);
-    assert_eq!(group.core(1).visible().term, term);
+    assert_eq!(group.core(1).view().term, term);
     assert_eq!(group.leader(), Some(1));
-    let refused = Message { from: 3, to: 1, term: term + 9, ..Message::default() };
+    let rejected = Message { from: 3, to: 1, term: term + 9, ..Message::default() };
     let outcome =
-        group.members.get_mut(&1).unwrap().core.step(refused, false, &mut Effects::default());
+        group.members.get_mut(&1).unwrap().core.step(rejected, false, &mut Effects::default());
     assert_eq!(outcome.unwrap_err(), "replica 3 is not a member");
     group.members.remove(&3);
     group.check(&[1, 2, 4]);
@@ -235,7 +235,7 @@ fn lagging_member_follows_a_leader_that_it_does_not_know() {
     // Replica 2 can only learn of the change from replica 4, which it does not know and which needs
     // its vote.
     group.cut = [1, 3].into();
-    group.run(|group| group.leader() == Some(4) && group.core(2).visible().leader == 4);
+    group.run(|group| group.leader() == Some(4) && group.core(2).view().leader == 4);
     group.cut.clear();
     group.members.remove(&3);
     group.check(&[1, 2, 4]);
@@ -253,10 +253,10 @@ fn quorum_acks_need_both_halves_of_a_joint_configuration() {
     }
     group.cut = [4, 5].into();
     let half = group.publish(1, Acks::Quorum);
-    assert!(!group.answers.contains_key(&half), "the new half has not appended it");
+    assert!(!group.responses.contains_key(&half), "the new half has not appended it");
     group.cut = [5].into();
     group.ticks(10);
-    assert!(matches!(group.answers.get(&half), Some(Ok(_))));
+    assert!(matches!(group.responses.get(&half), Some(Ok(_))));
 }
 
 #[test]
@@ -266,16 +266,16 @@ fn new_replica_catches_up_after_the_log_was_trimmed() {
         group.publish(1, Acks::QuorumFsync);
     }
     let token = group.propose(1, ProposalBody::AdvanceLogStart(20));
-    assert!(matches!(group.answers[&token], Ok(CoreResponse::LogStart(20))));
+    assert!(matches!(group.responses[&token], Ok(CoreResponse::LogStart(20))));
     group.members.get_mut(&1).unwrap().core.drop_prefix();
     group.join(4);
     group.change_to(&[1, 2, 4]);
     group.crash(4);
     group.ticks(30);
     let core = group.core(4);
-    assert_eq!(core.visible().log_start_offset, 20);
+    assert_eq!(core.view().log_start_offset, 20);
     assert_eq!(core.members().voters, [1, 2, 4].into());
-    assert_eq!(core.visible().high_watermark, group.core(1).visible().high_watermark);
+    assert_eq!(core.view().high_watermark, group.core(1).view().high_watermark);
 }
 
 #[test]
@@ -283,7 +283,7 @@ fn invalid_changes_are_rejected_without_effect() {
     let mut group = Group::new();
     let before = group.core(1).members();
     let leave = group.propose(1, ProposalBody::Members(Default::default()));
-    assert!(matches!(group.answers[&leave], Err(BrokerError::InvalidArgument { .. })));
+    assert!(matches!(group.responses[&leave], Err(BrokerError::InvalidArgument { .. })));
     // Raft rejects the removal of all voters only when the entry is applied.
     let gone = highwater_proto::internal::MembersChange {
         transition: 2,
@@ -296,7 +296,7 @@ fn invalid_changes_are_rejected_without_effect() {
         nodes: BTreeMap::new(),
     };
     let gone = group.propose(1, ProposalBody::Members(gone));
-    assert!(matches!(group.answers[&gone], Err(BrokerError::InvalidArgument { .. })));
+    assert!(matches!(group.responses[&gone], Err(BrokerError::InvalidArgument { .. })));
     assert_eq!(group.core(1).members(), before);
     group.join(4);
     group.change_to(&[1, 2, 4]);
@@ -307,20 +307,20 @@ fn invalid_changes_are_rejected_without_effect() {
 fn sole_voter_sends_nothing_until_its_term_is_durable() {
     let disk = SimDisk::new(1);
     disk.create_dir_all(Path::new("/data/groups")).unwrap();
-    let birth = NewCore {
+    let new = NewCore {
         group: GROUP,
         replica: 1,
         topic_id: "topic".into(),
         partition: 0,
         voters: [(1, 1)].into(),
         learners: [(2, 2)].into(),
-        image: Bytes::new(),
+        snapshot: Bytes::new(),
         preferred: true,
     };
-    let mut core = Core::create(config(&disk, 1, 0), birth).unwrap();
+    let mut core = Core::create(config(&disk, 1, 0), new).unwrap();
     let mut effects = Effects::default();
     core.start(&mut effects);
-    while !core.visible().is_leader {
+    while !core.view().is_leader {
         core.tick(&BTreeSet::new(), &mut effects);
     }
     (0..10).for_each(|_| core.tick(&BTreeSet::new(), &mut effects));
@@ -329,6 +329,6 @@ fn sole_voter_sends_nothing_until_its_term_is_durable() {
     let persist = effects.persist.take().unwrap();
     persist.point.sync().unwrap();
     core.persisted(persist.number, &persist.point, &mut effects);
-    let term = core.visible().term;
+    let term = core.view().term;
     assert!(effects.messages.iter().any(|out| (out.message.to, out.message.term) == (2, term)));
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_proto::internal::{ReplicaCheckpoint, ReplicaState};
 use highwater_storage::{
-    Compacted, Disk, DiskReserve, DurableFloor, HardState, Log, LogOptions, LogStart, Saved,
+    Compacted, Disk, DiskReserve, DurableFloor, HardState, Log, LogOptions, LogStart, SavedState,
     StorageError, SyncedTree,
 };
 use raft::eraftpb::ConfState;
@@ -18,7 +18,7 @@ use raft::{RawNode, StateRole};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
-use super::members::{describe_members, take_from_checkpoint};
+use super::members::{copy_members_from_checkpoint, copy_members_to_checkpoint};
 use super::quiesce::Quiescence;
 use super::reads::Reads;
 use super::state::PartitionState;
@@ -26,7 +26,7 @@ use super::{
     COMMITTED_BYTES_MAX, Core, MESSAGE_BYTES_MAX, MESSAGES_IN_FLIGHT_MAX, StateMachine,
     UNCOMMITTED_BYTES_MAX, Waiters, rebuild,
 };
-use crate::replica::checkpoint::SmallFiles;
+use crate::replica::checkpoint::ReplicaFiles;
 use crate::replica::convert;
 use crate::replica::raft_log::RaftLog;
 
@@ -47,11 +47,11 @@ pub(crate) struct CoreConfig {
     /// Reserved space for writes that must succeed on a full disk.
     pub(crate) reserve: Arc<DiskReserve>,
     /// Proof that the directory is already fsynced. Valid only if nothing was written to it since.
-    pub(crate) settled: Option<Arc<SyncedTree>>,
+    pub(crate) synced_tree: Option<Arc<SyncedTree>>,
     pub(crate) heartbeat_ticks: u32,
     pub(crate) election_ticks: u32,
     /// Idle ticks after which the group may sleep. 0 disables sleeping.
-    pub(crate) quiet_ticks: u32,
+    pub(crate) sleep_after_ticks: u32,
     pub(crate) seed: u64,
     /// Present for the metadata group only.
     pub(crate) machine: Option<Box<dyn StateMachine>>,
@@ -70,7 +70,7 @@ pub(crate) struct NewCore {
     /// The initial learners and their nodes.
     pub(crate) learners: BTreeMap<u64, u64>,
     /// The state machine's initial snapshot. Empty for partitions.
-    pub(crate) image: Bytes,
+    pub(crate) snapshot: Bytes,
     /// Whether this replica should be the first leader.
     pub(crate) preferred: bool,
 }
@@ -78,7 +78,7 @@ pub(crate) struct NewCore {
 #[cfg(test)]
 impl NewCore {
     /// Returns the parameters for a single-replica group.
-    pub(crate) fn alone() -> Self {
+    pub(crate) fn single_replica() -> Self {
         Self {
             group: 7,
             replica: 1,
@@ -86,7 +86,7 @@ impl NewCore {
             partition: 0,
             voters: BTreeMap::from([(1, 1)]),
             learners: BTreeMap::new(),
-            image: Bytes::new(),
+            snapshot: Bytes::new(),
             preferred: true,
         }
     }
@@ -100,7 +100,7 @@ pub(crate) enum OpenError {
     #[error("raft: {0}")]
     Raft(#[from] raft::Error),
     #[error("the state machine's snapshot cannot be read: {0}")]
-    Image(String),
+    Snapshot(String),
 }
 
 impl Core {
@@ -140,12 +140,12 @@ impl Core {
         let start =
             LogStart { first_index: initial_index + 1, prev_term: initial_term, next_offset: 0 };
         drop(Log::create(Arc::clone(&disk), &config.dir, start, config.log.clone())?);
-        let files = SmallFiles::new(disk, &config.dir);
+        let files = ReplicaFiles::new(disk, &config.dir);
         files.store_checkpoint(&ReplicaCheckpoint {
             index: initial_index,
             term: initial_term,
             applied_index: initial_index,
-            state_machine: new.image,
+            state_machine: new.snapshot,
             members: Some(convert::members_to_wire(&members)),
             ..ReplicaCheckpoint::default()
         })?;
@@ -168,8 +168,8 @@ impl Core {
     /// Opens a newly created replica. If `preferred`, it campaigns early to become the first
     /// leader.
     pub(crate) fn open_new(config: CoreConfig, preferred: bool) -> Result<Self, OpenError> {
-        let mut core = Self::open(config, Saved::from(None))?.ok_or_else(|| {
-            OpenError::Image("the replica that was just created is missing".into())
+        let mut core = Self::open(config, SavedState::from(None))?.ok_or_else(|| {
+            OpenError::Snapshot("the replica that was just created is missing".into())
         })?;
         core.early_campaign_ticks = if preferred { EARLY_CAMPAIGN_TICKS } else { 0 };
         Ok(core)
@@ -179,22 +179,24 @@ impl Core {
     /// hard-state journal.
     pub(crate) fn open(
         mut config: CoreConfig,
-        saved: impl Into<Saved>,
+        saved: impl Into<SavedState>,
     ) -> Result<Option<Self>, OpenError> {
-        let files = SmallFiles::new(Arc::clone(&config.disk), &config.dir);
+        let files = ReplicaFiles::new(Arc::clone(&config.disk), &config.dir);
         let Some(mut state) = files.load_state()? else { return Ok(None) };
         let saved = saved.into();
         let floor = durable_floor(&saved, &state);
         let saved = saved.state.unwrap_or_default();
         let disk = Arc::clone(&config.disk);
         let open_sealed = config.log.open_sealed.clone();
-        let (mut log, report) = match &config.settled {
-            Some(settled) => Log::open_settled(disk, &config.dir, config.log, floor, settled)?,
+        let (mut log, report) = match &config.synced_tree {
+            Some(synced_tree) => {
+                Log::open_after_tree_sync(disk, &config.dir, config.log, floor, synced_tree)?
+            }
             None => Log::open(disk, &config.dir, config.log, floor)?,
         };
         tracing::debug!(group = state.group_id, ?report, "log recovered");
         let compacted = Compacted::open(Arc::clone(&config.disk), &config.dir, open_sealed)?;
-        join_compacted(&mut log, &compacted, &files)?;
+        align_with_compacted(&mut log, &compacted, &files)?;
         if state.highest_replica_id == 0 {
             // The file predates membership changes.
             state.highest_replica_id = state.nodes.keys().copied().max().unwrap_or(0);
@@ -202,10 +204,10 @@ impl Core {
         let start = start_checkpoint(&files, &log, &mut state)?;
         let mut commit = floor.committed.max(log.first_index() - 1);
         let (derived, applied) = if let Some(machine) = &mut config.machine {
-            machine.restore(start.index, &start.state_machine).map_err(OpenError::Image)?;
-            (PartitionState::of_machine(&start, &log), start.index)
+            machine.restore(start.index, &start.state_machine).map_err(OpenError::Snapshot)?;
+            (PartitionState::for_state_machine(&start, &log), start.index)
         } else {
-            let rebuilt = rebuild::as_of(log.last_index(), &files, &log.reader())?;
+            let rebuilt = rebuild::state_after(log.last_index(), &files, &log.reader())?;
             // From this index, raft replays only entries that the `replica` file may not reflect.
             (rebuilt.state, state.applied_index.max(rebuilt.applied_index))
         };
@@ -235,7 +237,7 @@ impl Core {
             members: convert::members_from_wire(&members),
             hard_state,
             snapshot: start,
-            damage: Default::default(),
+            read_error: Default::default(),
         };
         let high_watermark = log.reader().end_offset(commit).unwrap_or(log.start().next_offset);
         let raw = RawNode::new(&raft_config, raft_log, &config.logger)?;
@@ -255,8 +257,8 @@ impl Core {
             machine: config.machine,
             unpersisted: VecDeque::new(),
             durable_term: hard_state.term,
-            saved: hard_state,
-            ends: VecDeque::new(),
+            saved_hard_state: hard_state,
+            end_offsets: VecDeque::new(),
             committed: commit,
             high_watermark,
             waiters: Waiters::default(),
@@ -266,16 +268,16 @@ impl Core {
             election_ticks,
             timeout_ticks: election_ticks,
             early_campaign_ticks: 0,
-            committed_before: [0; 2],
+            commit_samples: [0; 2],
             ticks: 0,
             elections: 0,
             state_unsaved: false,
             stored_applied: applied,
             discarding: None,
-            broken: None,
+            quarantined: None,
             unknown_senders: BTreeMap::new(),
             members_changed: true,
-            quiescence: Quiescence::after(config.quiet_ticks),
+            quiescence: Quiescence::new(config.sleep_after_ticks),
             reads: Reads::default(),
             feature_level: 1,
         };
@@ -287,7 +289,7 @@ impl Core {
 /// Returns how far a replica's log must reach. The applied index in the `replica` file also proves
 /// that entries were committed. During a snapshot installation that file may lag the log, but it is
 /// never ahead.
-pub(crate) fn durable_floor(saved: &Saved, state: &ReplicaState) -> DurableFloor {
+pub(crate) fn durable_floor(saved: &SavedState, state: &ReplicaState) -> DurableFloor {
     let commit = saved.state.map_or(0, |state| state.commit);
     DurableFloor { committed: commit.max(state.applied_index), promised: saved.promised }
 }
@@ -298,10 +300,10 @@ pub(crate) fn durable_floor(saved: &Saved, state: &ReplicaState) -> DurableFloor
 /// log that does not reach the compacted part was being replaced by a snapshot when the node
 /// stopped. That snapshot's checkpoint was made durable first, so the installation can be
 /// completed.
-fn join_compacted(
+fn align_with_compacted(
     log: &mut Log,
     compacted: &Compacted,
-    files: &SmallFiles,
+    files: &ReplicaFiles,
 ) -> Result<(), StorageError> {
     let Some(end) = compacted.end() else { return Ok(()) };
     let corrupt = |index: u64, detail: &str| StorageError::Corrupt {
@@ -338,28 +340,28 @@ fn join_compacted(
 /// Returns the checkpoint at the start of the log, from which snapshots are built. Completes a
 /// snapshot installation that a crash interrupted.
 pub(super) fn start_checkpoint(
-    files: &SmallFiles,
+    files: &ReplicaFiles,
     log: &Log,
     state: &mut ReplicaState,
 ) -> Result<ReplicaCheckpoint, StorageError> {
     let before = log.first_index() - 1;
     // A state machine's checkpoint may lie within the log. A partition's must immediately precede
     // the first entry.
-    let fits = |found: &ReplicaCheckpoint| {
+    let matches_log = |found: &ReplicaCheckpoint| {
         log.reader().term(found.index) == Some(found.term)
             && (found.index == before || !found.state_machine.is_empty())
     };
-    let mut checkpoint = files.newest_checkpoint(before..=log.last_index(), before, fits)?;
+    let mut checkpoint = files.newest_checkpoint(before..=log.last_index(), before, matches_log)?;
     if state.applied_index < before && checkpoint.members.is_some() {
         state.members = checkpoint.members.clone();
-        take_from_checkpoint(&checkpoint, state);
+        copy_members_from_checkpoint(&checkpoint, state);
         state.log_start_offset = checkpoint.log_start_offset;
         state.applied_index = checkpoint.index;
         files.store_state(state)?;
     }
     // A log start offset beyond the checkpoint is set by the entries that follow it.
     checkpoint.log_start_offset = state.log_start_offset.min(checkpoint.next_offset);
-    describe_members(state, &mut checkpoint);
+    copy_members_to_checkpoint(state, &mut checkpoint);
     Ok(checkpoint)
 }
 

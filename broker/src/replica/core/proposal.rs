@@ -37,10 +37,10 @@ pub(crate) enum FirstSequence {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Conditions {
     /// The required leader epoch.
-    pub(crate) only_in: Option<u64>,
+    pub(crate) leader_epoch: Option<u64>,
     pub(crate) first_sequence: FirstSequence,
     /// The required log end offset, so that restored records keep their original offsets.
-    pub(crate) at: Option<u64>,
+    pub(crate) base_offset: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -66,10 +66,10 @@ impl ProposalBody {
     }
 
     /// Returns the cluster feature level that this proposal requires.
-    pub(super) fn needed_level(&self) -> u32 {
+    pub(super) fn required_feature_level(&self) -> u32 {
         match self {
             Self::Batch { header, .. } if header.is_compacted() => COMPACTED_BATCHES_LEVEL,
-            other => other.kind().needed_level(),
+            other => other.kind().required_feature_level(),
         }
     }
 }

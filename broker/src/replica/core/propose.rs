@@ -10,15 +10,15 @@ use highwater_proto::v1::Acks;
 use prost::Message as _;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
-use super::ready::RoomFor;
+use super::ready::AppendKind;
 use super::waiters::Waiter;
 use super::{
-    AHEAD_BYTES_MAX, Appended, COMMAND_BYTES_MAX, Conditions, Core, CoreResponse, Effects,
+    Appended, COMMAND_BYTES_MAX, Conditions, Core, CoreResponse, EARLY_ACK_BYTES_MAX, Effects,
     FirstSequence, Proposal, ProposalBody, Quarantine, UNCOMMITTED_BYTES_MAX,
 };
 use crate::error::BrokerError;
 use crate::replica::envelope::{EntryKind, Envelope};
-use crate::replica::producers::Produced;
+use crate::replica::producers::RememberedBatch;
 
 impl Core {
     /// Proposes entries in order. Each gets a response once it reaches the requested durability.
@@ -52,12 +52,12 @@ impl Core {
             }
             if draft.bytes >= draft_bytes_max {
                 let full = draft.split();
-                if let Err(refused) = self.propose_draft(full, effects) {
+                if let Err(rejection) = self.propose_draft(full, effects) {
                     // The remaining proposals may duplicate or follow the rejected ones.
                     for proposal in proposals {
                         effects
                             .responses
-                            .push((proposal.token, Err(self.rejection_error(refused))));
+                            .push((proposal.token, Err(self.rejection_error(rejection))));
                     }
                     break;
                 }
@@ -70,7 +70,7 @@ impl Core {
 
     /// Returns a constructor for the error if proposals cannot be accepted right now.
     fn admission_error(&self) -> Option<Box<dyn Fn() -> BrokerError + '_>> {
-        if let Some(Quarantine { why, .. }) = &self.broken {
+        if let Some(Quarantine { why, .. }) = &self.quarantined {
             return Some(Box::new(move || BrokerError::Quarantined { why: why.clone() }));
         }
         if !self.is_leader() || self.raw.raft.lead_transferee.is_some() {
@@ -87,7 +87,7 @@ impl Core {
         effects: &mut Effects,
     ) -> Result<(), BrokerError> {
         let token = proposal.token;
-        let needed = proposal.body.needed_level();
+        let needed = proposal.body.required_feature_level();
         if needed > self.feature_level {
             let why = format!(
                 "this needs feature level {needed}, and the cluster is at {}: upgrade all of its nodes",
@@ -96,14 +96,14 @@ impl Core {
             return Err(BrokerError::NotReady { why });
         }
         let (kind, data, acks) = match proposal.body {
-            ProposalBody::Batch { conditions: Conditions { only_in: Some(term), .. }, .. }
-                if term != self.raw.raft.term =>
-            {
+            ProposalBody::Batch {
+                conditions: Conditions { leader_epoch: Some(term), .. }, ..
+            } if term != self.raw.raft.term => {
                 return Err(BrokerError::NotLeader { leader: self.leader_node() });
             }
-            ProposalBody::Batch { conditions: Conditions { at: Some(at), .. }, .. }
-                if at != draft.next_offset =>
-            {
+            ProposalBody::Batch {
+                conditions: Conditions { base_offset: Some(at), .. }, ..
+            } if at != draft.next_offset => {
                 let why = format!(
                     "the partition ends at offset {}, not at {at}: another client has written to it",
                     draft.next_offset
@@ -117,13 +117,13 @@ impl Core {
                         if self.may_resume(producer_id, conditions.first_sequence) => {}
                     outcome => _ = outcome?,
                 }
-                if !self.reserve.is_whole() {
+                if !self.reserve.is_intact() {
                     return Err(BrokerError::DiskFull);
                 }
                 let uncommitted = self.raw.raft.uncommitted_size() as u64;
-                draft.check_room(batch.len() as u64, uncommitted)?;
-                let is_ahead = uncommitted + draft.bytes > AHEAD_BYTES_MAX;
-                let acks = if is_ahead { Acks::QuorumFsync } else { acks };
+                draft.check_uncommitted_limit(batch.len() as u64, uncommitted)?;
+                let is_too_far_ahead = uncommitted + draft.bytes > EARLY_ACK_BYTES_MAX;
+                let acks = if is_too_far_ahead { Acks::QuorumFsync } else { acks };
                 self.stage(&header, draft);
                 draft.push(EntryKind::Batch, batch, header.offset_span());
                 let waiter = Waiter {
@@ -136,7 +136,7 @@ impl Core {
                         duplicate: false,
                         append_time_ms: draft.append_time_ms,
                     },
-                    applies: false,
+                    awaits_apply: false,
                 };
                 draft.waiters.push(waiter);
                 return Ok(());
@@ -164,7 +164,8 @@ impl Core {
                 (EntryKind::Members, change.encode_to_vec().into(), Acks::QuorumFsync)
             }
         };
-        draft.check_room(data.len() as u64, self.raw.raft.uncommitted_size() as u64)?;
+        draft
+            .check_uncommitted_limit(data.len() as u64, self.raw.raft.uncommitted_size() as u64)?;
         draft.push(kind, data, 0);
         draft.waiters.push(Waiter {
             token,
@@ -176,7 +177,7 @@ impl Core {
                 duplicate: false,
                 append_time_ms: draft.append_time_ms,
             },
-            applies: true,
+            awaits_apply: true,
         });
         Ok(())
     }
@@ -192,7 +193,8 @@ impl Core {
 
     fn stage(&mut self, header: &BatchHeader, draft: &Draft) {
         let (term, time_ms) = (self.raw.raft.term, draft.append_time_ms);
-        let produced = Produced::of(header, draft.next_index, term, draft.next_offset, time_ms);
+        let produced =
+            RememberedBatch::new(header, draft.next_index, term, draft.next_offset, time_ms);
         self.derived.producers.stage(header, produced);
     }
 
@@ -223,7 +225,7 @@ impl Core {
         // its commit.
         let acks = if original.term == self.raw.raft.term { acks } else { Acks::QuorumFsync };
         let index = original.index;
-        let waiter = Waiter { token, index, acks, appended, applies: false };
+        let waiter = Waiter { token, index, acks, appended, awaits_apply: false };
         if index > self.log.last_index() {
             // The original is in this draft, so both succeed or fail together.
             draft.waiters.push(waiter);
@@ -241,10 +243,10 @@ impl Core {
             return Ok(());
         }
         let (bytes, entries) = (draft.bytes, draft.entries.len());
-        if let Err(error) = self.make_room(bytes, entries, draft.room_for(), effects) {
+        if let Err(error) = self.reserve_space(bytes, entries, draft.append_kind(), effects) {
             tracing::warn!(group = self.group, %error, "cannot reserve log space for proposals");
             if !error.is_disk_full() {
-                return Err(self.reject(draft.waiters, Rejection::NoRoom, effects));
+                return Err(self.reject(draft.waiters, Rejection::ReservationFailed, effects));
             }
             // Once the reserve is released, further batches are rejected individually, while
             // entries that free space (a new log start) still get through.
@@ -267,20 +269,20 @@ impl Core {
         let (at_append, later): (Vec<_>, Vec<_>) = draft
             .waiters
             .into_iter()
-            .partition(|waiter| waiter.acks == Acks::Leader && !waiter.applies);
+            .partition(|waiter| waiter.acks == Acks::Leader && !waiter.awaits_apply);
         for waiter in later {
             self.waiters.insert(waiter);
         }
         self.advance(effects);
         // The entries are in the log only now, so `acks=leader` cannot be acknowledged earlier.
         for waiter in at_append {
-            let answer = match &self.broken {
+            let response = match &self.quarantined {
                 None => Ok(CoreResponse::Appended(waiter.appended)),
                 Some(_) => Err(BrokerError::OutcomeUnknown {
                     why: "the replica was quarantined while the batch was appended",
                 }),
             };
-            effects.responses.push((waiter.token, answer));
+            effects.responses.push((waiter.token, response));
         }
         self.acknowledge_quorum(effects);
         Ok(())
@@ -296,7 +298,7 @@ impl Core {
     fn rejection_error(&self, why: Rejection) -> BrokerError {
         match why {
             Rejection::DiskFull => BrokerError::DiskFull,
-            Rejection::NoRoom => BrokerError::NotReady {
+            Rejection::ReservationFailed => BrokerError::NotReady {
                 why: "no space could be reserved in the partition's log; see the node's log for the cause"
                     .into(),
             },
@@ -310,7 +312,7 @@ impl Core {
 enum Rejection {
     DiskFull,
     /// Reserving space failed although the disk is not full.
-    NoRoom,
+    ReservationFailed,
     NotLeader,
 }
 
@@ -338,11 +340,11 @@ impl Draft {
         std::mem::replace(self, rest)
     }
 
-    fn room_for(&self) -> RoomFor {
-        if self.has_batches { RoomFor::OwnBatches } else { RoomFor::Control }
+    fn append_kind(&self) -> AppendKind {
+        if self.has_batches { AppendKind::OwnBatches } else { AppendKind::Control }
     }
 
-    fn check_room(&self, bytes: u64, uncommitted: u64) -> Result<(), BrokerError> {
+    fn check_uncommitted_limit(&self, bytes: u64, uncommitted: u64) -> Result<(), BrokerError> {
         let waiting = uncommitted + self.bytes;
         if waiting > 0 && waiting + bytes > UNCOMMITTED_BYTES_MAX {
             return Err(BrokerError::Overloaded {

@@ -3,13 +3,13 @@
 use highwater_proto::v1::Acks;
 
 use super::test_group::Group;
-use super::{AHEAD_BYTES_MAX, CoreResponse};
+use super::{CoreResponse, EARLY_ACK_BYTES_MAX};
 
 const BATCH_BYTES: usize = 1 << 20;
 
 impl Group {
     fn is_acknowledged(&self, token: u64) -> bool {
-        match self.answers.get(&token) {
+        match self.responses.get(&token) {
             None => false,
             Some(Ok(CoreResponse::Appended(_))) => true,
             other => panic!("unexpected response to a batch: {other:?}"),
@@ -21,13 +21,13 @@ impl Group {
 fn leader_acks_wait_for_the_commit_once_too_much_is_uncommitted() {
     let mut group = Group::new();
     group.cut.extend([2, 3]);
-    let ahead = AHEAD_BYTES_MAX / BATCH_BYTES as u64;
+    let ahead = EARLY_ACK_BYTES_MAX / BATCH_BYTES as u64;
     let publish = |_| group.publish_bytes(1, Acks::Leader, BATCH_BYTES);
     let tokens: Vec<u64> = (0..2 * ahead).map(publish).collect();
-    let at_once = tokens.iter().filter(|token| group.is_acknowledged(**token)).count() as u64;
+    let acked_early = tokens.iter().filter(|token| group.is_acknowledged(**token)).count() as u64;
     assert!(
-        (ahead..=ahead + 1).contains(&at_once),
-        "{at_once} batches of 1 MiB were acknowledged early"
+        (ahead..=ahead + 1).contains(&acked_early),
+        "{acked_early} batches of 1 MiB were acknowledged early"
     );
     group.cut.clear();
     group.run(|group| tokens.iter().all(|token| group.is_acknowledged(*token)));
@@ -45,8 +45,8 @@ fn proposal_above_the_feature_level_is_rejected() {
     };
     leader(&mut group, 0);
     let early = group.publish_bytes(1, Acks::QuorumFsync, 10);
-    let refused = group.answers[&early].as_ref().unwrap_err();
-    assert!(refused.to_string().contains("upgrade all of its nodes"), "{refused}");
+    let rejected = group.responses[&early].as_ref().unwrap_err();
+    assert!(rejected.to_string().contains("upgrade all of its nodes"), "{rejected}");
     leader(&mut group, 1);
     let fine = group.publish_bytes(1, Acks::Leader, 10);
     assert!(group.is_acknowledged(fine));

@@ -39,11 +39,11 @@ pub(super) enum SleepState {
     Awake,
     /// A leader that is waiting for followers to agree. `absent` followers got no request because
     /// their nodes are unreachable.
-    Asking { waiting: BTreeSet<u64>, absent: BTreeSet<u64>, ticks_left: u64 },
+    AwaitingFollowers { waiting: BTreeSet<u64>, absent: BTreeSet<u64>, ticks_left: u64 },
     /// A sleeping leader.
-    Leading { absent: BTreeSet<u64> },
+    SleepingLeader { absent: BTreeSet<u64> },
     /// A sleeping follower.
-    Following,
+    SleepingFollower,
 }
 
 /// Role, term, leader, last index and commit index. A group is idle while these do not change.
@@ -54,7 +54,7 @@ type IdleFingerprint = (StateRole, u64, u64, u64, u64);
 pub(super) struct Quiescence {
     pub(super) state: SleepState,
     /// Idle ticks after which the replica may sleep. 0 disables sleeping.
-    quiet_ticks: u32,
+    sleep_after_ticks: u32,
     idle_ticks: u32,
     fingerprint: IdleFingerprint,
     /// Consecutive sleep requests that timed out.
@@ -80,12 +80,12 @@ impl WakeTimer {
     /// Updates the timer at tick `now`. Returns the new deadline if the replica has fallen asleep
     /// or renewed its sleep since the last call.
     pub(crate) fn update(&mut self, core: &Core, now: u64) -> Option<u64> {
-        let rest = core.quiescence.sleeps;
+        let sleeps = core.quiescence.sleeps;
         if !core.is_asleep() {
             self.0 = None;
-        } else if self.0.as_ref().is_none_or(|set| set.sleep != rest) {
+        } else if self.0.as_ref().is_none_or(|deadline| deadline.sleep != sleeps) {
             let tick = now + core.sleep_ticks();
-            self.0 = Some(Deadline { sleep: rest, tick });
+            self.0 = Some(Deadline { sleep: sleeps, tick });
             return Some(tick);
         }
         None
@@ -93,13 +93,13 @@ impl WakeTimer {
 
     /// Returns whether the deadline has passed.
     pub(crate) fn has_expired(&self, now: u64) -> bool {
-        self.0.as_ref().is_some_and(|set| set.tick <= now)
+        self.0.as_ref().is_some_and(|deadline| deadline.tick <= now)
     }
 }
 
 impl Quiescence {
-    pub(super) fn after(quiet_ticks: u32) -> Self {
-        Self { quiet_ticks, ..Self::default() }
+    pub(super) fn new(sleep_after_ticks: u32) -> Self {
+        Self { sleep_after_ticks, ..Self::default() }
     }
 }
 
@@ -107,16 +107,19 @@ impl Core {
     /// Returns whether the replica is asleep, in which case it needs no ticks until its
     /// [`WakeTimer`] expires.
     pub(crate) fn is_asleep(&self) -> bool {
-        matches!(self.quiescence.state, SleepState::Leading { .. } | SleepState::Following)
+        matches!(
+            self.quiescence.state,
+            SleepState::SleepingLeader { .. } | SleepState::SleepingFollower
+        )
     }
 
     /// Returns how many ticks the replica may sleep.
     fn sleep_ticks(&self) -> u64 {
-        let ask_again = RENEWAL_TIMEOUTS * self.election_ticks as u64;
+        let renewal_ticks = RENEWAL_TIMEOUTS * self.election_ticks as u64;
         match self.quiescence.state {
-            SleepState::Leading { .. } => ask_again,
-            SleepState::Following => FOLLOWER_RENEWALS_MAX * ask_again,
-            SleepState::Awake | SleepState::Asking { .. } => 0,
+            SleepState::SleepingLeader { .. } => renewal_ticks,
+            SleepState::SleepingFollower => FOLLOWER_RENEWALS_MAX * renewal_ticks,
+            SleepState::Awake | SleepState::AwaitingFollowers { .. } => 0,
         }
     }
 
@@ -124,9 +127,11 @@ impl Core {
     /// wakes up.
     pub(crate) fn sleep_expired(&mut self, live: &BTreeSet<u64>, effects: &mut Effects) {
         match self.quiescence.state {
-            SleepState::Leading { .. } if self.may_sleep(live) => self.request_sleep(live, effects),
-            SleepState::Leading { .. } | SleepState::Following => self.wake(effects),
-            SleepState::Awake | SleepState::Asking { .. } => {}
+            SleepState::SleepingLeader { .. } if self.may_sleep(live) => {
+                self.request_sleep(live, effects)
+            }
+            SleepState::SleepingLeader { .. } | SleepState::SleepingFollower => self.wake(effects),
+            SleepState::Awake | SleepState::AwaitingFollowers { .. } => {}
         }
     }
 
@@ -138,7 +143,7 @@ impl Core {
         live: &BTreeSet<u64>,
         effects: &mut Effects,
     ) -> bool {
-        if let SleepState::Asking { ticks_left, .. } = &mut self.quiescence.state {
+        if let SleepState::AwaitingFollowers { ticks_left, .. } = &mut self.quiescence.state {
             *ticks_left -= 1;
             if *ticks_left > 0 {
                 return true;
@@ -148,14 +153,15 @@ impl Core {
             self.wake(effects);
         }
         let raft = &self.raw.raft;
-        let look = (raft.state, raft.term, raft.leader_id, self.log.last_index(), self.committed);
-        let before = std::mem::replace(&mut self.quiescence.fingerprint, look);
+        let fingerprint =
+            (raft.state, raft.term, raft.leader_id, self.log.last_index(), self.committed);
+        let before = std::mem::replace(&mut self.quiescence.fingerprint, fingerprint);
         let idle = &mut self.quiescence.idle_ticks;
-        *idle = if look == before { idle.saturating_add(1) } else { 0 };
-        let quiet_ticks = u64::from(self.quiescence.quiet_ticks);
+        *idle = if fingerprint == before { idle.saturating_add(1) } else { 0 };
+        let sleep_after_ticks = u64::from(self.quiescence.sleep_after_ticks);
         let idle_ticks = u64::from(*idle);
-        if quiet_ticks > 0
-            && idle_ticks >= self.idle_ticks_required(quiet_ticks)
+        if sleep_after_ticks > 0
+            && idle_ticks >= self.idle_ticks_required(sleep_after_ticks)
             && self.may_sleep(live)
         {
             self.request_sleep(live, effects);
@@ -165,8 +171,8 @@ impl Core {
 
     /// Returns the idle ticks required before a sleep request. It varies by group, so that groups
     /// that became idle together do not send their requests together.
-    fn idle_ticks_required(&self, quiet_ticks: u64) -> u64 {
-        (quiet_ticks + self.group % quiet_ticks) << self.quiescence.failures
+    fn idle_ticks_required(&self, sleep_after_ticks: u64) -> u64 {
+        (sleep_after_ticks + self.group % sleep_after_ticks) << self.quiescence.failures
     }
 
     /// Returns whether this leader may sleep: nothing is in flight, every reachable member has the
@@ -174,23 +180,24 @@ impl Core {
     fn may_sleep(&self, live: &BTreeSet<u64>) -> bool {
         let raft = &self.raw.raft;
         let last_index = self.log.last_index();
-        let is_still = raft.state == StateRole::Leader
+        let is_idle_leader = raft.state == StateRole::Leader
             && raft.commit_to_current_term()
             && raft.lead_transferee.is_none()
             && !raft.has_pending_conf()
             && !self.has_state_machine()
             && self.is_idle();
         let members = &self.raw.store().members;
-        if !is_still || !members.voters_outgoing.is_empty() {
+        if !is_idle_leader || !members.voters_outgoing.is_empty() {
             return false;
         }
-        let holds_all = |id: u64| {
+        let is_caught_up = |id: u64| {
             id == self.replica || raft.prs().get(id).is_some_and(|p| p.matched == last_index)
         };
-        let is_there = |id: u64| self.is_reachable(id, live);
-        let there = members.voters.iter().filter(|id| holds_all(**id) && is_there(**id)).count();
-        raft.prs().iter().all(|(id, _)| holds_all(*id) || !is_there(*id))
-            && 2 * there > members.voters.len()
+        let is_live = |id: u64| self.is_reachable(id, live);
+        let live_voters =
+            members.voters.iter().filter(|id| is_caught_up(**id) && is_live(**id)).count();
+        raft.prs().iter().all(|(id, _)| is_caught_up(*id) || !is_live(*id))
+            && 2 * live_voters > members.voters.len()
     }
 
     /// Returns whether a replica's node is reachable. The local replica always is.
@@ -198,7 +205,7 @@ impl Core {
         id == self.replica || self.node_of(id).is_some_and(|node| live.contains(&node))
     }
 
-    fn others(&self) -> impl Iterator<Item = u64> {
+    fn other_replicas(&self) -> impl Iterator<Item = u64> {
         self.raw.raft.prs().iter().map(|(id, _)| *id).filter(|id| *id != self.replica)
     }
 
@@ -211,13 +218,13 @@ impl Core {
             && self.waiters.is_empty()
             && self.reads.is_empty()
             && !self.state_unsaved
-            && self.broken.is_none()
+            && self.quarantined.is_none()
     }
 
     fn request_sleep(&mut self, live: &BTreeSet<u64>, effects: &mut Effects) {
         self.quiescence.round += 1;
         let (waiting, absent): (BTreeSet<u64>, BTreeSet<u64>) =
-            self.others().partition(|id| self.is_reachable(*id, live));
+            self.other_replicas().partition(|id| self.is_reachable(*id, live));
         let requests = waiting.iter().map(|id| self.quiesce(*id, QuiesceKind::Ask));
         effects.quiesces.extend(requests);
         if waiting.is_empty() {
@@ -225,7 +232,7 @@ impl Core {
         } else {
             // Raft does not tick while waiting, so stay well below the followers' election timeout.
             let ticks_left = (self.election_ticks as u64 / 2).max(1);
-            self.quiescence.state = SleepState::Asking { waiting, absent, ticks_left };
+            self.quiescence.state = SleepState::AwaitingFollowers { waiting, absent, ticks_left };
         }
     }
 
@@ -243,7 +250,7 @@ impl Core {
 
     /// Handles a quiescence message from another replica.
     pub(crate) fn step_quiesce(&mut self, incoming: &Quiesce, effects: &mut Effects) {
-        if self.broken.is_some() || incoming.to_replica != self.replica {
+        if self.quarantined.is_some() || incoming.to_replica != self.replica {
             return;
         }
         let raft = &self.raw.raft;
@@ -256,7 +263,7 @@ impl Core {
                     && incoming.index == self.log.last_index()
                     && self.is_idle();
                 if agrees {
-                    self.quiescence.state = SleepState::Following;
+                    self.quiescence.state = SleepState::SleepingFollower;
                     self.quiescence.sleeps += 1;
                     let agreed = self.quiesce(incoming.from_replica, QuiesceKind::Agreed);
                     effects.quiesces.push(Quiesce { round: incoming.round, ..agreed });
@@ -264,7 +271,8 @@ impl Core {
             }
             QuiesceKind::Agreed => {
                 let round = self.quiescence.round;
-                if let SleepState::Asking { waiting, absent, .. } = &mut self.quiescence.state
+                if let SleepState::AwaitingFollowers { waiting, absent, .. } =
+                    &mut self.quiescence.state
                     && is_current
                     && incoming.round == round
                 {
@@ -281,18 +289,18 @@ impl Core {
     }
 
     fn fall_asleep(&mut self, absent: BTreeSet<u64>) {
-        self.quiescence.state = SleepState::Leading { absent };
+        self.quiescence.state = SleepState::SleepingLeader { absent };
         self.quiescence.sleeps += 1;
         self.quiescence.failures = 0;
-        self.committed_before = [self.committed; 2];
+        self.commit_samples = [self.committed; 2];
     }
 
     /// Resumes ticking. A leader sends heartbeats immediately, because the same event may have
     /// woken its followers.
     pub(super) fn wake(&mut self, effects: &mut Effects) {
-        let rest = std::mem::take(&mut self.quiescence.state);
+        let previous = std::mem::take(&mut self.quiescence.state);
         self.quiescence.idle_ticks = 0;
-        if matches!(rest, SleepState::Awake) {
+        if matches!(previous, SleepState::Awake) {
             return;
         }
         // Responses from before the sleep are stale. Give a leader a full timeout to reach a
@@ -303,20 +311,27 @@ impl Core {
     }
 
     /// Wakes the followers before a leader goes out of service. They would otherwise keep sleeping.
-    pub(crate) fn wake_others(&mut self, effects: &mut Effects) {
-        let rest = std::mem::take(&mut self.quiescence.state);
-        if matches!(rest, SleepState::Leading { .. } | SleepState::Asking { .. }) {
-            effects.quiesces.extend(self.others().map(|id| self.quiesce(id, QuiesceKind::Over)));
+    pub(crate) fn wake_followers(&mut self, effects: &mut Effects) {
+        let previous = std::mem::take(&mut self.quiescence.state);
+        if matches!(
+            previous,
+            SleepState::SleepingLeader { .. } | SleepState::AwaitingFollowers { .. }
+        ) {
+            effects
+                .quiesces
+                .extend(self.other_replicas().map(|id| self.quiesce(id, QuiesceKind::Over)));
         }
     }
 
     /// Handles a node that has been unreachable for an election timeout.
-    pub(crate) fn node_is_silent(&mut self, node: u64, effects: &mut Effects) {
+    pub(crate) fn node_unresponsive(&mut self, node: u64, effects: &mut Effects) {
         match self.quiescence.state {
-            SleepState::Following if self.leader_node() == Some(node) => {
+            SleepState::SleepingFollower if self.leader_node() == Some(node) => {
                 self.leader_lost(node, effects)
             }
-            SleepState::Leading { .. } if self.state.nodes.values().any(|on| *on == node) => {
+            SleepState::SleepingLeader { .. }
+                if self.state.nodes.values().any(|on| *on == node) =>
+            {
                 // The leader may have lost its majority, and must tick to detect that.
                 self.wake(effects);
             }
@@ -326,8 +341,8 @@ impl Core {
 
     /// Handles a node that is reachable again. Its replicas may have missed entries or the sleep
     /// request.
-    pub(crate) fn node_is_back(&mut self, node: u64, effects: &mut Effects) {
-        if let SleepState::Leading { absent } = &self.quiescence.state
+    pub(crate) fn node_responsive(&mut self, node: u64, effects: &mut Effects) {
+        if let SleepState::SleepingLeader { absent } = &self.quiescence.state
             && absent.iter().any(|id| self.node_of(*id) == Some(node))
         {
             self.wake(effects);

@@ -26,7 +26,7 @@ pub(super) struct Reads {
     /// The round in flight.
     round: Option<Round>,
     /// Confirmed requests, which get their response once the current `Ready` is handled.
-    proved: Vec<u64>,
+    confirmed: Vec<u64>,
     /// Number of rounds started. Each round has a unique number, so that responses cannot be mixed
     /// up.
     rounds: u64,
@@ -40,22 +40,22 @@ struct Round {
 
 impl Reads {
     pub(super) fn is_empty(&self) -> bool {
-        self.waiting.is_empty() && self.round.is_none() && self.proved.is_empty()
+        self.waiting.is_empty() && self.round.is_none() && self.confirmed.is_empty()
     }
 
     /// Marks the round in flight as confirmed if it is among raft's read states.
-    pub(super) fn proved(&mut self, states: &[ReadState]) {
-        let is_proved = |round: &Round| {
+    pub(super) fn confirm_round(&mut self, states: &[ReadState]) {
+        let is_confirmed = |round: &Round| {
             let context = round.number.to_be_bytes();
             states.iter().any(|state| state.request_ctx == context)
         };
-        if let Some(round) = self.round.take_if(|round| is_proved(round)) {
-            self.proved.extend(round.tokens);
+        if let Some(round) = self.round.take_if(|round| is_confirmed(round)) {
+            self.confirmed.extend(round.tokens);
         }
     }
 
     fn take_all(&mut self) -> Vec<u64> {
-        let mut all = std::mem::take(&mut self.proved);
+        let mut all = std::mem::take(&mut self.confirmed);
         all.extend(self.round.take().into_iter().flat_map(|round| round.tokens));
         all.append(&mut self.waiting);
         all
@@ -65,9 +65,9 @@ impl Reads {
 impl Core {
     /// Responds to each token with this replica's state, after confirming that it was still the
     /// leader when the request arrived.
-    pub(crate) fn prove_leadership(&mut self, tokens: Vec<u64>, effects: &mut Effects) {
+    pub(crate) fn read_index(&mut self, tokens: Vec<u64>, effects: &mut Effects) {
         self.reads.waiting.extend(tokens);
-        if !self.is_leader() || self.broken.is_some() {
+        if !self.is_leader() || self.quarantined.is_some() {
             self.fail_reads(effects);
             return;
         }
@@ -76,12 +76,12 @@ impl Core {
     }
 
     /// Starts a round for the waiting requests unless one is in flight. Returns true if it did.
-    pub(super) fn begin_round(&mut self) -> bool {
+    pub(super) fn start_read_round(&mut self) -> bool {
         // If the group has a single voter, the raft crate confirms without a round trip, even if
         // that voter is not this leader. `step_down_if_removed` rules that case out.
         let may_begin = !self.reads.waiting.is_empty()
             && self.reads.round.is_none()
-            && self.broken.is_none()
+            && self.quarantined.is_none()
             && self.is_leader()
             && self.raw.raft.commit_to_current_term();
         if may_begin {
@@ -96,20 +96,20 @@ impl Core {
 
     /// Responds to confirmed requests. The high watermark must already reflect the commit index.
     pub(super) fn respond_to_reads(&mut self, effects: &mut Effects) {
-        if self.reads.proved.is_empty() || self.broken.is_some() {
+        if self.reads.confirmed.is_empty() || self.quarantined.is_some() {
             return;
         }
-        let visible = self.visible();
-        let proved = std::mem::take(&mut self.reads.proved).into_iter();
+        let view = self.view();
+        let confirmed = std::mem::take(&mut self.reads.confirmed).into_iter();
         effects
             .responses
-            .extend(proved.map(|token| (token, Ok(CoreResponse::LeadershipConfirmed(visible)))));
+            .extend(confirmed.map(|token| (token, Ok(CoreResponse::LeadershipConfirmed(view)))));
     }
 
     /// Fails all pending requests.
     pub(super) fn fail_reads(&mut self, effects: &mut Effects) {
         for token in self.reads.take_all() {
-            let rejection = match &self.broken {
+            let rejection = match &self.quarantined {
                 Some(quarantine) => BrokerError::Quarantined { why: quarantine.why.clone() },
                 None => BrokerError::NotLeader { leader: self.leader_node() },
             };

@@ -14,12 +14,12 @@ impl Group {
     fn read_index(&mut self, replica: u64, count: u64) -> Vec<u64> {
         let tokens: Vec<u64> = (0..count).map(|_| self.next_token()).collect();
         let submitted = tokens.clone();
-        self.call(replica, |core, effects| core.prove_leadership(submitted, effects));
+        self.call(replica, |core, effects| core.read_index(submitted, effects));
         tokens
     }
 
     fn end(&self, token: u64) -> Option<u64> {
-        match self.answers.get(&token)? {
+        match self.responses.get(&token)? {
             Ok(CoreResponse::LeadershipConfirmed(ReplicaView { high_watermark, .. })) => {
                 Some(*high_watermark)
             }
@@ -27,8 +27,8 @@ impl Group {
         }
     }
 
-    fn is_refused(&self, token: u64) -> bool {
-        matches!(self.answers.get(&token), Some(Err(BrokerError::NotLeader { .. })))
+    fn is_rejected(&self, token: u64) -> bool {
+        matches!(self.responses.get(&token), Some(Err(BrokerError::NotLeader { .. })))
     }
 
     fn heartbeats(&self) -> usize {
@@ -77,14 +77,14 @@ fn stale_leader_holds_reads_and_then_rejects_them() {
     }
     let new = group.leader().expect("the other replicas elected a leader");
     let token = group.publish(new, Acks::QuorumFsync);
-    assert!(matches!(group.answers[&token], Ok(CoreResponse::Appended(_))));
-    assert!(group.core(1).visible().is_settled, "it still considers itself the leader");
+    assert!(matches!(group.responses[&token], Ok(CoreResponse::Appended(_))));
+    assert!(group.core(1).view().is_established_leader, "it still considers itself the leader");
     let stale = group.read_index(1, 1)[0];
     let fresh = group.read_index(new, 1)[0];
     assert_eq!((group.end(stale), group.end(fresh)), (None, Some(2)));
     // The isolated leader steps down and fails the pending request.
     group.ticks(25);
-    assert!(group.is_refused(stale), "{:?}", group.answers[&stale]);
+    assert!(group.is_rejected(stale), "{:?}", group.responses[&stale]);
 }
 
 #[test]
@@ -94,9 +94,9 @@ fn new_leader_serves_reads_after_committing_in_its_term() {
     group.cut.insert(1);
     // Drop appends, so that only votes and heartbeats reach the third replica.
     group.lose = Some(MessageType::MsgAppend);
-    group.run(|group| [2, 3].iter().any(|id| group.core(*id).visible().is_leader));
-    let new = [2, 3].into_iter().find(|id| group.core(*id).visible().is_leader).unwrap();
-    assert!(!group.core(new).visible().is_settled);
+    group.run(|group| [2, 3].iter().any(|id| group.core(*id).view().is_leader));
+    let new = [2, 3].into_iter().find(|id| group.core(*id).view().is_leader).unwrap();
+    assert!(!group.core(new).view().is_established_leader);
     let token = group.read_index(new, 1)[0];
     group.ticks(4);
     assert_eq!(group.end(token), None, "a new leader may not know the commit index");
@@ -107,7 +107,7 @@ fn new_leader_serves_reads_after_committing_in_its_term() {
 
 #[test]
 fn sleeping_group_wakes_for_a_read_and_sleeps_again() {
-    let mut group = Group::of(3, 4);
+    let mut group = Group::with_size(3, 4);
     group.publish(1, Acks::QuorumFsync);
     let sleeps = |group: &Group| (1..=3).all(|id| group.core(id).is_asleep());
     group.run(sleeps);
@@ -121,12 +121,12 @@ fn sleeping_group_wakes_for_a_read_and_sleeps_again() {
     assert!(!group.core(1).is_asleep());
     assert_eq!(group.end(stale), None);
     group.ticks(25);
-    assert!(group.is_refused(stale));
+    assert!(group.is_rejected(stale));
 }
 
 #[test]
 fn sole_voter_serves_reads_immediately_and_a_follower_rejects_them() {
-    let mut alone = Group::of(1, 0);
+    let mut alone = Group::with_size(1, 0);
     alone.publish(1, Acks::QuorumFsync);
     let token = alone.read_index(1, 1)[0];
     assert_eq!(alone.end(token), Some(1));
@@ -134,8 +134,9 @@ fn sole_voter_serves_reads_immediately_and_a_follower_rejects_them() {
 
     let mut group = Group::new();
     let token = group.read_index(2, 1)[0];
-    let refused = matches!(group.answers[&token], Err(BrokerError::NotLeader { leader: Some(1) }));
-    assert!(refused, "{:?}", group.answers[&token]);
+    let rejected =
+        matches!(group.responses[&token], Err(BrokerError::NotLeader { leader: Some(1) }));
+    assert!(rejected, "{:?}", group.responses[&token]);
 }
 
 #[test]
@@ -144,15 +145,15 @@ fn reads_fail_on_a_removed_or_corrupt_replica() {
     group.cut.extend([2, 3]);
     let token = group.read_index(1, 1)[0];
     group.call(1, |core, effects| core.abandon(effects));
-    assert!(group.is_refused(token));
+    assert!(group.is_rejected(token));
 
     let mut group = Group::new();
     group.cut.extend([2, 3]);
     let waiting = group.read_index(1, 1)[0];
     let mut effects = Effects::default();
     let core = &mut group.members.get_mut(&1).unwrap().core;
-    core.damaged("a bit has flipped".into(), &mut effects);
-    core.prove_leadership(vec![7], &mut effects);
+    core.quarantine_corrupt("a bit has flipped".into(), &mut effects);
+    core.read_index(vec![7], &mut effects);
     let responses: HashMap<_, _> = effects.responses.into_iter().collect();
     for token in [waiting, 7] {
         assert!(matches!(responses[&token], Err(BrokerError::Quarantined { .. })), "{responses:?}");

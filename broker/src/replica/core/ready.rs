@@ -7,14 +7,15 @@
 
 use highwater_proto::batch::stamped_checksum;
 use highwater_proto::internal::{AdvanceLogStart, ReplicaCheckpoint};
-use highwater_storage::{HardState, LogStart, Reached, StagedCompaction, StorageError};
+use highwater_storage::{HardState, LogStart, ReplicaProgress, StagedCompaction, StorageError};
 use prost::Message as _;
 use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use raft::{Ready, SnapshotStatus};
 
 use super::state::PartitionState;
 use super::{
-    AppendedAck, Core, CoreResponse, Effects, Outbound, Persist, Quarantine, Unpersisted, rebuild,
+    AppendedAck, Core, CoreResponse, Effects, OutboundMessage, PersistRequest, Quarantine,
+    UnpersistedReady, rebuild,
 };
 use crate::replica::envelope::{self, EntryKind, ParsedEntry};
 use crate::replica::raft_log::decode_snapshot;
@@ -29,7 +30,7 @@ const SLACK_BYTES: u64 = 8 << 10;
 
 /// The kind of entries to append, which determines whether they may use the disk reserve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RoomFor {
+pub(super) enum AppendKind {
     /// Control entries, which keep the group running.
     Control,
     /// Batches proposed on this leader, which the producer can retry.
@@ -44,9 +45,9 @@ impl Core {
     /// holds every entry known to raft.
     pub(super) fn handle_ready(&mut self, effects: &mut Effects) {
         loop {
-            while self.broken.is_none() && self.raw.has_ready() {
+            while self.quarantined.is_none() && self.raw.has_ready() {
                 let ready = self.raw.ready();
-                if let Err(error) = self.handle_one(ready, effects) {
+                if let Err(error) = self.process_ready(ready, effects) {
                     let why = format!("the log cannot be written: {error}");
                     self.enter_quarantine(Quarantine { why, is_damage: error.is_corrupt() });
                     // Pending acknowledgements may depend on the failed write.
@@ -55,20 +56,24 @@ impl Core {
                 self.check_read_errors();
             }
             self.check_read_errors();
-            self.follow_commit(effects);
+            self.advance_high_watermark(effects);
             self.respond_to_reads(effects);
-            if !self.begin_round() {
+            if !self.start_read_round() {
                 return;
             }
         }
     }
 
-    fn handle_one(&mut self, mut ready: Ready, effects: &mut Effects) -> Result<(), StorageError> {
+    fn process_ready(
+        &mut self,
+        mut ready: Ready,
+        effects: &mut Effects,
+    ) -> Result<(), StorageError> {
         let installed = match ready.snapshot().is_empty() {
             true => None,
             false => self.install(ready.snapshot())?,
         };
-        self.reads.proved(ready.read_states());
+        self.reads.confirm_round(ready.read_states());
         let entries = ready.take_entries();
         if !entries.is_empty() {
             self.append(&entries, effects)?;
@@ -110,10 +115,14 @@ impl Core {
         if must_sync || !self.unpersisted.is_empty() {
             // Messages wait for this `Ready` and all earlier ones, because a response may
             // acknowledge entries from an earlier one.
-            self.unpersisted.push_back(Unpersisted { number, term: self.raw.raft.term, messages });
+            self.unpersisted.push_back(UnpersistedReady {
+                number,
+                term: self.raw.raft.term,
+                messages,
+            });
             let hard_state = self.changed_hard_state();
             let merged = effects.persist.take().and_then(|earlier| earlier.hard_state);
-            effects.persist = Some(Persist {
+            effects.persist = Some(PersistRequest {
                 number,
                 point: self.log.sync_point(),
                 hard_state: hard_state.or(merged),
@@ -130,9 +139,10 @@ impl Core {
     /// alone is not worth an fsync, because the next election recovers it.
     fn changed_hard_state(&mut self) -> Option<HardState> {
         let now = self.hard_state();
-        let changed = (now.term, now.vote) != (self.saved.term, self.saved.vote);
+        let changed =
+            (now.term, now.vote) != (self.saved_hard_state.term, self.saved_hard_state.vote);
         changed.then(|| {
-            self.saved = now;
+            self.saved_hard_state = now;
             now
         })
     }
@@ -149,9 +159,12 @@ impl Core {
 
     /// Returns the progress to record in the journal, and whether its commit index covers the whole
     /// log.
-    pub(crate) fn reached(&self) -> (Reached, bool) {
+    pub(crate) fn log_progress(&self) -> (ReplicaProgress, bool) {
         let commit = self.hard_state().commit;
-        (Reached { commit, promised: self.log.promised() }, commit == self.log.last_index())
+        (
+            ReplicaProgress { commit, promised: self.log.durable_position() },
+            commit == self.log.last_index(),
+        )
     }
 
     pub(super) fn send(
@@ -162,7 +175,7 @@ impl Core {
     ) {
         for message in messages {
             let wants = wants_appended && message.get_msg_type() == MessageType::MsgAppend;
-            effects.messages.push(Outbound { message, wants_appended: wants });
+            effects.messages.push(OutboundMessage { message, wants_appended: wants });
         }
     }
 
@@ -184,15 +197,15 @@ impl Core {
             self.truncate(first)?;
         }
         for entry in entries {
-            let described = match envelope::describe(entry, self.derived.append_time_ms) {
-                Ok(described) => described,
+            let parsed = match envelope::parse(entry, self.derived.append_time_ms) {
+                Ok(parsed) => parsed,
                 Err(error) => {
                     self.quarantine(error.to_string());
                     return Ok(());
                 }
             };
             let base_offset = self.log.next_offset();
-            if let Some(envelope) = described.envelope
+            if let Some(envelope) = parsed.envelope
                 && envelope.base_offset != base_offset
             {
                 self.quarantine(format!(
@@ -206,7 +219,7 @@ impl Core {
             {
                 effects.checkpoints.extend(self.partition_checkpoint());
             }
-            self.append_one(entry, &described)?;
+            self.append_one(entry, &parsed)?;
             effects.appended_bytes += entry.data.len() as u64;
             effects.appended_entries += 1;
         }
@@ -225,11 +238,11 @@ impl Core {
     /// Reserves log space before raft accepts entries, because that cannot be undone. Rolls the
     /// segment first if they would not fit. The disk reserve is meant for control entries, so a
     /// leader rejects batches until it is refilled.
-    pub(super) fn make_room(
+    pub(super) fn reserve_space(
         &mut self,
         bytes: u64,
         entries: usize,
-        room_for: RoomFor,
+        append_kind: AppendKind,
         effects: &mut Effects,
     ) -> Result<(), StorageError> {
         let full = |core: &Self| {
@@ -237,22 +250,25 @@ impl Core {
             let path = core.files.dir().to_owned();
             Err(StorageError::Io { operation: "append batches to", path, source })
         };
-        match (room_for, self.reserve.is_whole()) {
-            (RoomFor::Control, _) => {
-                self.retry_with_reserve(|core| core.try_make_room(bytes, entries, effects))
+        match (append_kind, self.reserve.is_intact()) {
+            (AppendKind::Control, _) => {
+                self.retry_with_reserve(|core| core.try_reserve_space(bytes, entries, effects))
             }
-            (RoomFor::OwnBatches, false) => full(self),
-            (RoomFor::OwnBatches, true) => self.try_make_room(bytes, entries, effects),
-            (RoomFor::ReplicatedBatches, false) if !self.reserve.draw(bytes) => full(self),
-            (RoomFor::ReplicatedBatches, false) => self.try_make_room(bytes, entries, effects),
-            (RoomFor::ReplicatedBatches, true) => match self.try_make_room(bytes, entries, effects)
-            {
-                Err(error) if error.is_disk_full() && self.reserve.draw(bytes) => {
-                    self.reserve.release();
-                    self.try_make_room(bytes, entries, effects)
+            (AppendKind::OwnBatches, false) => full(self),
+            (AppendKind::OwnBatches, true) => self.try_reserve_space(bytes, entries, effects),
+            (AppendKind::ReplicatedBatches, false) if !self.reserve.draw(bytes) => full(self),
+            (AppendKind::ReplicatedBatches, false) => {
+                self.try_reserve_space(bytes, entries, effects)
+            }
+            (AppendKind::ReplicatedBatches, true) => {
+                match self.try_reserve_space(bytes, entries, effects) {
+                    Err(error) if error.is_disk_full() && self.reserve.draw(bytes) => {
+                        self.reserve.release();
+                        self.try_reserve_space(bytes, entries, effects)
+                    }
+                    outcome => outcome,
                 }
-                outcome => outcome,
-            },
+            }
         }
     }
 
@@ -275,7 +291,7 @@ impl Core {
         }
     }
 
-    fn try_make_room(
+    fn try_reserve_space(
         &mut self,
         bytes: u64,
         entries: usize,
@@ -292,8 +308,8 @@ impl Core {
         self.log.reserve(bytes, entries)
     }
 
-    fn append_one(&mut self, entry: &Entry, described: &ParsedEntry) -> Result<(), StorageError> {
-        let base_offset = match described.header {
+    fn append_one(&mut self, entry: &Entry, parsed: &ParsedEntry) -> Result<(), StorageError> {
+        let base_offset = match parsed.header {
             Some(_) => {
                 // The stamp (base offset and leader epoch) is not covered by the batch's checksum,
                 // so the rest of the payload is written unchanged.
@@ -304,16 +320,16 @@ impl Core {
                 // check.
                 let sum = stamped_checksum(&stamp, &entry.data);
                 self.retry_with_reserve(|core| {
-                    core.log.append_summed(&described.meta, &parts, sum)
+                    core.log.append_with_checksum(&parsed.meta, &parts, sum)
                 })?
             }
             None => {
-                self.retry_with_reserve(|core| core.log.append(&described.meta, &[&entry.data]))?
+                self.retry_with_reserve(|core| core.log.append(&parsed.meta, &[&entry.data]))?
             }
         };
-        self.derived.apply(&described.meta, base_offset, described.header.as_ref());
-        let end = base_offset + u64::from(described.meta.offset_span);
-        self.ends.push_back((entry.index, end));
+        self.derived.apply(&parsed.meta, base_offset, parsed.header.as_ref());
+        let end = base_offset + u64::from(parsed.meta.offset_span);
+        self.end_offsets.push_back((entry.index, end));
         Ok(())
     }
 
@@ -325,16 +341,16 @@ impl Core {
             self.committed
         );
         self.retry_with_reserve(|core| core.log.truncate_suffix(from))?;
-        while self.ends.pop_back_if(|(index, _)| *index >= from).is_some() {}
+        while self.end_offsets.pop_back_if(|(index, _)| *index >= from).is_some() {}
         self.rebuild_derived()
     }
 
     /// Rebuilds the derived state as of the last entry.
     fn rebuild_derived(&mut self) -> Result<(), StorageError> {
         self.derived = if self.machine.is_some() {
-            PartitionState::of_machine(&self.raw.store().snapshot, &self.log)
+            PartitionState::for_state_machine(&self.raw.store().snapshot, &self.log)
         } else {
-            rebuild::as_of(self.log.last_index(), &self.files, &self.log.reader())?.state
+            rebuild::state_after(self.log.last_index(), &self.files, &self.log.reader())?.state
         };
         Ok(())
     }
@@ -357,8 +373,8 @@ impl Core {
     fn report_appended(&mut self, effects: &mut Effects) {
         let Some(request) = self.wants_appended.take() else { return };
         let raft = &self.raw.raft;
-        let holds = self.log.reader().term(request.index) == Some(request.entry_term);
-        if raft.term == request.leader_term && raft.leader_id != 0 && holds {
+        let has_entry = self.log.reader().term(request.index) == Some(request.entry_term);
+        if raft.term == request.leader_term && raft.leader_id != 0 && has_entry {
             effects.appended.push(AppendedAck {
                 group_id: self.group,
                 from_replica: self.replica,
@@ -371,16 +387,18 @@ impl Core {
 
     /// Advances the high watermark to raft's commit index. It does not wait for the entries to be
     /// applied, which also requires the local fsync.
-    pub(super) fn follow_commit(&mut self, effects: &mut Effects) {
+    pub(super) fn advance_high_watermark(&mut self, effects: &mut Effects) {
         let committed = self.raw.raft.raft_log.committed.min(self.log.last_index());
         if committed <= self.committed {
             return;
         }
         let mut end = None;
-        while let Some((_, passed)) = self.ends.pop_front_if(|(index, _)| *index <= committed) {
-            end = Some(passed);
+        while let Some((_, end_offset)) =
+            self.end_offsets.pop_front_if(|(index, _)| *index <= committed)
+        {
+            end = Some(end_offset);
         }
-        // `ends` lacks entries that were appended before this process started.
+        // `end_offsets` lacks entries that were appended before this process started.
         if let Some(end) = end.or_else(|| self.log.reader().end_offset(committed)) {
             self.high_watermark = self.high_watermark.max(end);
         }
@@ -397,8 +415,8 @@ impl Core {
         if let Some(machine) = &self.machine
             && last.index >= self.raw.store().snapshot.index + COMMANDS_PER_CHECKPOINT
         {
-            let image = machine.image();
-            match self.checkpoint_machine(image, last.index, last.term) {
+            let snapshot = machine.image();
+            match self.checkpoint_machine(snapshot, last.index, last.term) {
                 Err(error) if error.is_disk_full() => {
                     tracing::warn!(group = self.group, %error, "not enough disk space for a checkpoint; will retry");
                 }
@@ -409,8 +427,8 @@ impl Core {
     }
 
     fn apply_one(&mut self, entry: &Entry, effects: &mut Effects) -> Result<(), StorageError> {
-        let kind = match envelope::describe(entry, 0) {
-            Ok(described) => EntryKind::from_number(described.meta.kind),
+        let kind = match envelope::parse(entry, 0) {
+            Ok(parsed) => EntryKind::from_number(parsed.meta.kind),
             Err(error) => {
                 self.quarantine(error.to_string());
                 return Ok(());
@@ -445,19 +463,19 @@ impl Core {
 
     /// Installs a new compacted part and starts dropping the segments that it covers. Returns false
     /// if it no longer matches the log or cannot be installed.
-    pub(crate) fn swap_compacted(
+    pub(crate) fn install_compacted(
         &mut self,
         mut staged: StagedCompaction,
         effects: &mut Effects,
     ) -> bool {
         let end = staged.manifest().end;
-        let fits = self.broken.is_none()
+        let matches_log = self.quarantined.is_none()
             && self.compacted.accepts(&staged)
             && self.log.first_index() <= end.first_index
             && self.log.reader().term(end.first_index - 1) == Some(end.prev_term)
             && self.log.reader().end_offset(end.first_index - 1) == Some(end.next_offset)
-            && end.first_index <= self.settled_index() + 1;
-        if !fits {
+            && end.first_index <= self.durable_applied_index() + 1;
+        if !matches_log {
             return false;
         }
         match self.compacted.install(&mut staged) {
@@ -479,7 +497,7 @@ impl Core {
     /// Checkpoints the state machine and drops the log up to `index`.
     fn checkpoint_machine(
         &mut self,
-        image: bytes::Bytes,
+        snapshot: bytes::Bytes,
         index: u64,
         term: u64,
     ) -> Result<(), StorageError> {
@@ -491,7 +509,7 @@ impl Core {
             index,
             term,
             applied_index: index,
-            state_machine: image,
+            state_machine: snapshot,
             append_time_ms,
             ..ReplicaCheckpoint::default()
         });
@@ -554,7 +572,7 @@ impl Core {
         }
         self.state_unsaved = false;
         self.stored_applied = checkpoint.index;
-        self.ends.clear();
+        self.end_offsets.clear();
         self.committed = checkpoint.index;
         self.high_watermark = checkpoint.next_offset;
         let store = self.raw.mut_store();

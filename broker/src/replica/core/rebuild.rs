@@ -6,14 +6,14 @@ use highwater_proto::internal::ReplicaCheckpoint;
 use highwater_storage::{LogReader, StorageError};
 
 use super::state::PartitionState;
-use crate::replica::checkpoint::SmallFiles;
+use crate::replica::checkpoint::ReplicaFiles;
 use crate::replica::envelope::EntryKind;
 
 /// Bytes per read.
 const READ_BYTES: u64 = 4 << 20;
 
 /// Derived state as of one entry.
-pub(super) struct Rebuilt {
+pub(super) struct RebuiltState {
     pub(super) state: PartitionState,
     /// The `replica` file is known to reflect the control entries up to this index.
     pub(super) applied_index: u64,
@@ -21,16 +21,16 @@ pub(super) struct Rebuilt {
 
 /// Returns the derived state after entry `last`, which must be in the log or immediately precede
 /// it.
-pub(super) fn as_of(
+pub(super) fn state_after(
     last: u64,
-    files: &SmallFiles,
+    files: &ReplicaFiles,
     reader: &LogReader,
-) -> Result<Rebuilt, StorageError> {
+) -> Result<RebuiltState, StorageError> {
     let before = reader.first_index() - 1;
     // A checkpoint from a truncated suffix has a different term at its index.
-    let fits = |found: &ReplicaCheckpoint| reader.term(found.index) == Some(found.term);
-    let checkpoint = files.newest_checkpoint(before..=last, before, fits)?;
-    let mut rebuilt = Rebuilt {
+    let matches_log = |found: &ReplicaCheckpoint| reader.term(found.index) == Some(found.term);
+    let checkpoint = files.newest_checkpoint(before..=last, before, matches_log)?;
+    let mut rebuilt = RebuiltState {
         state: PartitionState::restore(&checkpoint),
         applied_index: checkpoint.applied_index,
     };

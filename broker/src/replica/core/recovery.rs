@@ -10,7 +10,7 @@ use raft::eraftpb::ConfState;
 
 use super::open::start_checkpoint;
 use super::{Core, CoreConfig, OpenError};
-use crate::replica::checkpoint::SmallFiles;
+use crate::replica::checkpoint::ReplicaFiles;
 use crate::replica::convert;
 
 impl Core {
@@ -23,7 +23,7 @@ impl Core {
         replica: u64,
         node: u64,
     ) -> Result<(), OpenError> {
-        let files = SmallFiles::new(Arc::clone(&config.disk), &config.dir);
+        let files = ReplicaFiles::new(Arc::clone(&config.disk), &config.dir);
         let Some(mut state) = files.load_state()? else {
             let path = config.dir.clone();
             let detail = "there is no replica in this directory".to_owned();
@@ -33,13 +33,13 @@ impl Core {
         // Complete any interrupted snapshot installation, or the next start would restore its
         // membership.
         start_checkpoint(&files, &log, &mut state)?;
-        alone(&mut state, log.last_index(), replica, node);
+        set_sole_member(&mut state, log.last_index(), replica, node);
         files.store_state(&state)?;
         Ok(())
     }
 }
 
-fn alone(state: &mut ReplicaState, last_index: u64, replica: u64, node: u64) {
+fn set_sole_member(state: &mut ReplicaState, last_index: u64, replica: u64, node: u64) {
     let members = ConfState { voters: vec![replica], ..ConfState::default() };
     state.replica_id = replica;
     state.members = Some(convert::members_to_wire(&members));

@@ -25,11 +25,11 @@ fn config_in(disk: &SimDisk, dir: &str) -> CoreConfig {
         disk,
         dir: PathBuf::from(dir),
         log: LogOptions::default(),
-        settled: None,
+        synced_tree: None,
         reserve: Arc::new(reserve),
         heartbeat_ticks: 2,
         election_ticks: 10,
-        quiet_ticks: 0,
+        sleep_after_ticks: 0,
         seed: 1,
         machine: None,
         logger: slog::Logger::root(slog::Discard, slog::o!()),
@@ -38,7 +38,7 @@ fn config_in(disk: &SimDisk, dir: &str) -> CoreConfig {
 
 /// Persists everything synchronously. First seals the initial segment if it has just received its
 /// first entry.
-fn carry_out(core: &mut Core, mut effects: Effects) {
+fn execute_effects(core: &mut Core, mut effects: Effects) {
     while let Some(persist) = effects.persist.take() {
         if core.log.last_index() == core.log.first_index() && core.log.segments().len() == 1 {
             core.roll(&mut effects).unwrap();
@@ -46,7 +46,7 @@ fn carry_out(core: &mut Core, mut effects: Effects) {
         persist.point.sync().unwrap();
         core.persisted(persist.number, &persist.point, &mut effects);
     }
-    core.carry_out_discard(&mut effects);
+    core.complete_discard(&mut effects);
     for checkpoint in effects.checkpoints {
         core.files().store_checkpoint(&checkpoint).unwrap();
     }
@@ -58,16 +58,16 @@ fn carry_out(core: &mut Core, mut effects: Effects) {
 fn log_that_starts_after_its_recorded_applied_index_opens() {
     let disk = SimDisk::new(1);
     disk.create_dir_all(Path::new("/data/groups")).unwrap();
-    let mut core = Core::create(config(&disk), NewCore::alone()).unwrap();
+    let mut core = Core::create(config(&disk), NewCore::single_replica()).unwrap();
     let mut effects = Effects::default();
     core.start(&mut effects);
-    carry_out(&mut core, effects);
+    execute_effects(&mut core, effects);
     for _ in 0..100 {
         let mut effects = Effects::default();
         core.tick(&BTreeSet::new(), &mut effects);
-        carry_out(&mut core, effects);
+        execute_effects(&mut core, effects);
     }
-    assert!(core.visible().is_settled);
+    assert!(core.view().is_established_leader);
     let first_index = core.log.first_index();
     core.drop_prefix();
     assert!(core.log.first_index() > first_index, "the first segment is gone");
@@ -80,14 +80,14 @@ fn log_that_starts_after_its_recorded_applied_index_opens() {
 
 /// Returns a single-replica partition with an obsolete segment, and its pending discard request.
 fn with_old_segment(disk: &SimDisk, dir: &str) -> (Core, DiscardRequest) {
-    let mut core = Core::create(config_in(disk, dir), NewCore::alone()).unwrap();
+    let mut core = Core::create(config_in(disk, dir), NewCore::single_replica()).unwrap();
     let mut effects = Effects::default();
     core.start(&mut effects);
-    carry_out(&mut core, effects);
-    while !core.visible().is_settled {
+    execute_effects(&mut core, effects);
+    while !core.view().is_established_leader {
         let mut effects = Effects::default();
         core.tick(&BTreeSet::new(), &mut effects);
-        carry_out(&mut core, effects);
+        execute_effects(&mut core, effects);
     }
     let mut effects = Effects::default();
     let body = ProposalBody::AdvanceLogStart(0);
@@ -118,7 +118,7 @@ fn batched_discard_survives_io_errors_and_power_loss() {
                 // The first core loses power before it receives the result.
                 if n > 0 {
                     core.discard(stored, &mut effects);
-                    core.carry_out_discard(&mut effects);
+                    core.complete_discard(&mut effects);
                 }
                 let (first, saved) = (core.log.first_index(), core.hard_state());
                 drop(core);
@@ -134,7 +134,7 @@ fn batched_discard_survives_io_errors_and_power_loss() {
 fn checkpoint_from_a_newer_release_is_a_version_error_not_corruption() {
     let disk = SimDisk::new(1);
     disk.create_dir_all(Path::new("/data/groups")).unwrap();
-    drop(Core::create(config(&disk), NewCore::alone()).unwrap());
+    drop(Core::create(config(&disk), NewCore::single_replica()).unwrap());
     let path = Path::new(DIR).join("checkpoint-00000000000000000005");
     let (_, body) = read_small_file(&disk, &path, *b"HWCHECKP", 1).unwrap().unwrap();
     write_small_file(&disk, &path, *b"HWCHECKP", 2, &body).unwrap();

@@ -7,7 +7,7 @@ use highwater_proto::batch::BatchHeader;
 use highwater_proto::internal::ReplicaCheckpoint;
 use highwater_storage::{EntryMeta, Log, LogReader};
 
-use crate::replica::producers::{Produced, Producers};
+use crate::replica::producers::{Producers, RememberedBatch};
 
 /// The state after an entry.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,7 +20,7 @@ pub(crate) struct PartitionState {
 impl PartitionState {
     /// Returns the state of a state machine's log, which is only the append time. The state machine
     /// tracks the senders of commands itself.
-    pub(super) fn of_machine(start: &ReplicaCheckpoint, log: &Log) -> Self {
+    pub(super) fn for_state_machine(start: &ReplicaCheckpoint, log: &Log) -> Self {
         let segments = log.segments();
         let times = segments.iter().map(|segment| segment.last_append_time_ms);
         let append_time_ms = times.max().unwrap_or(0).max(start.append_time_ms);
@@ -37,7 +37,8 @@ impl PartitionState {
         self.append_time_ms = self.append_time_ms.max(meta.append_time_ms);
         if let Some(header) = batch {
             let (index, term, time_ms) = (meta.index, meta.term, meta.append_time_ms);
-            self.producers.record(header, Produced::of(header, index, term, base_offset, time_ms));
+            self.producers
+                .record(header, RememberedBatch::new(header, index, term, base_offset, time_ms));
         }
     }
 
@@ -54,13 +55,13 @@ impl PartitionState {
             term: reader.term(index).unwrap_or_default(),
             next_offset: reader.end_offset(index).unwrap_or_default(),
             applied_index,
-            ..self.write()
+            ..self.to_partial_checkpoint()
         }
     }
 
-    fn write(&self) -> ReplicaCheckpoint {
+    fn to_partial_checkpoint(&self) -> ReplicaCheckpoint {
         ReplicaCheckpoint {
-            producers: self.producers.to_images(),
+            producers: self.producers.to_proto(),
             evicted_producer_id_max: self.producers.evicted_id_max(),
             append_time_ms: self.append_time_ms,
             ..ReplicaCheckpoint::default()
@@ -70,7 +71,7 @@ impl PartitionState {
     /// Restores the state from a checkpoint.
     pub(super) fn restore(checkpoint: &ReplicaCheckpoint) -> Self {
         Self {
-            producers: Producers::from_images(
+            producers: Producers::from_proto(
                 &checkpoint.producers,
                 checkpoint.evicted_producer_id_max,
             ),
@@ -88,9 +89,13 @@ mod tests {
     use super::*;
 
     /// An entry's producer ID (if it is a batch), producer epoch, record count and append time.
-    type Made = (Option<i64>, i16, u8, i64);
+    type TestEntry = (Option<i64>, i16, u8, i64);
 
-    fn apply(state: &mut PartitionState, index: u64, (producer, epoch, records, time_ms): Made) {
+    fn apply(
+        state: &mut PartitionState,
+        index: u64,
+        (producer, epoch, records, time_ms): TestEntry,
+    ) {
         let meta = EntryMeta {
             index,
             term: 1 + index / 7,
@@ -117,10 +122,10 @@ mod tests {
                 (prop::option::of(-1..4_i64), 0..3_i16, 1..4_u8, 0..1_000_i64), 1..40
             )
         ) {
-            let all: Vec<(u64, Made)> = (1..).zip(entries).collect();
+            let all: Vec<(u64, TestEntry)> = (1..).zip(entries).collect();
             let (mut state, mut checkpoints) = (PartitionState::default(), Vec::new());
             for (index, entry) in &all {
-                checkpoints.push((*index, state.write().encode_to_vec()));
+                checkpoints.push((*index, state.to_partial_checkpoint().encode_to_vec()));
                 apply(&mut state, *index, *entry);
             }
             for (from, bytes) in checkpoints {

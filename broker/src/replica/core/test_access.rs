@@ -33,7 +33,7 @@ impl Core {
     }
 
     /// Returns a snapshot of the state machine, if there is one.
-    pub(crate) fn image(&self) -> Option<Bytes> {
+    pub(crate) fn machine_snapshot(&self) -> Option<Bytes> {
         self.machine.as_ref().map(|machine| machine.image())
     }
 
@@ -53,7 +53,7 @@ impl Core {
     }
 
     /// Discards old segments synchronously, which a real driver does in the background.
-    pub(crate) fn carry_out_discard(&mut self, effects: &mut Effects) {
+    pub(crate) fn complete_discard(&mut self, effects: &mut Effects) {
         while let Some(discard) = effects.discard.take() {
             self.discard(discard.store(), effects);
         }
@@ -64,7 +64,7 @@ impl Core {
     pub(crate) fn drop_prefix(&mut self) {
         let mut effects = Effects::default();
         self.begin_discard(&mut effects);
-        self.carry_out_discard(&mut effects);
+        self.complete_discard(&mut effects);
     }
 
     /// Injects a bug: the replica can vote again in the same term.

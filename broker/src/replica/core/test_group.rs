@@ -30,7 +30,7 @@ pub(super) struct Member {
 pub(super) struct Group {
     pub(super) members: BTreeMap<u64, Member>,
     pub(super) cut: BTreeSet<u64>,
-    pub(super) answers: HashMap<u64, Result<CoreResponse, BrokerError>>,
+    pub(super) responses: HashMap<u64, Result<CoreResponse, BrokerError>>,
     tokens: u64,
     /// The number of acknowledged batches.
     pub(super) acknowledged: u64,
@@ -40,7 +40,7 @@ pub(super) struct Group {
     pub(super) sent: Vec<MessageType>,
     /// Restarts so far.
     boots: u64,
-    quiet_ticks: u32,
+    sleep_after_ticks: u32,
 }
 
 /// A message between replicas.
@@ -52,21 +52,21 @@ enum Packet {
 impl Group {
     /// Replicas 1, 2 and 3; replica 1 leads.
     pub(super) fn new() -> Self {
-        Self::of(3, 0)
+        Self::with_size(3, 0)
     }
 
-    /// Creates a group led by replica 1 that sleeps after `quiet_ticks` idle ticks.
-    pub(super) fn of(replicas: u64, quiet_ticks: u32) -> Self {
+    /// Creates a group led by replica 1 that sleeps after `sleep_after_ticks` idle ticks.
+    pub(super) fn with_size(replicas: u64, sleep_after_ticks: u32) -> Self {
         let mut group = Self {
             members: BTreeMap::new(),
             cut: BTreeSet::new(),
-            answers: HashMap::new(),
+            responses: HashMap::new(),
             tokens: 0,
             acknowledged: 0,
             lose: None,
             sent: Vec::new(),
             boots: 0,
-            quiet_ticks,
+            sleep_after_ticks,
         };
         for replica in 1..=replicas {
             group.create(replica, (1..=replicas).map(|id| (id, id)).collect());
@@ -86,17 +86,17 @@ impl Group {
         for dir in ["/", "/data"] {
             disk.sync_dir(Path::new(dir)).unwrap();
         }
-        let birth = NewCore {
+        let new = NewCore {
             group: GROUP,
             replica,
             topic_id: "topic".into(),
             partition: 0,
             voters,
             learners: BTreeMap::new(),
-            image: Bytes::new(),
+            snapshot: Bytes::new(),
             preferred: replica == 1,
         };
-        let core = Core::create(config(&disk, replica, self.quiet_ticks), birth).unwrap();
+        let core = Core::create(config(&disk, replica, self.sleep_after_ticks), new).unwrap();
         self.start(replica, disk, core);
     }
 
@@ -117,7 +117,7 @@ impl Group {
             HardStateJournal::open(Arc::new(disk.clone()), Path::new("/data")).unwrap();
         // Vary the seed, or the same replica would win every election.
         self.boots += 1;
-        let config = config(&disk, replica + 100 * self.boots, self.quiet_ticks);
+        let config = config(&disk, replica + 100 * self.boots, self.sleep_after_ticks);
         let core = Core::open(config, saved.get(&key).copied()).unwrap().unwrap();
         self.start(replica, disk, core);
     }
@@ -126,7 +126,7 @@ impl Group {
     pub(super) fn call(&mut self, replica: u64, call: impl FnOnce(&mut Core, &mut Effects)) {
         let mut effects = Effects::default();
         call(&mut self.members.get_mut(&replica).unwrap().core, &mut effects);
-        let mut packets = self.carry_out(replica, effects);
+        let mut packets = self.execute_effects(replica, effects);
         while let Some((from, to, packet)) = packets.pop_front() {
             if self.cut.contains(&from) || self.cut.contains(&to) {
                 continue;
@@ -142,12 +142,16 @@ impl Group {
                 }
                 Packet::Quiesce(incoming) => member.core.step_quiesce(&incoming, &mut effects),
             }
-            packets.extend(self.carry_out(to, effects));
+            packets.extend(self.execute_effects(to, effects));
         }
     }
 
     /// Executes `effects` and returns the packets to send as (from, to, packet).
-    fn carry_out(&mut self, replica: u64, mut effects: Effects) -> VecDeque<(u64, u64, Packet)> {
+    fn execute_effects(
+        &mut self,
+        replica: u64,
+        mut effects: Effects,
+    ) -> VecDeque<(u64, u64, Packet)> {
         let Member { core, journal, .. } = self.members.get_mut(&replica).unwrap();
         while let Some(persist) = effects.persist.take() {
             if let Some(hard_state) = persist.hard_state {
@@ -157,12 +161,12 @@ impl Group {
             persist.point.sync().unwrap();
             core.persisted(persist.number, &persist.point, &mut effects);
         }
-        core.carry_out_discard(&mut effects);
+        core.complete_discard(&mut effects);
         for checkpoint in effects.checkpoints {
             core.files().store_checkpoint(&checkpoint).unwrap();
         }
-        assert_eq!(core.broken(), None, "replica {replica}");
-        self.answers.extend(effects.responses);
+        assert_eq!(core.quarantined(), None, "replica {replica}");
+        self.responses.extend(effects.responses);
         let mut packets = VecDeque::new();
         for outbound in effects.messages {
             let to = outbound.message.to;
@@ -202,7 +206,7 @@ impl Group {
 
     pub(super) fn states(&self) -> Vec<String> {
         let state = |(id, member): (&u64, &Member)| {
-            format!("{id}: {:?} {:?}", member.core.visible(), member.core.members())
+            format!("{id}: {:?} {:?}", member.core.view(), member.core.members())
         };
         self.members.iter().map(state).collect()
     }
@@ -214,7 +218,7 @@ impl Group {
     /// Returns the leader among the connected replicas, once it has committed in its term.
     pub(super) fn leader(&self) -> Option<u64> {
         let able = self.members.iter().filter(|(id, _)| !self.cut.contains(id));
-        let mut leaders = able.filter(|(_, member)| member.core.visible().is_settled);
+        let mut leaders = able.filter(|(_, member)| member.core.view().is_established_leader);
         leaders.next().map(|(id, _)| *id)
     }
 
@@ -243,14 +247,14 @@ impl Group {
             replica,
             ProposalBody::Batch { batch, header, acks, conditions: Conditions::default() },
         );
-        if matches!(self.answers.get(&token), Some(Ok(_))) {
+        if matches!(self.responses.get(&token), Some(Ok(_))) {
             self.acknowledged += 1;
         }
         token
     }
 }
 
-pub(super) fn config(disk: &SimDisk, seed: u64, quiet_ticks: u32) -> CoreConfig {
+pub(super) fn config(disk: &SimDisk, seed: u64, sleep_after_ticks: u32) -> CoreConfig {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let reserve = DiskReserve::open(Arc::clone(&disk), Path::new("/data"), 1 << 20);
     CoreConfig {
@@ -258,10 +262,10 @@ pub(super) fn config(disk: &SimDisk, seed: u64, quiet_ticks: u32) -> CoreConfig 
         dir: PathBuf::from(DIR),
         log: LogOptions { segment_bytes: 16 << 10, ..LogOptions::default() },
         reserve: Arc::new(reserve.unwrap()),
-        settled: None,
+        synced_tree: None,
         heartbeat_ticks: 2,
         election_ticks: 10,
-        quiet_ticks,
+        sleep_after_ticks,
         seed,
         machine: None,
         logger: slog::Logger::root(slog::Discard, slog::o!()),

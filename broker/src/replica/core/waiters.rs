@@ -44,7 +44,7 @@ pub(super) struct Waiter {
     pub(super) acks: Acks,
     pub(super) appended: Appended,
     /// Respond when the entry is applied rather than when it is committed.
-    pub(super) applies: bool,
+    pub(super) awaits_apply: bool,
 }
 
 /// All pending proposals of a replica. Invariant: `batches` is ordered by index.
@@ -59,7 +59,7 @@ pub(super) struct Waiters {
 
 impl Waiters {
     pub(super) fn insert(&mut self, waiter: Waiter) {
-        if waiter.applies {
+        if waiter.awaits_apply {
             self.applied.insert(waiter.index, waiter.token);
             return;
         }
@@ -101,10 +101,10 @@ impl Waiters {
     pub(super) fn respond_applied(
         &mut self,
         index: u64,
-        answer: CoreResponse,
+        response: CoreResponse,
         effects: &mut Effects,
     ) {
-        self.respond(index, Ok(answer), effects);
+        self.respond(index, Ok(response), effects);
     }
 
     /// Responds to the proposal at `index` with the result of applying it, which may be an error.

@@ -11,7 +11,7 @@ use rand::Rng;
 
 use super::World;
 use super::machine::{Machine, SLICE_MS};
-use super::plan::{InjectedBug, Kind};
+use super::plan::{GroupKind, InjectedBug};
 use crate::error::BrokerError;
 use crate::replica::core::{Conditions, CoreResponse, Proposal, ProposalBody};
 
@@ -29,13 +29,13 @@ pub(super) struct Producer {
     /// The last batch (or command) that was acknowledged.
     last: Option<Bytes>,
     /// Batches acknowledged since the faults stopped.
-    pub(super) since_healing: u64,
+    pub(super) acked_since_healing: u64,
 }
 
 /// A request that awaits its response.
 #[derive(Debug)]
 struct Attempt {
-    at: usize,
+    index: usize,
     sequence: i32,
     body: Bytes,
     acks: Acks,
@@ -56,7 +56,7 @@ pub(super) struct Clients {
     attempts: BTreeMap<u64, Attempt>,
     next_token: u64,
     /// Clients send no new requests.
-    pub(super) quiet: bool,
+    pub(super) is_stopped: bool,
 }
 
 impl Clients {
@@ -69,14 +69,14 @@ impl Clients {
             next_at: 100,
             leader: None,
             last: None,
-            since_healing: 0,
+            acked_since_healing: 0,
         };
         Self {
             producers: (1..=3).map(producer).collect(),
             consumers: (0..2).map(|_| Consumer { position: 0, next_at: 0 }).collect(),
             attempts: BTreeMap::new(),
             next_token: 1,
-            quiet: false,
+            is_stopped: false,
         }
     }
 
@@ -89,36 +89,36 @@ impl Clients {
 impl World {
     /// Lets each due producer send its next batch, or retry the current one.
     pub(super) fn produce(&mut self) {
-        for at in 0..self.clients.producers.len() {
-            let producer = &self.clients.producers[at];
-            let is_quiet = self.clients.quiet || self.quiet_until.is_some();
-            if producer.next_at <= self.now && (producer.body.is_some() || !is_quiet) {
-                self.send_next(at);
+        for index in 0..self.clients.producers.len() {
+            let producer = &self.clients.producers[index];
+            let is_idle = self.clients.is_stopped || self.idle_until.is_some();
+            if producer.next_at <= self.now && (producer.body.is_some() || !is_idle) {
+                self.send_next(index);
             }
         }
     }
 
-    fn send_next(&mut self, at: usize) {
-        let known = self.clients.producers[at].leader.take();
+    fn send_next(&mut self, index: usize) {
+        let known = self.clients.producers[index].leader.take();
         let Some(node) = known.or_else(|| self.pick_node()) else { return };
         // Most batches are small, but some are larger than a segment.
         let bytes = match self.random.random_range(0..100) {
             0 => self.random.random_range(1_000..20_000usize),
             _ => self.random.random_range(1..1_200usize),
         };
-        let kind = self.setting.kind;
-        let producer = &mut self.clients.producers[at];
+        let kind = self.run_config.kind;
+        let producer = &mut self.clients.producers[index];
         let (id, sequence) = (producer.id, producer.sequence);
         let body = producer.body.get_or_insert_with(|| match kind {
-            Kind::Partition => batch(id, sequence, bytes),
-            Kind::Machine => self.oracle.next_command(&mut self.random),
+            GroupKind::Partition => batch(id, sequence, bytes),
+            GroupKind::Machine => self.oracle.next_command(&mut self.random),
         });
         let body = body.clone();
         producer.attempts += 1;
         // The client times out and retries.
         producer.next_at = self.now + self.random.random_range(100..250);
         if producer.attempts > 1 {
-            self.tally.count("client retries");
+            self.counters.count("client retries");
         }
         // Only the first attempts use weaker acks, so every batch is eventually acknowledged as
         // durable.
@@ -127,29 +127,29 @@ impl World {
             2 | 3 if producer.attempts < 3 => Acks::Leader,
             _ => Acks::QuorumFsync,
         };
-        self.propose(at, sequence, node, acks, body);
+        self.propose(index, sequence, node, acks, body);
     }
 
-    fn propose(&mut self, at: usize, sequence: i32, node: u64, acks: Acks, body: Bytes) {
+    fn propose(&mut self, index: usize, sequence: i32, node: u64, acks: Acks, body: Bytes) {
         let token = self.clients.next_token;
         self.clients.next_token += 1;
-        let asked = match (self.setting.injected_bug, acks) {
+        let effective_acks = match (self.run_config.injected_bug, acks) {
             (Some(InjectedBug::AckAtAppend), _) => Acks::Leader,
             (_, acks) => acks,
         };
-        let proposal = match self.setting.kind {
-            Kind::Partition => {
+        let proposal = match self.run_config.kind {
+            GroupKind::Partition => {
                 let header = BatchHeader::read(&body).expect("the generated batch is valid");
                 ProposalBody::Batch {
                     batch: body.clone(),
                     header,
-                    acks: asked,
+                    acks: effective_acks,
                     conditions: Conditions::default(),
                 }
             }
-            Kind::Machine => ProposalBody::Command(body.clone()),
+            GroupKind::Machine => ProposalBody::Command(body.clone()),
         };
-        let attempt = Attempt { at, sequence, body, acks, node };
+        let attempt = Attempt { index, sequence, body, acks, node };
         self.clients.attempts.insert(token, attempt);
         let machine = self.machine(node);
         machine.proposals.push(Proposal { token, body: proposal });
@@ -159,9 +159,9 @@ impl World {
     fn pick_node(&mut self) -> Option<u64> {
         let up = |machine: &&Machine| machine.running.is_some();
         let term = |machine: &Machine| {
-            machine.running.as_ref().map_or(0, |running| running.core().visible().term)
+            machine.running.as_ref().map_or(0, |running| running.core().view().term)
         };
-        let leaders = self.machines.values().filter(up).filter(|machine| machine.leads());
+        let leaders = self.machines.values().filter(up).filter(|machine| machine.is_leader());
         let newest = leaders.clone().max_by_key(|machine| term(machine)).map(|m| m.node);
         let any: Vec<u64> = match self.random.random_range(0..20) {
             0 => self.machines.values().filter(up).map(|machine| machine.node).collect(),
@@ -174,102 +174,103 @@ impl World {
     pub(super) fn handle_response(
         &mut self,
         token: u64,
-        answer: Result<CoreResponse, BrokerError>,
+        response: Result<CoreResponse, BrokerError>,
     ) {
-        if self.proved(token, &answer) || self.handle_end_response(token, &answer) {
+        if self.handle_confirmation(token, &response) || self.handle_end_response(token, &response)
+        {
             return;
         }
         let Some(attempt) = self.clients.attempts.remove(&token) else { return };
-        let Attempt { at, sequence, body, acks, node } = attempt;
-        let id = self.clients.producers[at].id;
-        match answer {
+        let Attempt { index, sequence, body, acks, node } = attempt;
+        let id = self.clients.producers[index].id;
+        match response {
             Ok(CoreResponse::Appended(appended)) => {
                 let running =
                     self.machines[&node].running.as_ref().expect("the responding node is running");
                 let by = (running.core().replica(), &running.view);
-                self.oracle.acknowledged(by, (id, sequence), acks, &appended, &body);
+                self.oracle.check_ack(by, (id, sequence), acks, &appended, &body);
                 if appended.duplicate {
-                    self.tally.count("duplicate batches detected");
+                    self.counters.count("duplicate batches detected");
                 }
-                self.note(format_args!(
+                self.log_event(format_args!(
                     "ack {id}:{sequence} {acks:?} at {} of {}",
                     appended.base_offset, appended.leader_epoch
                 ));
-                self.tally.count(match acks {
+                self.counters.count(match acks {
                     Acks::Leader => "acknowledged: appended by the leader",
                     Acks::Quorum => "acknowledged: appended by a majority",
                     _ => "acknowledged: synced by a majority",
                 });
                 if acks == Acks::QuorumFsync {
-                    self.done(at, sequence, node, body);
-                } else if self.clients.producers[at].sequence == sequence {
-                    self.clients.producers[at].next_at = self.now + 5;
+                    self.complete_request(index, sequence, node, body);
+                } else if self.clients.producers[index].sequence == sequence {
+                    self.clients.producers[index].next_at = self.now + 5;
                 }
             }
             Ok(CoreResponse::Applied(outcome)) => {
-                let what = self.oracle.answered(&body, &outcome);
-                self.note(format_args!("{id}:{sequence} {what}"));
-                self.tally.count(what);
-                self.tally.count("commands applied");
-                self.done(at, sequence, node, body);
+                let label = self.oracle.check_response(&body, &outcome);
+                self.log_event(format_args!("{id}:{sequence} {label}"));
+                self.counters.count(label);
+                self.counters.count("commands applied");
+                self.complete_request(index, sequence, node, body);
             }
             Ok(other) => panic!("unexpected response to a batch: {other:?}"),
-            Err(error) => self.refused(at, sequence, node, &error),
+            Err(error) => self.handle_error(index, sequence, node, &error),
         }
     }
 
-    fn done(&mut self, at: usize, sequence: i32, node: u64, body: Bytes) {
-        let pause = self.random.random_range(5..100);
-        let producer = &mut self.clients.producers[at];
+    fn complete_request(&mut self, index: usize, sequence: i32, node: u64, body: Bytes) {
+        let backoff = self.random.random_range(5..100);
+        let producer = &mut self.clients.producers[index];
         if producer.sequence == sequence {
             producer.leader = Some(node);
             producer.last = Some(body);
             producer.body = None;
             producer.sequence += 1;
             producer.attempts = 0;
-            producer.next_at = self.now + pause;
-            producer.since_healing += 1;
+            producer.next_at = self.now + backoff;
+            producer.acked_since_healing += 1;
         }
     }
 
-    fn refused(&mut self, at: usize, sequence: i32, node: u64, error: &BrokerError) {
+    fn handle_error(&mut self, index: usize, sequence: i32, node: u64, error: &BrokerError) {
         let reason = error.reason();
-        self.note(format_args!("{}:{sequence} rejected by {node}: {reason}", at + 1));
+        self.log_event(format_args!("{}:{sequence} rejected by {node}: {reason}", index + 1));
         match error {
-            BrokerError::DiskFull => self.tally.count("rejected: disk full"),
+            BrokerError::DiskFull => self.counters.count("rejected: disk full"),
             BrokerError::UnknownProducer { .. } | BrokerError::OutOfOrderSequence { .. } => {
                 // Only a stale leader can be missing acknowledged batches.
                 let running = self.machines[&node].running.as_ref();
-                let term = running.map_or(0, |running| running.core().visible().term);
-                let current = self.clients.producers[at].sequence == sequence;
+                let term = running.map_or(0, |running| running.core().view().term);
+                let current = self.clients.producers[index].sequence == sequence;
                 assert!(!current || term < self.newest_term, "node {node}: {error}");
-                self.tally.count("rejected: stale producer state");
+                self.counters.count("rejected: stale producer state");
             }
-            _ => self.tally.count("rejected: not leader or leadership lost"),
+            _ => self.counters.count("rejected: not leader or leadership lost"),
         }
-        let pause = self.random.random_range(5..60);
-        let producer = &mut self.clients.producers[at];
+        let backoff = self.random.random_range(5..60);
+        let producer = &mut self.clients.producers[index];
         if producer.sequence == sequence {
-            producer.next_at = producer.next_at.min(self.now + pause);
+            producer.next_at = producer.next_at.min(self.now + backoff);
         }
     }
 
     /// Lets consumers read from a random replica, up to its high watermark.
     pub(super) fn consume(&mut self) {
-        for at in 0..self.clients.consumers.len() {
-            if self.clients.consumers[at].next_at > self.now {
+        for index in 0..self.clients.consumers.len() {
+            if self.clients.consumers[index].next_at > self.now {
                 continue;
             }
-            let pause = self.random.random_range(10..200);
+            let backoff = self.random.random_range(10..200);
             let node = self.random.random_range(1..=self.machines.len() as u64);
-            let consumer = &mut self.clients.consumers[at];
-            consumer.next_at = self.now + pause;
+            let consumer = &mut self.clients.consumers[index];
+            consumer.next_at = self.now + backoff;
             let Some(running) = &self.machines[&node].running else { continue };
-            let visible = running.core().visible();
-            consumer.position = consumer.position.max(visible.log_start_offset);
-            let to = match self.setting.injected_bug {
-                Some(InjectedBug::ReadAhead) => visible.log_end_offset,
-                _ => visible.high_watermark,
+            let published = running.core().view();
+            consumer.position = consumer.position.max(published.log_start_offset);
+            let to = match self.run_config.injected_bug {
+                Some(InjectedBug::ReadAhead) => published.log_end_offset,
+                _ => published.high_watermark,
             };
             let from = consumer.position;
             if from >= to {
@@ -278,10 +279,10 @@ impl World {
             match running.core().reader().read_offsets(from, to, 8 << 10) {
                 Ok(stored) => {
                     for entry in &stored {
-                        self.oracle.read(entry, consumer.position);
+                        self.oracle.check_read(entry, consumer.position);
                         consumer.position = entry.end_offset();
                     }
-                    self.tally.add("reads by consumers", stored.len() as u64);
+                    self.counters.add("reads by consumers", stored.len() as u64);
                 }
                 Err(StorageError::Compacted { .. }) => panic!("{from} should be readable"),
                 Err(error) => panic!("a consumer of node {node}: {error}"),
@@ -290,23 +291,25 @@ impl World {
     }
 
     /// Makes each producer resend its last batch, as if the response had been lost.
-    pub(super) fn send_last_again(&mut self) {
-        let Some(leader) = self.machines.values().find(|machine| machine.leads()) else { return };
+    pub(super) fn resend_last_batches(&mut self) {
+        let Some(leader) = self.machines.values().find(|machine| machine.is_leader()) else {
+            return;
+        };
         let node = leader.node;
-        for at in 0..self.clients.producers.len() {
-            let producer = &mut self.clients.producers[at];
+        for index in 0..self.clients.producers.len() {
+            let producer = &mut self.clients.producers[index];
             if let Some(body) = producer.last.clone() {
                 producer.sequence -= 1;
                 let sequence = producer.sequence;
                 producer.body = Some(body.clone());
                 producer.next_at = self.now + 500;
-                self.propose(at, sequence, node, Acks::QuorumFsync, body);
+                self.propose(index, sequence, node, Acks::QuorumFsync, body);
             }
         }
     }
 
     /// The deadline for making progress, far above the mean time between a producer's batches.
-    pub(super) const SERVICE_SLICES: u64 = 20_000 / SLICE_MS as u64;
+    pub(super) const LIVENESS_DEADLINE_SLICES: u64 = 20_000 / SLICE_MS as u64;
 }
 
 fn batch(id: i64, sequence: i32, bytes: usize) -> Bytes {

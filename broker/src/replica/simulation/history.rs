@@ -18,14 +18,14 @@ pub(crate) trait Subject {
     /// Creates the state machine as a starting process would.
     fn machine(&self) -> Box<dyn StateMachine>;
     /// Returns the group's bootstrap snapshot.
-    fn founding_image(&self) -> Bytes;
+    fn bootstrap_snapshot(&self) -> Bytes;
     /// Generates a client's next command, which is retried until it gets a response.
     fn next_command(&mut self, random: &mut SmallRng) -> Bytes;
     /// Checks a newly committed command, its result and the resulting state. Panics on a violation.
-    fn committed(&mut self, index: u64, command: &Bytes, outcome: &Bytes, image: &Bytes);
+    fn check_committed(&mut self, index: u64, command: &Bytes, outcome: &Bytes, snapshot: &Bytes);
     /// Checks a result that a client received, and returns the name of the counter to increment.
     /// Panics on a violation.
-    fn answered(&mut self, command: &Bytes, outcome: &Bytes) -> &'static str;
+    fn check_response(&mut self, command: &Bytes, outcome: &Bytes) -> &'static str;
 }
 
 pub(super) struct History {
@@ -43,7 +43,7 @@ impl History {
     pub(super) fn new(subject: Box<dyn Subject>) -> Self {
         let mut machine = subject.machine();
         machine
-            .restore(Core::BOOTSTRAP_INDEX, &subject.founding_image())
+            .restore(Core::BOOTSTRAP_INDEX, &subject.bootstrap_snapshot())
             .expect("the bootstrap snapshot is valid");
         let states = BTreeMap::from([(Core::BOOTSTRAP_INDEX, digest(&machine.image()))]);
         Self { subject, machine, last: Core::BOOTSTRAP_INDEX, states, outcomes: HashMap::new() }
@@ -58,17 +58,17 @@ impl History {
         self.last = index;
         let Some(command) = command else { return };
         let outcome = self.machine.apply(index, command);
-        let image = self.machine.image();
-        self.subject.committed(index, command, &outcome, &image);
-        self.states.insert(index, digest(&image));
+        let snapshot = self.machine.image();
+        self.subject.check_committed(index, command, &outcome, &snapshot);
+        self.states.insert(index, digest(&snapshot));
         self.outcomes.entry(command.clone()).or_default().push(outcome);
     }
 
     /// Checks the state of a replica that has applied up to `index`. Skips a new replica that has
     /// no snapshot yet.
-    pub(super) fn check_state(&self, replica: u64, index: u64, image: &Bytes) {
+    pub(super) fn check_state(&self, replica: u64, index: u64, snapshot: &Bytes) {
         if let Some((after, state)) = self.states.range(..=index).next_back() {
-            let own = digest(image);
+            let own = digest(snapshot);
             assert_eq!(
                 *state, own,
                 "replica {replica} has a different state after command {after}"
@@ -77,7 +77,7 @@ impl History {
     }
 
     /// Checks that a client's result matches one from the committed history.
-    pub(super) fn check_answer(&self, command: &Bytes, outcome: &Bytes) {
+    pub(super) fn check_outcome(&self, command: &Bytes, outcome: &Bytes) {
         let known = self.outcomes.get(command);
         assert!(
             known.is_some_and(|outcomes| outcomes.contains(outcome)),
@@ -86,8 +86,8 @@ impl History {
     }
 }
 
-fn digest(image: &Bytes) -> u64 {
+fn digest(snapshot: &Bytes) -> u64 {
     let mut hasher = DefaultHasher::new();
-    image.hash(&mut hasher);
+    snapshot.hash(&mut hasher);
     hasher.finish()
 }

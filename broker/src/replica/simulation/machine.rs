@@ -13,7 +13,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_proto::internal::PeerBatch;
 use highwater_storage::{
-    Disk, DiskReserve, HardStateJournal, LogOptions, RecycledFiles, Saved, SimDisk, StorageError,
+    Disk, DiskReserve, HardStateJournal, LogOptions, RecycledFiles, SavedState, SimDisk,
+    StorageError,
 };
 use parking_lot::Mutex;
 use rand::Rng;
@@ -23,18 +24,17 @@ use tokio::sync::{mpsc, oneshot};
 use super::SPARE_MACHINES;
 use super::history::Subject;
 use super::network::Packet;
-use super::oracle::{Observations, Oracle, View};
-use super::plan::{InjectedBug, Kind, Tally};
+use super::oracle::{Observations, ObservedReplica, Oracle};
+use super::plan::{Counters, GroupKind, InjectedBug};
 use crate::env::Clock;
 use crate::error::BrokerError;
-use crate::locks::{Ordered, Rank};
+use crate::locks::{Rank, RankedLock};
 use crate::metrics::Metrics;
-use crate::replica::checkpoint::SmallFiles;
+use crate::replica::checkpoint::ReplicaFiles;
 use crate::replica::convert;
 use crate::replica::core::{
     Core, CoreConfig, CoreResponse, NewCore, OpenError, Proposal, journal_key,
 };
-use crate::replica::driven::Replica;
 use crate::replica::engine::{
     EngineConfig, PartitionSettings, PeerSender, SegmentTransfer, new_worker,
 };
@@ -46,6 +46,7 @@ use crate::replica::producers::Producers;
 use crate::replica::syncer::PendingSync;
 use crate::replica::wall_clock::WallClock;
 use crate::replica::worker::{IterationResult, Worker};
+use crate::replica::worker_replica::Replica;
 
 pub(super) const GROUP: u64 = 7;
 /// The initial replica on node N has ID `REPLICA_BASE + N`.
@@ -57,7 +58,7 @@ const TICK: Duration = Duration::from_millis(SLICE_MS.unsigned_abs() * SLICES_PE
 pub(super) const ELECTION_TICKS: u32 = 10;
 const HEARTBEAT_TICKS: u32 = 2;
 /// Lower than in a real broker, because simulated clients are rarely idle for long.
-const QUIET_TICKS: u32 = 4;
+const SLEEP_AFTER_TICKS: u32 = 4;
 const TICKS_PER_RETENTION_CHECK: u32 = 40;
 /// The size of the disk reserve. It must hold the entire message that hits the full disk.
 const RESERVE_BYTES: u64 = 4 << 20;
@@ -72,8 +73,8 @@ static METRICS: LazyLock<Arc<Metrics>> = LazyLock::new(Arc::default);
 
 /// The settings that all machines of a run share.
 #[derive(Clone, Debug)]
-pub(super) struct Setting {
-    pub(super) kind: Kind,
+pub(super) struct RunConfig {
+    pub(super) kind: GroupKind,
     /// The number of nodes with an initial replica.
     pub(super) nodes: u64,
     pub(super) partition: PartitionSettings,
@@ -88,7 +89,7 @@ pub(super) struct Machine {
     /// The replica has been in service, so its files must exist.
     pub(super) was_created: bool,
     /// The process, or `None` while the machine is down.
-    pub(super) running: Option<Running>,
+    pub(super) running: Option<Process>,
     /// The time slice in which the process restarts.
     pub(super) restart_at: u64,
     /// The machine has failed permanently.
@@ -109,11 +110,11 @@ pub(super) struct Machine {
 }
 
 /// A running process: a real worker, with its helper threads driven by the simulated clock.
-pub(super) struct Running {
+pub(super) struct Process {
     worker: Worker,
     clock: Arc<MachineClock>,
     /// The batches that the worker has sent.
-    sent: Arc<Sent>,
+    sent: Arc<RecordingSender>,
     /// The reason for a fatal error, if any.
     fault: Arc<Mutex<Option<String>>>,
     /// The running sync, and the slice in which it completes.
@@ -124,15 +125,15 @@ pub(super) struct Running {
     waiting: Vec<(u64, oneshot::Receiver<Result<CoreResponse, BrokerError>>)>,
     /// Receives segment transfer requests, which never occur here.
     _pulls: mpsc::UnboundedReceiver<SegmentTransfer>,
-    pub(super) view: View,
+    pub(super) view: ObservedReplica,
     /// The members that the oracle has seen.
     members: Option<Arc<Members>>,
     elections_counted: u64,
 }
 
 struct FileThread {
-    left: Receiver<FileTask>,
-    at_work: Option<(u64, Vec<FileTask>)>,
+    receiver: Receiver<FileTask>,
+    in_progress: Option<(u64, Vec<FileTask>)>,
 }
 
 /// The clock that the worker sees.
@@ -161,25 +162,25 @@ impl MachineClock {
 
 /// Outgoing batches, until the world collects them.
 #[derive(Debug, Default)]
-struct Sent(Mutex<Vec<(u64, PeerBatch)>>);
+struct RecordingSender(Mutex<Vec<(u64, PeerBatch)>>);
 
-impl PeerSender for Sent {
+impl PeerSender for RecordingSender {
     fn send(&self, node: u64, batch: PeerBatch) -> bool {
         self.0.lock().push((node, batch));
         true
     }
 }
 
-impl Running {
+impl Process {
     /// Returns the replica's core.
     pub(super) fn core(&self) -> &Core {
         &self.worker.replicas[&GROUP].core
     }
 
     /// Checks the replica with the oracle, unless it is quarantined.
-    pub(super) fn observed(&mut self, oracle: &mut Oracle) -> Observations {
+    pub(super) fn observe(&mut self, oracle: &mut Oracle) -> Observations {
         let core = &self.worker.replicas[&GROUP].core;
-        match core.broken() {
+        match core.quarantined() {
             Some(_) => Observations::default(),
             None => oracle.observe(core, &mut self.view),
         }
@@ -199,7 +200,7 @@ impl Running {
         Some(now)
     }
 
-    fn ask(
+    fn submit(
         &mut self,
         token: u64,
         input: impl FnOnce(oneshot::Sender<Result<CoreResponse, BrokerError>>) -> Input,
@@ -210,46 +211,46 @@ impl Running {
     }
 
     /// Completes the disk operations that are due, and starts the queued ones.
-    fn work_on_disk(&mut self, now: u64, is_slow: bool, skips_sync: bool, random: &mut SmallRng) {
+    fn run_disk_tasks(&mut self, now: u64, is_slow: bool, skips_sync: bool, random: &mut SmallRng) {
         let Self { worker, syncing, files, .. } = self;
-        if let Some((_, mut gathered)) = syncing.take_if(|(due, _)| *due <= now) {
-            let synced = gathered.take_points();
-            if skips_sync || worker.syncer.try_sync(gathered.journal, &synced) {
-                worker.syncer.complete(synced, gathered, &*worker.inbox);
+        if let Some((_, mut pending)) = syncing.take_if(|(due, _)| *due <= now) {
+            let synced = pending.take_points();
+            if skips_sync || worker.syncer.try_sync(pending.journal, &synced) {
+                worker.syncer.complete(synced, pending, &*worker.inbox);
             }
         }
-        let mut takes = || match is_slow {
+        let mut completion_time = || match is_slow {
             true => now + random.random_range(20..150),
             false => now + random.random_range(1..4),
         };
         if syncing.is_none() {
-            *syncing = worker.syncer.take_now().map(|gathered| (takes(), gathered));
+            *syncing = worker.syncer.take_now().map(|pending| (completion_time(), pending));
         }
         for thread in files {
-            if let Some((_, tasks)) = thread.at_work.take_if(|(due, _)| *due <= now) {
+            if let Some((_, tasks)) = thread.in_progress.take_if(|(due, _)| *due <= now) {
                 // A broker tolerates a failed checkpoint, but here only a full disk may cause one.
                 // Writing it again below is a no-op.
                 for task in &tasks {
                     let FileTask::Checkpoint(files, log, checkpoint) = task else { continue };
-                    let left = files.write_checkpoint_unsynced(log, checkpoint);
-                    let is_fine = left.as_ref().map_or_else(StorageError::is_disk_full, |()| true);
-                    assert!(is_fine, "a checkpoint could not be written: {left:?}");
+                    let result = files.write_checkpoint_unsynced(log, checkpoint);
+                    let is_ok = result.as_ref().map_or_else(StorageError::is_disk_full, |()| true);
+                    assert!(is_ok, "a checkpoint could not be written: {result:?}");
                 }
                 file_tasks::run_batch(tasks.into_iter(), &worker.journal, &*worker.fatal);
             }
-            if thread.at_work.is_none() {
-                let tasks: Vec<FileTask> = thread.left.try_iter().collect();
-                thread.at_work = (!tasks.is_empty()).then(|| (takes(), tasks));
+            if thread.in_progress.is_none() {
+                let tasks: Vec<FileTask> = thread.receiver.try_iter().collect();
+                thread.in_progress = (!tasks.is_empty()).then(|| (completion_time(), tasks));
             }
         }
     }
 
     /// Runs one worker iteration, either as its own thread or as a submitting thread that may sync
     /// inline.
-    fn work(&mut self, may_sync: MaySync) {
-        let left = self.worker.run_once(may_sync, may_sync == MaySync::No);
-        if let IterationResult::ToSync(here, points) = left
-            && here.sync(&points)
+    fn run_worker(&mut self, may_sync: MaySync) {
+        let result = self.worker.run_once(may_sync, may_sync == MaySync::No);
+        if let IterationResult::SyncInline(permit, points) = result
+            && permit.sync(&points)
         {
             // Defer this to the next iteration, so that the oracle observes each one separately.
             self.worker.inbox.push(Input::Synced(points));
@@ -259,11 +260,11 @@ impl Running {
 
 /// The effects of an iteration, for the world to execute.
 #[derive(Debug, Default)]
-pub(super) struct Outcome {
+pub(super) struct IterationEffects {
     pub(super) packets: Vec<(u64, Packet)>,
-    pub(super) answers: Vec<(u64, Result<CoreResponse, crate::error::BrokerError>)>,
+    pub(super) responses: Vec<(u64, Result<CoreResponse, crate::error::BrokerError>)>,
     /// A heartbeat is due to all other machines.
-    pub(super) beats: bool,
+    pub(super) heartbeat_due: bool,
     pub(super) installed: bool,
     /// The target node and the term of a leadership transfer.
     pub(super) transferee: Option<(u64, u64)>,
@@ -296,25 +297,25 @@ impl Machine {
 
     /// Returns whether the machine is running, is not paused, and has no disk fault.
     pub(super) fn is_healthy(&self, now: u64) -> bool {
-        let trouble = self.paused_until.max(self.slow_until).max(self.full_until);
-        self.running.is_some() && trouble <= now
+        let faulty_until = self.paused_until.max(self.slow_until).max(self.full_until);
+        self.running.is_some() && faulty_until <= now
     }
 
     /// Describes the machine for failure reports.
     pub(super) fn state(&self, now: u64) -> String {
         let Self { node, replica, is_dead, .. } = self;
-        let (starts_in, stands_for) =
+        let (starts_in, paused_for) =
             (self.restart_at.saturating_sub(now), self.paused_until.saturating_sub(now));
-        let doing = self.running.as_ref();
-        let doing =
-            doing.map(|it| (it.core().election_state(), it.core().visible(), it.core().members()));
+        let status = self.running.as_ref();
+        let status =
+            status.map(|it| (it.core().election_state(), it.core().view(), it.core().members()));
         format!(
-            "node {node}, replica {replica:?}, dead {is_dead}, starts in {starts_in}, paused for {stands_for}: {doing:?}"
+            "node {node}, replica {replica:?}, dead {is_dead}, starts in {starts_in}, paused for {paused_for}: {status:?}"
         )
     }
 
-    pub(super) fn leads(&self) -> bool {
-        self.running.as_ref().is_some_and(|running| running.core().visible().is_leader)
+    pub(super) fn is_leader(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| running.core().view().is_leader)
     }
 
     pub(super) fn wall_ms(&self, now: u64) -> i64 {
@@ -327,7 +328,7 @@ impl Machine {
     pub(super) fn start(
         &mut self,
         now: u64,
-        setting: &Setting,
+        run_config: &RunConfig,
         subject: Option<&dyn Subject>,
         seed: u64,
     ) -> Result<(), StorageError> {
@@ -343,16 +344,16 @@ impl Machine {
             disk: Arc::clone(&disk),
             dir: PathBuf::from(DIR),
             log: LogOptions {
-                segment_bytes: setting.partition.segment_bytes,
+                segment_bytes: run_config.partition.segment_bytes,
                 index_interval_bytes: 1 << 10,
-                spares: Some(RecycledFiles::new(setting.partition.segment_bytes)),
+                spares: Some(RecycledFiles::new(run_config.partition.segment_bytes)),
                 ..LogOptions::default()
             },
             reserve: Arc::clone(&reserve),
-            settled: None,
+            synced_tree: None,
             heartbeat_ticks: HEARTBEAT_TICKS,
             election_ticks: ELECTION_TICKS,
-            quiet_ticks: QUIET_TICKS,
+            sleep_after_ticks: SLEEP_AFTER_TICKS,
             seed,
             machine: subject.map(|subject| subject.machine()),
             logger: slog::Logger::root(slog::Discard, slog::o!()),
@@ -371,8 +372,9 @@ impl Machine {
             Some(core) => core,
             None => {
                 assert!(!self.was_created, "a replica that was created durably has vanished");
-                let image = subject.map_or_else(Bytes::new, |subject| subject.founding_image());
-                Core::create(config(), birth(replica, setting, image)).map_err(storage)?
+                let snapshot =
+                    subject.map_or_else(Bytes::new, |subject| subject.bootstrap_snapshot());
+                Core::create(config(), new_core(replica, run_config, snapshot)).map_err(storage)?
             }
         };
         assert_eq!(core.replica(), replica, "on node {}", self.node);
@@ -383,7 +385,8 @@ impl Machine {
         self.paused_until = self.paused_until.min(now);
         let clock = Arc::new(MachineClock::default());
         clock.set(now, self.wall_ms(now));
-        let (sent, fault) = (Arc::new(Sent::default()), Arc::<Mutex<Option<String>>>::default());
+        let (sent, fault) =
+            (Arc::new(RecordingSender::default()), Arc::<Mutex<Option<String>>>::default());
         let (pulls, _pulls) = mpsc::unbounded_channel();
         let fatal_reason = Arc::clone(&fault);
         let config = EngineConfig {
@@ -408,31 +411,31 @@ impl Machine {
             fatal: Arc::new(move |why: String| _ = fatal_reason.lock().get_or_insert(why)),
             leader_changed: Arc::new(|_, _, _| {}),
         };
-        let (files, left) = FileTasks::new();
+        let (files, receivers) = FileTasks::new();
         let wall_clock = WallClock::new(Arc::clone(&config.clock), Arc::clone(&METRICS));
         let peers = (&Arc::default(), &Arc::new(wall_clock));
         let mut worker = new_worker(
             &config,
-            &Arc::new(Ordered::new(Rank::Journal, Mutex::new(journal))),
+            &Arc::new(RankedLock::new(Rank::Journal, Mutex::new(journal))),
             peers,
             &files,
             Arc::<Inbox>::default(),
         );
         worker.next_tick = clock.monotonic()
             + SLICE * u32::try_from(seed % SLICES_PER_TICK).expect("the value fits in u32");
-        let replica = Replica::new(core, setting.partition, self.node);
+        let replica = Replica::new(core, run_config.partition, self.node);
         worker.inbox.push(Input::Add(Box::new(replica)));
-        let thread = |left| FileThread { left, at_work: None };
-        self.running = Some(Running {
+        let thread = |receiver| FileThread { receiver, in_progress: None };
+        self.running = Some(Process {
             worker,
             clock,
             sent,
             fault,
             syncing: None,
-            files: left.into_iter().map(thread).collect(),
+            files: receivers.into_iter().map(thread).collect(),
             waiting: Vec::new(),
             _pulls,
-            view: View::new(),
+            view: ObservedReplica::new(),
             members: None,
             elections_counted: 0,
         });
@@ -441,7 +444,7 @@ impl Machine {
 
     /// Returns the journal key of the replica on disk.
     fn journal_key(&self) -> u64 {
-        let files = SmallFiles::new(Arc::new(self.disk.clone()), DIR.as_ref());
+        let files = ReplicaFiles::new(Arc::new(self.disk.clone()), DIR.as_ref());
         files.load_state().ok().flatten().map_or(GROUP, |state| journal_key(&state))
     }
 
@@ -471,7 +474,7 @@ impl Machine {
 
     /// Returns the index and term of each checkpoint on disk, for failure reports.
     pub(super) fn checkpoints(&self) -> Vec<(u64, Option<u64>)> {
-        let files = SmallFiles::new(Arc::new(self.disk.clone()), DIR.as_ref());
+        let files = ReplicaFiles::new(Arc::new(self.disk.clone()), DIR.as_ref());
         let indexes = files.checkpoints().unwrap_or_default();
         let load = |index| files.load_checkpoint(index).ok().flatten();
         let term = |index| load(index).map(|checkpoint| checkpoint.term);
@@ -479,10 +482,10 @@ impl Machine {
     }
 
     /// Returns the replica's journal record, and the applied index in its `replica` file.
-    pub(super) fn noted(&self) -> (Option<Saved>, Option<u64>) {
+    pub(super) fn saved_progress(&self) -> (Option<SavedState>, Option<u64>) {
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
         let journal = HardStateJournal::open(Arc::clone(&disk), DATA_DIR.as_ref()).ok();
-        let state = SmallFiles::new(disk, DIR.as_ref()).load_state().ok().flatten();
+        let state = ReplicaFiles::new(disk, DIR.as_ref()).load_state().ok().flatten();
         let saved = journal.map(|(journal, _)| journal.saved(self.journal_key()));
         (saved, state.map(|state| state.applied_index))
     }
@@ -497,47 +500,47 @@ impl Machine {
     }
 
     /// Runs one iteration of the process. Returns `None` if it has nothing to do.
-    pub(super) fn burst(
+    pub(super) fn run_iteration(
         &mut self,
         now: u64,
-        setting: &Setting,
+        run_config: &RunConfig,
         random: &mut SmallRng,
-        tally: &mut Tally,
-    ) -> Option<Outcome> {
+        counters: &mut Counters,
+    ) -> Option<IterationEffects> {
         let wall_ms = self.wall_ms(now);
         let running = self.running.as_mut().filter(|_| self.paused_until <= now)?;
         running.clock.set(now, wall_ms);
-        let skips_sync = setting.injected_bug == Some(InjectedBug::SkipSync);
-        running.work_on_disk(now, self.slow_until > now, skips_sync, random);
-        let begins = running.worker.replicas.is_empty();
-        let mut outcome = Outcome::default();
-        if setting.injected_bug == Some(InjectedBug::UnconfirmedRead)
-            && !begins
-            && running.core().visible().is_settled
+        let skips_sync = run_config.injected_bug == Some(InjectedBug::SkipSync);
+        running.run_disk_tasks(now, self.slow_until > now, skips_sync, random);
+        let is_starting = running.worker.replicas.is_empty();
+        let mut outcome = IterationEffects::default();
+        if run_config.injected_bug == Some(InjectedBug::UnconfirmedRead)
+            && !is_starting
+            && running.core().view().is_established_leader
         {
             // Injected bug: respond from the published state, before processing the incoming
             // messages.
-            let visible = running.core().visible();
-            let answers = self
+            let published = running.core().view();
+            let responses = self
                 .read_requests
                 .drain(..)
-                .map(|token| (token, Ok(CoreResponse::LeadershipConfirmed(visible))));
-            outcome.answers.extend(answers);
+                .map(|token| (token, Ok(CoreResponse::LeadershipConfirmed(published))));
+            outcome.responses.extend(responses);
         }
         let mut snapshots = Vec::new();
         for node in self.unreachable.drain(..) {
             running.worker.inbox.push(Input::Unreachable { node });
         }
         for packet in self.inbox.drain(..) {
-            running.receive(packet, setting.injected_bug, &mut snapshots);
-            if setting.injected_bug == Some(InjectedBug::VoteTwice) && !begins {
+            running.receive(packet, run_config.injected_bug, &mut snapshots);
+            if run_config.injected_bug == Some(InjectedBug::VoteTwice) && !is_starting {
                 running.worker.run_once(MaySync::No, false);
                 running.core_mut().forget_vote();
             }
         }
-        if setting.injected_bug == Some(InjectedBug::SleepOn) {
+        if run_config.injected_bug == Some(InjectedBug::NeverWake) {
             // Injected bug: all nodes appear alive, and sleep timers never fire.
-            let nodes = 1..=setting.nodes + SPARE_MACHINES;
+            let nodes = 1..=run_config.nodes + SPARE_MACHINES;
             nodes.for_each(|node| running.worker.heartbeats.record_peer(node, 1));
             running.worker.wake_timers.clear();
         }
@@ -547,40 +550,42 @@ impl Machine {
             chosen
         });
         for Proposal { token, body } in self.proposals.drain(..) {
-            running.ask(token, |response| Input::Propose { group: GROUP, body, response });
+            running.submit(token, |response| Input::Propose { group: GROUP, body, response });
         }
         for token in self.read_requests.drain(..) {
-            running.ask(token, |response| Input::Prove { group: GROUP, response });
+            running.submit(token, |response| Input::ReadIndex { group: GROUP, response });
         }
         // Retention runs only on the worker's own thread, which other threads wake for it.
-        let is_due = running.worker.until_due().is_zero() || !running.worker.to_retain.is_empty();
-        if !is_due && running.worker.inbox.is_empty() && outcome.answers.is_empty() {
+        let is_due =
+            running.worker.until_due().is_zero() || !running.worker.retention_due.is_empty();
+        if !is_due && running.worker.inbox.is_empty() && outcome.responses.is_empty() {
             return None;
         }
-        let before = (!begins).then(|| Before::of(running, setting.injected_bug));
+        let before =
+            (!is_starting).then(|| PreviousState::capture(running, run_config.injected_bug));
         let ticks = running.worker.ticks;
         // A submitting thread may sync inline. The worker's own thread never does.
-        let may_stay = !is_due
-            && !begins
+        let sync_inline = !is_due
+            && !is_starting
             && !skips_sync
             && self.slow_until <= now
             && random.random_range(0..2) == 0;
-        running.work(if may_stay { MaySync::Yes } else { MaySync::No });
+        running.run_worker(if sync_inline { MaySync::Yes } else { MaySync::No });
         if let Some(before) = before {
-            before.compare(running.core_mut(), &snapshots, &mut outcome, tally);
+            before.compare(running.core_mut(), &snapshots, &mut outcome, counters);
         }
         let core = running.core();
         let elections = core.elections();
-        tally.add("elections started", elections - running.elections_counted);
+        counters.add("elections started", elections - running.elections_counted);
         if let Some(Some(replica)) = transfer.and_then(|mut chosen| chosen.try_recv().ok()) {
-            outcome.transferee = core.node_of(replica).map(|node| (node, core.visible().term));
+            outcome.transferee = core.node_of(replica).map(|node| (node, core.view().term));
         }
         running.elections_counted = elections;
         let beats = running.worker.ticks / u64::from(HEARTBEAT_TICKS);
-        outcome.beats = beats != ticks / u64::from(HEARTBEAT_TICKS);
+        outcome.heartbeat_due = beats != ticks / u64::from(HEARTBEAT_TICKS);
         running.waiting.retain_mut(|(token, waiting)| match waiting.try_recv() {
             Ok(response) => {
-                outcome.answers.push((*token, response));
+                outcome.responses.push((*token, response));
                 false
             }
             Err(error) => error == oneshot::error::TryRecvError::Empty,
@@ -588,27 +593,27 @@ impl Machine {
         for (to, batch) in running.sent.0.lock().drain(..) {
             outcome.packets.extend(packets(self.node, batch).map(|packet| (to, packet)));
         }
-        let reserve = if running.worker.reserve.is_whole() { "unused" } else { "in use" };
-        let broken = running
+        let reserve = if running.worker.reserve.is_intact() { "unused" } else { "in use" };
+        let quarantined = running
             .core()
-            .broken()
+            .quarantined()
             .map(|quarantine| format!("{}; the disk reserve is {reserve}", quarantine.why));
-        outcome.stopped = running.fault.lock().take().or(broken);
+        outcome.stopped = running.fault.lock().take().or(quarantined);
         Some(outcome)
     }
 
-    /// Limits the disk to `room` free bytes until slice `until`. Does nothing while the reserve is
-    /// in use, because taking that space too can stop a replica until space is freed and it
-    /// restarts.
-    pub(super) fn fill_disk(&mut self, until: u64, room: u64) -> bool {
+    /// Limits the disk's free space to `free_bytes` until slice `until`. Does nothing while the
+    /// reserve is in use, because taking that space too can stop a replica until space is freed and
+    /// it restarts.
+    pub(super) fn fill_disk(&mut self, until: u64, free_bytes: u64) -> bool {
         let is_whole =
-            self.running.as_ref().is_some_and(|running| running.worker.reserve.is_whole());
-        let fits = is_whole && self.full_until == 0;
-        if fits {
+            self.running.as_ref().is_some_and(|running| running.worker.reserve.is_intact());
+        let can_fill = is_whole && self.full_until == 0;
+        if can_fill {
             self.full_until = until;
-            self.disk.set_capacity(Some(self.disk.used_bytes() + room));
+            self.disk.set_capacity(Some(self.disk.used_bytes() + free_bytes));
         }
-        fits
+        can_fill
     }
 
     /// Shuts the process down cleanly, saving the state that speeds up the next start.
@@ -619,14 +624,14 @@ impl Machine {
         // Each step outlasts any disk operation, so it completes the running ones and starts their
         // successors.
         for time in 1..=4 {
-            running.work_on_disk(now + time * 1_000, false, false, random);
+            running.run_disk_tasks(now + time * 1_000, false, false, random);
         }
         let fault = running.fault.lock();
         assert!(fault.is_none(), "clean shutdown failed: {fault:?}");
     }
 }
 
-impl Running {
+impl Process {
     /// Delivers a packet from another machine.
     fn receive(
         &mut self,
@@ -648,8 +653,8 @@ impl Running {
             Packet::Clock { from_node, clock_ms } => {
                 return worker.wall_clock.record_peer(from_node, clock_ms);
             }
-            Packet::Beat { .. } if injected_bug == Some(InjectedBug::SleepOn) => return,
-            Packet::Beat { from_node, boots } => {
+            Packet::Heartbeat { .. } if injected_bug == Some(InjectedBug::NeverWake) => return,
+            Packet::Heartbeat { from_node, boots } => {
                 return worker.heartbeats.record_peer(from_node, boots);
             }
         };
@@ -672,40 +677,48 @@ fn packets(from_node: u64, batch: PeerBatch) -> impl Iterator<Item = Packet> {
 }
 
 /// A replica's state before an iteration.
-struct Before {
+struct PreviousState {
     first_index: u64,
     last: (u64, Option<u64>),
     is_asleep: bool,
     /// The worker's inbox was empty.
-    is_alone: bool,
+    inbox_was_empty: bool,
     /// The producer states, saved only for the `ReuseOffset` bug.
     producers: Option<Producers>,
 }
 
-impl Before {
-    fn of(running: &Running, injected_bug: Option<InjectedBug>) -> Self {
-        let (core, is_alone) = (running.core(), running.worker.inbox.is_empty());
+impl PreviousState {
+    fn capture(running: &Process, injected_bug: Option<InjectedBug>) -> Self {
+        let (core, inbox_was_empty) = (running.core(), running.worker.inbox.is_empty());
         let reader = core.reader();
         let last = reader.last_index();
-        let keeps = injected_bug == Some(InjectedBug::ReuseOffset);
+        let saves_producers = injected_bug == Some(InjectedBug::ReuseOffset);
         Self {
             first_index: reader.first_index(),
             last: (last, reader.term(last)),
             is_asleep: core.is_asleep(),
-            is_alone,
-            producers: core.producers().filter(|_| keeps).cloned(),
+            inbox_was_empty,
+            producers: core.producers().filter(|_| saves_producers).cloned(),
         }
     }
 
     /// Counts the iteration's changes, and applies the injected bug, if any.
-    fn compare(self, core: &mut Core, snapshots: &[u64], outcome: &mut Outcome, tally: &mut Tally) {
+    fn compare(
+        self,
+        core: &mut Core,
+        snapshots: &[u64],
+        outcome: &mut IterationEffects,
+        counters: &mut Counters,
+    ) {
         let reader = core.reader();
         let first = reader.first_index();
         outcome.installed = first > self.first_index && snapshots.iter().any(|it| it + 1 == first);
         match (self.is_asleep, core.is_asleep()) {
-            (false, true) if core.is_leader() => tally.count("leaders asleep"),
-            (false, true) => tally.count("followers asleep"),
-            (true, false) if self.is_alone => tally.count("wake-ups by an unresponsive node"),
+            (false, true) if core.is_leader() => counters.count("leaders asleep"),
+            (false, true) => counters.count("followers asleep"),
+            (true, false) if self.inbox_was_empty => {
+                counters.count("wake-ups by an unresponsive node")
+            }
             _ => {}
         }
         if let Some(producers) = self.producers
@@ -716,11 +729,12 @@ impl Before {
     }
 }
 
-fn birth(replica: u64, setting: &Setting, image: Bytes) -> NewCore {
-    let founders: BTreeMap<u64, u64> =
-        (1..=setting.nodes).map(|node| (node + REPLICA_BASE, node)).collect();
+fn new_core(replica: u64, run_config: &RunConfig, snapshot: Bytes) -> NewCore {
+    let initial_voters: BTreeMap<u64, u64> =
+        (1..=run_config.nodes).map(|node| (node + REPLICA_BASE, node)).collect();
     // A joining replica receives the membership in a snapshot.
-    let voters = if founders.contains_key(&replica) { founders } else { BTreeMap::new() };
+    let voters =
+        if initial_voters.contains_key(&replica) { initial_voters } else { BTreeMap::new() };
     NewCore {
         group: GROUP,
         replica,
@@ -728,7 +742,7 @@ fn birth(replica: u64, setting: &Setting, image: Bytes) -> NewCore {
         partition: 0,
         voters,
         learners: BTreeMap::new(),
-        image,
+        snapshot,
         preferred: replica == REPLICA_BASE + 1,
     }
 }

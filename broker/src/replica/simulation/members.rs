@@ -11,7 +11,7 @@ use rand::seq::SliceRandom;
 
 use super::World;
 use super::machine::REPLICA_BASE;
-use super::plan::{InjectedBug, Kind};
+use super::plan::{GroupKind, InjectedBug};
 use crate::error::BrokerError;
 use crate::replica::core::{CoreResponse, Proposal, ProposalBody};
 use crate::replica::members::{Members, Step};
@@ -19,7 +19,7 @@ use crate::replica::members::{Members, Step};
 /// Maximum replicas per run, because the oracle keeps one bit for each.
 pub(super) const REPLICAS_MAX: u64 = 120;
 /// The first token used for leadership confirmations.
-const PROOF_TOKENS: u64 = 1 << 62;
+const CONFIRMATION_TOKEN_BASE: u64 = 1 << 62;
 
 /// The current and target placement of the group, as maps from replica ID to node.
 #[derive(Debug, Default)]
@@ -74,17 +74,17 @@ impl Placement {
             target.insert(id, *node);
         }
         self.changes += 1;
-        let given_up = std::mem::replace(&mut self.target, target);
-        self.leaving.extend(given_up);
+        let abandoned = std::mem::replace(&mut self.target, target);
+        self.leaving.extend(abandoned);
         let Self { replicas, target, leaving, .. } = self;
         leaving.retain(|id, _| !replicas.contains_key(id) && !target.contains_key(id));
     }
 
     fn finish(&mut self) {
         let before = std::mem::replace(&mut self.replicas, std::mem::take(&mut self.target));
-        let gone = before.into_iter().chain(std::mem::take(&mut self.leaving));
-        let gone = gone.map(|(id, _)| id).filter(|id| !self.replicas.contains_key(id));
-        self.removed.extend(gone);
+        let former = before.into_iter().chain(std::mem::take(&mut self.leaving));
+        let former = former.map(|(id, _)| id).filter(|id| !self.replicas.contains_key(id));
+        self.removed.extend(former);
     }
 }
 
@@ -106,14 +106,14 @@ impl World {
             // Revert to the current placement.
             0 | 1 if is_moving => {
                 nodes = self.placement.replicas.values().copied().collect();
-                self.tally.count("reassignments reverted");
+                self.counters.count("reassignments reverted");
             }
-            0 if self.can_do_without(nodes.first().copied()) => lost = nodes.first().copied(),
-            1 if self.can_do_without(nodes.first().copied()) => {
+            0 if self.has_quorum_without(nodes.first().copied()) => lost = nodes.first().copied(),
+            1 if self.has_quorum_without(nodes.first().copied()) => {
                 // Replace a replica although its data is intact.
-                self.tally.count("replicas replaced in place");
+                self.counters.count("replicas replaced in place");
                 let one = nodes[0];
-                return self.decide(&nodes, Some(one));
+                return self.set_target(&nodes, Some(one));
             }
             2 if nodes.len() < 5 => nodes.extend(free.first()),
             3 if nodes.len() > 1 => {
@@ -135,16 +135,16 @@ impl World {
             let seed = self.random.random();
             let restart_at = self.now + self.random.random_range(20..800);
             self.machine(node).lose_disk(seed, restart_at);
-            self.tally.count("disks lost and replicas replaced");
+            self.counters.count("disks lost and replicas replaced");
         }
-        self.decide(&nodes, lost);
+        self.set_target(&nodes, lost);
     }
 
-    pub(super) fn decide(&mut self, nodes: &[u64], replace: Option<u64>) {
+    pub(super) fn set_target(&mut self, nodes: &[u64], replace: Option<u64>) {
         self.placement.reassign(nodes, replace);
-        self.tally.count("membership changes started");
+        self.counters.count("membership changes started");
         let target = format!("{:?}", self.placement.target);
-        self.note(format_args!("target {target}, replaced on {replace:?}"));
+        self.log_event(format_args!("target {target}, replaced on {replace:?}"));
     }
 
     /// Creates each machine's assigned replica, and deletes removed ones.
@@ -169,12 +169,12 @@ impl World {
                 continue;
             }
             // The real reconciler makes the same check before it sets a replica aside.
-            let makes_room = held.is_some() && !is_removed;
-            if makes_room
-                && !self.can_do_without(None)
-                && self.setting.injected_bug != Some(InjectedBug::UncheckedReplacement)
+            let is_replacement = held.is_some() && !is_removed;
+            if is_replacement
+                && !self.has_quorum_without(None)
+                && self.run_config.injected_bug != Some(InjectedBug::UncheckedReplacement)
             {
-                self.tally.count("replacements deferred to keep a quorum");
+                self.counters.count("replacements deferred to keep a quorum");
                 continue;
             }
             let now = self.now;
@@ -186,7 +186,7 @@ impl World {
             }
             machine.replica = assigned;
             machine.was_created = false;
-            self.note(format_args!("{node} holds {assigned:?} instead of {held:?}"));
+            self.log_event(format_args!("{node} holds {assigned:?} instead of {held:?}"));
             if assigned.is_some() {
                 self.start(node);
             }
@@ -194,7 +194,7 @@ impl World {
     }
 
     /// Lets every leader, including stale ones, take the next step of the change.
-    pub(super) fn move_members(&mut self) {
+    pub(super) fn step_reassignment(&mut self) {
         if self.placement.target.is_empty() {
             return;
         }
@@ -207,7 +207,7 @@ impl World {
             let core = running.core();
             let none = BTreeMap::new();
             let mut followers = core.followers();
-            if self.setting.injected_bug == Some(InjectedBug::MoveToTheDead) {
+            if self.run_config.injected_bug == Some(InjectedBug::MoveToDeadNodes) {
                 let voters = core.members().voters;
                 for voter in followers.iter_mut().filter(|other| voters.contains(&other.replica)) {
                     (voter.caught_up, voter.is_active) = (true, true);
@@ -215,7 +215,7 @@ impl World {
             }
             let target = &self.placement.target;
             let step = core.members().step_towards(target, &none, core.replica(), &followers);
-            let log_start = core.visible().log_start_offset;
+            let log_start = core.view().log_start_offset;
             match step {
                 Step::Change(change) => {
                     let body = ProposalBody::Members(change);
@@ -223,53 +223,53 @@ impl World {
                 }
                 Step::Transfer(to) => self.machine(node).transfer = Some(Some(to)),
                 Step::Wait(_) => {}
-                Step::Done => self.prove(node, log_start),
+                Step::Done => self.confirm_leadership(node, log_start),
             }
         }
     }
 
     /// Confirms leadership with a quorum, because a leader that sees the target reached may have
     /// been deposed.
-    fn prove(&mut self, node: u64, log_start: u64) {
-        let token = PROOF_TOKENS + self.placement.changes * 100 + node;
-        match self.setting.kind {
-            Kind::Partition => {
+    fn confirm_leadership(&mut self, node: u64, log_start: u64) {
+        let token = CONFIRMATION_TOKEN_BASE + self.placement.changes * 100 + node;
+        match self.run_config.kind {
+            GroupKind::Partition => {
                 let body = ProposalBody::AdvanceLogStart(log_start);
                 self.machine(node).proposals.push(Proposal { token, body });
             }
-            Kind::Machine => self.machine(node).read_requests.push(token),
+            GroupKind::Machine => self.machine(node).read_requests.push(token),
         }
     }
 
     /// Completes the change if its leadership confirmation succeeded. Returns false if `token`
     /// belongs to another request.
-    pub(super) fn proved(
+    pub(super) fn handle_confirmation(
         &mut self,
         token: u64,
-        answer: &Result<CoreResponse, BrokerError>,
+        response: &Result<CoreResponse, BrokerError>,
     ) -> bool {
-        if token < PROOF_TOKENS {
+        if token < CONFIRMATION_TOKEN_BASE {
             return false;
         }
-        if answer.is_err() {
+        if response.is_err() {
             return true;
         }
-        let of = token - PROOF_TOKENS;
-        let (node, changes) = (of % 100, of / 100);
+        let encoded = token - CONFIRMATION_TOKEN_BASE;
+        let (node, changes) = (encoded % 100, encoded / 100);
         let running = self.machines[&node].running.as_ref();
         let members = running.map(|running| running.core().members());
         let reached = members.is_some_and(|members| is_reached(&members, &self.placement.target));
         if reached && changes == self.placement.changes && !self.placement.target.is_empty() {
             self.placement.finish();
-            self.tally.count("membership changes finished");
+            self.counters.count("membership changes finished");
             let members = format!("{:?}", self.placement.replicas);
-            self.note(format_args!("members are {members}"));
+            self.log_event(format_args!("members are {members}"));
         }
         true
     }
 
     /// Returns whether no change is in progress and every machine holds its assigned replica.
-    pub(super) fn is_settled(&self) -> bool {
+    pub(super) fn is_placement_stable(&self) -> bool {
         self.placement.target.is_empty()
             && self
                 .machines

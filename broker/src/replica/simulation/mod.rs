@@ -5,7 +5,7 @@
 //! byte. Time advances in slices of 10 ms.
 
 mod clients;
-mod ends;
+mod end_offsets;
 mod history;
 mod machine;
 mod members;
@@ -24,12 +24,12 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use self::clients::Clients;
-use self::ends::EndRequests;
-use self::machine::{Machine, Outcome, SLICES_PER_TICK, Setting};
+use self::end_offsets::EndRequests;
+use self::machine::{IterationEffects, Machine, RunConfig, SLICES_PER_TICK};
 use self::members::Placement;
 use self::network::{Network, Packet};
 use self::oracle::{Oracle, is_quorum};
-use self::plan::{FaultEvent, Faults, Kind, Tally};
+use self::plan::{Counters, FaultEvent, Faults, GroupKind};
 use super::options::PartitionSettings;
 
 pub(crate) use history::Subject;
@@ -47,16 +47,16 @@ const TRACE_LINES: usize = 80;
 /// The complete state of one run: machines, network, clients and oracle.
 pub(super) struct World {
     random: SmallRng,
-    setting: Setting,
+    run_config: RunConfig,
     faults: Faults,
     /// The current time, in slices.
     now: u64,
-    next_accident: u64,
+    next_fault_at: u64,
     machines: BTreeMap<u64, Machine>,
     placement: Placement,
     network: Network,
     clients: Clients,
-    ends: EndRequests,
+    end_offsets: EndRequests,
     oracle: Oracle,
     /// The target node and the term of a leadership transfer in progress.
     transfer: Option<(u64, u64)>,
@@ -66,10 +66,10 @@ pub(super) struct World {
     /// The newest term that had a leader, which may have failed since.
     newest_term: u64,
     /// The end of the current idle period, at which the leader is paused.
-    quiet_until: Option<u64>,
+    idle_until: Option<u64>,
     /// A hash of all delivered messages.
     digest: u64,
-    tally: Tally,
+    counters: Counters,
     trace: String,
 }
 
@@ -82,7 +82,7 @@ impl World {
     ) -> Self {
         let mut random = SmallRng::seed_from_u64(seed);
         let nodes = [3, 3, 5, 2, 3][random.random_range(0..5)];
-        let kind = if subject.is_some() { Kind::Machine } else { Kind::Partition };
+        let kind = if subject.is_some() { GroupKind::Machine } else { GroupKind::Partition };
         let faults = faults(&mut random);
         let segment_bytes = [4 << 10, 8 << 10, 16 << 10][random.random_range(0..3)];
         let partition = PartitionSettings {
@@ -92,7 +92,7 @@ impl World {
             segment_ms: [None, Some(15_000)][random.random_range(0..2)],
             ..PartitionSettings::default()
         };
-        let setting = Setting { kind, nodes, partition, injected_bug: faults.injected_bug };
+        let run_config = RunConfig { kind, nodes, partition, injected_bug: faults.injected_bug };
         let all = 1..=nodes + SPARE_MACHINES;
         let machines = all.map(|node| (node, Machine::new(node, random.random())));
         let mut machines: BTreeMap<u64, Machine> = machines.collect();
@@ -104,24 +104,24 @@ impl World {
             random,
             faults,
             now: 0,
-            next_accident: 500,
+            next_fault_at: 500,
             machines,
             placement,
             network: Network::default(),
             clients: Clients::new(),
-            ends: EndRequests::default(),
+            end_offsets: EndRequests::default(),
             oracle: Oracle::new(subject),
             transfer: None,
             healthy: (0, 0),
             last_progress: 0,
             newest_term: 0,
-            quiet_until: None,
+            idle_until: None,
             digest: 0,
-            tally: Tally::default(),
+            counters: Counters::default(),
             trace: String::new(),
-            setting,
+            run_config,
         };
-        world.note(format_args!("{:?} {:?}", world.setting.clone(), faults));
+        world.log_event(format_args!("{:?} {:?}", world.run_config.clone(), faults));
         for node in 1..=nodes {
             world.start(node);
         }
@@ -131,32 +131,32 @@ impl World {
     /// Runs with faults for `seconds`, then heals all faults and checks that the group recovers.
     fn run(&mut self, seconds: u64) {
         while self.now < seconds * SLICES_PER_SECOND {
-            self.slice();
+            self.run_slice();
         }
         self.heal();
-        let until = self.now + Self::SERVICE_SLICES;
-        while self.clients.producers.iter().any(|producer| producer.since_healing < 2) {
+        let until = self.now + Self::LIVENESS_DEADLINE_SLICES;
+        while self.clients.producers.iter().any(|producer| producer.acked_since_healing < 2) {
             assert!(self.now < until, "a producer was not served after all faults were healed");
-            self.slice();
+            self.run_slice();
         }
-        self.clients.quiet = true;
-        self.settle();
-        self.send_last_again();
-        self.settle();
+        self.clients.is_stopped = true;
+        self.run_until_converged();
+        self.resend_last_batches();
+        self.run_until_converged();
         let members = self.machines.values().filter(|machine| machine.replica.is_some());
         let cores = members.map(|machine| {
             machine.running.as_ref().expect("every machine is up after healing").core()
         });
-        self.oracle.check_end(cores, &mut self.tally);
-        self.tally.count("runs");
-        self.tally.add("simulated seconds", self.now / SLICES_PER_SECOND);
+        self.oracle.check_final_state(cores, &mut self.counters);
+        self.counters.count("runs");
+        self.counters.add("simulated seconds", self.now / SLICES_PER_SECOND);
     }
 
     fn heal(&mut self) {
-        self.note(format_args!("healing"));
+        self.log_event(format_args!("healing"));
         self.faults = Faults { injected_bug: self.faults.injected_bug, ..Faults::NONE };
         self.network.heal_all();
-        self.quiet_until = None;
+        self.idle_until = None;
         for machine in self.machines.values_mut().filter(|machine| !machine.is_dead) {
             machine.disk.set_capacity(None);
             let now = self.now;
@@ -170,43 +170,43 @@ impl World {
             }
         }
         for producer in &mut self.clients.producers {
-            producer.since_healing = 0;
+            producer.acked_since_healing = 0;
         }
-        self.replace_the_dead();
+        self.replace_dead_machines();
     }
 
     /// Runs until all requests are complete and the replicas have converged.
-    fn settle(&mut self) {
-        let until = self.now + Self::SERVICE_SLICES;
-        while !self.clients.is_idle() || !self.ends.is_empty() || !self.has_converged() {
+    fn run_until_converged(&mut self) {
+        let until = self.now + Self::LIVENESS_DEADLINE_SLICES;
+        while !self.clients.is_idle() || !self.end_offsets.is_empty() || !self.has_converged() {
             assert!(
                 self.now < until,
                 "the replicas do not converge, or leave requests pending: {:?}",
-                self.ends
+                self.end_offsets
             );
-            self.slice();
+            self.run_slice();
         }
     }
 
     fn has_converged(&self) -> bool {
-        if !self.is_settled() {
+        if !self.is_placement_stable() {
             return false;
         }
         let members = self.machines.values().filter(|machine| machine.replica.is_some());
-        let ends = members.map(|machine| {
+        let positions = members.map(|machine| {
             let core = machine.running.as_ref()?.core();
             (core.committed() == core.reader().last_index())
-                .then(|| (core.committed(), core.visible().log_start_offset))
+                .then(|| (core.committed(), core.view().log_start_offset))
         });
-        let ends: Vec<_> = ends.collect();
-        ends[0].is_some() && ends.windows(2).all(|pair| pair[0] == pair[1])
+        let positions: Vec<_> = positions.collect();
+        positions[0].is_some() && positions.windows(2).all(|pair| pair[0] == pair[1])
     }
 
     fn chance(&mut self, per_thousand: u32) -> bool {
         per_thousand > 0 && self.random.random_range(0..1000) < per_thousand
     }
 
-    fn note(&mut self, what: std::fmt::Arguments<'_>) {
+    fn log_event(&mut self, what: std::fmt::Arguments<'_>) {
         let _ = writeln!(self.trace, "{:>6} {what}", self.now);
     }
 
@@ -216,9 +216,10 @@ impl World {
         let lines = self.trace.lines().filter(|line| !line.ends_with("NOT_LEADER"));
         let lines: Vec<&str> = lines.collect();
         let last = lines[lines.len().saturating_sub(TRACE_LINES)..].join("\n");
-        let states: Vec<String> = self.machines.values().map(|it| it.state(self.now)).collect();
+        let states: Vec<String> =
+            self.machines.values().map(|machine| machine.state(self.now)).collect();
         let states = states.join("\n");
-        format!("{:?}\n{last}\n{:?}\n{states}", self.setting, self.placement)
+        format!("{:?}\n{last}\n{:?}\n{states}", self.run_config, self.placement)
     }
 
     fn nodes(&self) -> Vec<u64> {
@@ -226,8 +227,8 @@ impl World {
     }
 
     /// Picks a node for a fault, choosing the leader half of the time.
-    fn any_node(&mut self) -> u64 {
-        let leader = self.machines.values().find(|machine| machine.leads()).map(|m| m.node);
+    fn pick_fault_node(&mut self) -> u64 {
+        let leader = self.machines.values().find(|machine| machine.is_leader()).map(|m| m.node);
         match leader {
             Some(leader) if self.random.random_range(0..2) == 0 => leader,
             _ => {
@@ -239,12 +240,12 @@ impl World {
     }
 
     /// Advances by one slice: injects faults, delivers packets, and runs the clients and machines.
-    fn slice(&mut self) {
+    fn run_slice(&mut self) {
         self.now += 1;
         self.network.heal_expired(self.now);
-        self.accidents();
-        self.end_quiet_time();
-        while let Some((to, packet)) = self.network.arrive(self.now) {
+        self.inject_faults();
+        self.end_idle_period();
+        while let Some((to, packet)) = self.network.take_due(self.now) {
             self.deliver(to, packet);
         }
         self.produce();
@@ -254,7 +255,7 @@ impl World {
             self.reconcile();
         }
         if self.now.is_multiple_of(SLICES_PER_TICK * TICKS_PER_STEP) {
-            self.move_members();
+            self.step_reassignment();
         }
         for node in self.nodes() {
             let machine = self.machines.get_mut(&node).expect("the node exists");
@@ -266,11 +267,11 @@ impl World {
             if machine.running.is_none() && is_due {
                 self.start(node);
             } else {
-                self.burst(node);
+                self.run_iteration(node);
             }
         }
         if self.now.is_multiple_of(SLICES_PER_TICK) {
-            self.watch_service();
+            self.check_liveness();
         }
     }
 
@@ -289,7 +290,7 @@ impl World {
     }
 
     /// Checks liveness: a healthy, connected majority must commit within a bounded time.
-    fn watch_service(&mut self) {
+    fn check_liveness(&mut self) {
         let healthy: Vec<u64> =
             self.machines.values().filter(|m| m.is_healthy(self.now)).map(|m| m.node).collect();
         let open = |a: u64, b: u64| self.network.is_open(a, b) && self.network.is_open(b, a);
@@ -303,7 +304,7 @@ impl World {
                     group.push(*other);
                 }
             }
-            if self.can_decide(&group) {
+            if self.is_quorum_everywhere(&group) {
                 let bits = group.iter().fold(0, |bits, node| bits | 1 << node);
                 found = if bits == self.healthy.1 || found == 0 { bits } else { found };
             }
@@ -312,81 +313,84 @@ impl World {
             self.healthy = (self.now, found);
         }
         let since = self.healthy.0.max(self.last_progress);
-        let is_quiet = self.clients.quiet || self.quiet_until.is_some();
-        let is_served = found == 0 || is_quiet || self.now - since < Self::SERVICE_SLICES;
+        let is_idle = self.clients.is_stopped || self.idle_until.is_some();
+        let is_served = found == 0 || is_idle || self.now - since < Self::LIVENESS_DEADLINE_SLICES;
         assert!(is_served, "nodes {found:b} are healthy, and nothing was committed since {since}");
     }
 
     /// Returns whether these nodes form a quorum in the membership of every running replica.
-    fn can_decide(&self, nodes: &[u64]) -> bool {
+    fn is_quorum_everywhere(&self, nodes: &[u64]) -> bool {
         let running = || self.machines.values().filter_map(|machine| machine.running.as_ref());
-        let there: Vec<u64> = nodes
+        let replicas: Vec<u64> = nodes
             .iter()
             .filter_map(|node| Some(self.machines[node].running.as_ref()?.core().replica()))
             .collect();
         let views = running().map(|running| running.view.members());
         let mut known = views.filter(|members| !members.voters.is_empty()).peekable();
-        known.peek().is_some() && known.all(|members| is_quorum(members, |id| there.contains(&id)))
+        known.peek().is_some()
+            && known.all(|members| is_quorum(members, |id| replicas.contains(&id)))
     }
 
     /// Runs one iteration on a machine, checks it with the oracle, and executes its effects.
-    fn burst(&mut self, node: u64) {
-        let Self { machines, setting, random, tally, oracle, .. } = self;
+    fn run_iteration(&mut self, node: u64) {
+        let Self { machines, run_config, random, counters, oracle, .. } = self;
         let machine = machines.get_mut(&node).expect("the node exists");
-        let Some(outcome) = machine.burst(self.now, setting, random, tally) else { return };
+        let Some(outcome) = machine.run_iteration(self.now, run_config, random, counters) else {
+            return;
+        };
         let Some(running) = &mut machine.running else { return };
         let changed = running.take_changed_members();
-        if running.view.note_members(changed) && running.core().is_leader() {
-            tally.count("joint configurations");
+        if running.view.record_members(changed) && running.core().is_leader() {
+            counters.count("joint configurations");
         }
-        let noticed = running.observed(oracle);
-        if noticed.truncated && !outcome.installed {
-            self.tally.count("log truncations");
+        let observations = running.observe(oracle);
+        if observations.truncated && !outcome.installed {
+            self.counters.count("log truncations");
         }
-        if noticed.log_start_moved {
-            self.tally.count("log start offset advances");
+        if observations.log_start_moved {
+            self.counters.count("log start offset advances");
         }
-        if noticed.progress {
+        if observations.progress {
             self.last_progress = self.now;
         }
-        if let Some(term) = noticed.elected {
+        if let Some(term) = observations.elected {
             self.newest_term = self.newest_term.max(term);
-            self.tally.count("leaders elected");
-            self.note(format_args!("leader {node} in {term}"));
+            self.counters.count("leaders elected");
+            self.log_event(format_args!("leader {node} in {term}"));
             if self.transfer.take_if(|(_, from)| *from < term).is_some_and(|(to, _)| to == node) {
-                self.tally.count("leadership transfers");
+                self.counters.count("leadership transfers");
             }
         }
-        self.carry_out(node, outcome);
+        self.execute_effects(node, outcome);
     }
 
-    fn carry_out(&mut self, node: u64, outcome: Outcome) {
+    fn execute_effects(&mut self, node: u64, outcome: IterationEffects) {
         if outcome.installed {
-            self.tally.count("snapshots installed");
-            self.note(format_args!("snapshot on {node}"));
+            self.counters.count("snapshots installed");
+            self.log_event(format_args!("snapshot on {node}"));
         }
         if let Some((to, term)) = outcome.transferee {
             self.transfer = Some((to, term));
         }
-        if outcome.beats {
+        if outcome.heartbeat_due {
             for to in self.nodes().into_iter().filter(|to| *to != node) {
-                let Self { network, faults, random, tally, .. } = self;
+                let Self { network, faults, random, counters, .. } = self;
                 let boots = self.machines[&node].boots;
-                let beat = Packet::Beat { from_node: node, boots };
-                network.send((node, to), beat, self.now, faults, random, tally);
+                let beat = Packet::Heartbeat { from_node: node, boots };
+                network.send((node, to), beat, self.now, faults, random, counters);
             }
         }
         for (to, packet) in outcome.packets {
             let up = self.machines[&to].running.is_some();
-            let Self { network, faults, random, tally, .. } = self;
-            let sent = network.send((node, to), packet, self.now, faults, random, tally);
+            let Self { network, faults, random, counters, .. } = self;
+            let sent = network.send((node, to), packet, self.now, faults, random, counters);
             if (!sent || !up) && self.chance(300) {
                 let machine = self.machines.get_mut(&node).expect("the node exists");
                 machine.unreachable.push(to);
             }
         }
-        for (token, answer) in outcome.answers {
-            self.handle_response(token, answer);
+        for (token, response) in outcome.responses {
+            self.handle_response(token, response);
         }
         if let Some(why) = outcome.stopped {
             panic!("node {node} stopped: {why}");
@@ -396,95 +400,95 @@ impl World {
     fn start(&mut self, node: u64) {
         let seed = self.random.random();
         let machine = self.machines.get_mut(&node).expect("the node exists");
-        if let Err(error) = machine.start(self.now, &self.setting, self.oracle.subject(), seed) {
+        if let Err(error) = machine.start(self.now, &self.run_config, self.oracle.subject(), seed) {
             assert!(
                 error.is_disk_full() && machine.full_until > 0,
                 "node {node}: {error}; journal record and applied index: {:?}, checkpoints: {:?}",
-                machine.noted(),
+                machine.saved_progress(),
                 machine.checkpoints()
             );
             machine.restart_at = self.now + 50;
-            self.tally.count("starts failed on a full disk");
+            self.counters.count("starts failed on a full disk");
             return;
         }
-        self.tally.count("process starts");
-        let elections = self.machines[&node].boots;
-        self.note(format_args!("start {node}, boot {elections}"));
-        self.burst(node);
+        self.counters.count("process starts");
+        let boots = self.machines[&node].boots;
+        self.log_event(format_args!("start {node}, boot {boots}"));
+        self.run_iteration(node);
     }
 
-    fn accidents(&mut self) {
-        let Some(mean) = self.faults.accident_slices else { return };
-        if self.next_accident > self.now {
+    fn inject_faults(&mut self) {
+        let Some(mean) = self.faults.mean_interval_slices else { return };
+        if self.next_fault_at > self.now {
             return;
         }
-        self.next_accident = self.now + self.random.random_range(1..2 * mean);
+        self.next_fault_at = self.now + self.random.random_range(1..2 * mean);
         let drawn = FaultEvent::draw(&mut self.random);
-        let accident = self.faults.only.unwrap_or(drawn);
-        let node = self.any_node();
+        let fault = self.faults.only.unwrap_or(drawn);
+        let node = self.pick_fault_node();
         let until = self.now + self.random.random_range(50..1_500);
-        self.note(format_args!("{accident:?} {node} until {until}"));
-        match accident {
+        self.log_event(format_args!("{fault:?} {node} until {until}"));
+        match fault {
             FaultEvent::Crash => self.crash(node),
             FaultEvent::CrashAll => {
-                self.tally.count("power losses of all machines");
+                self.counters.count("power losses of all machines");
                 self.nodes().into_iter().for_each(|node| self.crash(node));
             }
             FaultEvent::Kill => self.kill(node),
             FaultEvent::Cut => {
                 let others = self.nodes().into_iter().filter(|other| *other != node).collect();
                 let (kind, links) = self.network.cut(node, others, until, &mut self.random);
-                self.tally.count(kind);
-                self.note(format_args!("{kind}: {links:?}"));
+                self.counters.count(kind);
+                self.log_event(format_args!("{kind}: {links:?}"));
             }
             FaultEvent::Pause => {
-                self.tally.count("process pauses");
+                self.counters.count("process pauses");
                 self.machine(node).paused_until = until;
             }
             FaultEvent::SlowDisk => {
-                self.tally.count("slow disks");
+                self.counters.count("slow disks");
                 self.machine(node).slow_until = until;
             }
             FaultEvent::FullDisk => {
                 let room = self.random.random_range(0..30_000);
                 if self.machine(node).fill_disk(until, room) {
-                    self.tally.count("full disks");
+                    self.counters.count("full disks");
                 }
             }
             FaultEvent::ClockJump => {
-                self.tally.count("clock jumps");
+                self.counters.count("clock jumps");
                 let jump = self.random.random_range(-3_600_000..3_600_000);
                 self.machine(node).clock_offset_ms += jump;
             }
             FaultEvent::Transfer => {
                 for machine in self.machines.values_mut() {
-                    machine.transfer = machine.leads().then_some(None);
+                    machine.transfer = machine.is_leader().then_some(None);
                 }
             }
             FaultEvent::Trim => self.trim(),
-            FaultEvent::Quiet => {
+            FaultEvent::Idle => {
                 let until = self.now + self.random.random_range(100..600);
                 // Wait until the previous pause is over, so that its liveness check can finish.
                 if self.machines.values().all(|machine| machine.paused_until <= self.now) {
-                    self.quiet_until.get_or_insert(until);
+                    self.idle_until.get_or_insert(until);
                 }
             }
             FaultEvent::Members => self.reassign(),
-            FaultEvent::Operators => self.operate(),
+            FaultEvent::Operators => self.run_operator_commands(),
         }
     }
 
     /// Ends an idle period: clients resume just as the leader is paused.
-    fn end_quiet_time(&mut self) {
-        if self.quiet_until.is_none_or(|until| until > self.now) {
+    fn end_idle_period(&mut self) {
+        if self.idle_until.is_none_or(|until| until > self.now) {
             return;
         }
-        self.quiet_until = None;
+        self.idle_until = None;
         self.last_progress = self.now;
-        if let Some(leader) = self.machines.values_mut().find(|machine| machine.leads()) {
+        if let Some(leader) = self.machines.values_mut().find(|machine| machine.is_leader()) {
             // Pause beyond the liveness deadline, so that a new leader must be elected.
-            leader.paused_until = self.now + Self::SERVICE_SLICES * 3 / 2;
-            self.tally.count("leaders paused after an idle period");
+            leader.paused_until = self.now + Self::LIVENESS_DEADLINE_SLICES * 3 / 2;
+            self.counters.count("leaders paused after an idle period");
         }
     }
 
@@ -504,42 +508,44 @@ impl World {
         if let Some(replica) = machine.replica {
             self.oracle.power_lost(replica);
         }
-        self.tally.count("power losses");
+        self.counters.count("power losses");
         if lost > 0 {
-            self.tally.count("power losses with lost pages");
+            self.counters.count("power losses with lost pages");
         }
-        self.note(format_args!("{node} loses {lost} pages, back at {restart_at}"));
+        self.log_event(format_args!("{node} loses {lost} pages, back at {restart_at}"));
     }
 
     fn kill(&mut self, node: u64) {
         let restart_at = self.now + self.random.random_range(20..400);
-        let is_orderly = self.chance(500);
+        let is_graceful = self.chance(500);
         let machine = self.machines.get_mut(&node).expect("the node exists");
         if machine.running.is_some() {
-            if is_orderly {
+            if is_graceful {
                 machine.shut_down(self.now, &mut self.random);
                 // The final iteration also changed the disk.
                 if let Some(running) = &mut machine.running {
-                    running.observed(&mut self.oracle);
+                    running.observe(&mut self.oracle);
                 }
             }
             machine.restart_at = restart_at;
             machine.stop(self.now);
-            self.tally.count("processes killed");
+            self.counters.count("processes killed");
         }
     }
 
     /// Advances the log start offset, as a client would.
     fn trim(&mut self) {
-        if self.setting.kind == Kind::Machine {
+        if self.run_config.kind == GroupKind::Machine {
             return;
         }
-        let Some(leader) = self.machines.values().find(|machine| machine.leads()) else { return };
+        let Some(leader) = self.machines.values().find(|machine| machine.is_leader()) else {
+            return;
+        };
         let (node, Some(running)) = (leader.node, leader.running.as_ref()) else { return };
-        let visible = running.core().visible();
-        let to = self.random.random_range(visible.log_start_offset..=visible.high_watermark);
+        let published = running.core().view();
+        let to = self.random.random_range(published.log_start_offset..=published.high_watermark);
         let body = super::core::ProposalBody::AdvanceLogStart(to);
         self.machine(node).proposals.push(super::core::Proposal { token: 0, body });
-        self.tally.count("trims");
+        self.counters.count("trims");
     }
 }

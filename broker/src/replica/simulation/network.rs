@@ -6,7 +6,7 @@ use highwater_proto::internal::{AppendedAck, Quiesce, RaftMessage};
 use rand::Rng;
 use rand::rngs::SmallRng;
 
-use super::plan::{Faults, Tally};
+use super::plan::{Counters, Faults};
 
 /// A message in flight.
 #[derive(Clone, Debug)]
@@ -30,7 +30,7 @@ pub(super) enum Packet {
         clock_ms: i64,
     },
     /// A node heartbeat.
-    Beat {
+    Heartbeat {
         from_node: u64,
         boots: u64,
     },
@@ -61,7 +61,7 @@ impl Network {
         now: u64,
         faults: &Faults,
         random: &mut SmallRng,
-        tally: &mut Tally,
+        counters: &mut Counters,
     ) -> bool {
         if !self.is_open(from, to) {
             return false;
@@ -69,17 +69,17 @@ impl Network {
         let chance =
             |random: &mut SmallRng, per_thousand: u32| random.random_range(0..1000) < per_thousand;
         if chance(random, faults.lose) {
-            tally.count("messages lost");
+            counters.count("messages lost");
             return true;
         }
-        let is_double = chance(random, faults.duplicate);
-        if is_double {
-            tally.count("messages duplicated");
+        let is_duplicated = chance(random, faults.duplicate);
+        if is_duplicated {
+            counters.count("messages duplicated");
         }
-        for copy in 0..=u64::from(is_double) {
+        for copy in 0..=u64::from(is_duplicated) {
             let is_late = chance(random, faults.delay);
             if is_late {
-                tally.count("messages delayed");
+                counters.count("messages delayed");
             }
             let delay = match is_late || copy > 0 {
                 true => random.random_range(2..60),
@@ -92,7 +92,7 @@ impl Network {
     }
 
     /// Takes the next packet that is due by `now`, with its destination node.
-    pub(super) fn arrive(&mut self, now: u64) -> Option<(u64, Packet)> {
+    pub(super) fn take_due(&mut self, now: u64) -> Option<(u64, Packet)> {
         let entry = self.in_flight.first_entry()?;
         (entry.key().0 <= now).then(|| entry.remove())
     }
@@ -110,11 +110,11 @@ impl Network {
         self.cuts.clear();
     }
 
-    /// Cuts a random set of links around node `one` until slice `until`. Returns the kind of
+    /// Cuts a random set of links around `node` until slice `until`. Returns the kind of
     /// partition and its links.
     pub(super) fn cut(
         &mut self,
-        one: u64,
+        node: u64,
         mut others: Vec<u64>,
         until: u64,
         random: &mut SmallRng,
@@ -127,18 +127,18 @@ impl Network {
         let (kind, links): (_, Vec<(u64, u64)>) = match random.random_range(0..6) {
             0 | 1 => (
                 "network partitions: isolated node",
-                others.iter().flat_map(|b| both(one, *b)).collect(),
+                others.iter().flat_map(|b| both(node, *b)).collect(),
             ),
-            2 => ("network partitions: one-way", others.iter().map(|b| (one, *b)).collect()),
-            3 => ("network partitions: one-way", others.iter().map(|b| (*b, one)).collect()),
-            // Node `one` reaches both sides, which cannot reach each other.
+            2 => ("network partitions: one-way", others.iter().map(|b| (node, *b)).collect()),
+            3 => ("network partitions: one-way", others.iter().map(|b| (*b, node)).collect()),
+            // `node` reaches both sides, which cannot reach each other.
             4 if others.len() >= 2 => {
                 let (left, right) = others.split_at(others.len() / 2);
                 let links = left.iter().flat_map(|a| right.iter().flat_map(|b| both(*a, *b)));
                 ("network partitions: bridged", links.collect())
             }
             _ => {
-                others.insert(0, one);
+                others.insert(0, node);
                 let (left, right) = others.split_at(others.len() / 2);
                 let links = left.iter().flat_map(|a| right.iter().flat_map(|b| both(*a, *b)));
                 ("network partitions: split in half", links.collect())

@@ -14,28 +14,28 @@ use crate::replica::core::{Proposal, ProposalBody};
 use crate::replica::members::Members;
 
 /// Replica IDs reserved for replacing dead machines at the end of a run.
-const REPLICAS_KEPT: u64 = 16;
+const REPLICA_IDS_RESERVED: u64 = 16;
 
 impl World {
     /// Issues a few commands in a row, or kills a machine permanently.
-    pub(super) fn operate(&mut self) {
+    pub(super) fn run_operator_commands(&mut self) {
         if self.random.random_range(0..4) == 0 {
             return self.lose_machine();
         }
         for _ in 0..self.random.random_range(1..4) {
-            if self.placement.next_replica() + REPLICAS_KEPT > REPLICA_BASE + REPLICAS_MAX {
+            if self.placement.next_replica() + REPLICA_IDS_RESERVED > REPLICA_BASE + REPLICAS_MAX {
                 return;
             }
             let mut nodes = self.placement.target_nodes();
             nodes.shuffle(&mut self.random);
             let one = nodes[0];
             if self.random.random_range(0..2) == 0 {
-                self.ask(&nodes, Some(one), "replica replacements requested");
+                self.request_reassignment(&nodes, Some(one), "replica replacements requested");
             } else {
                 let mut all = self.nodes();
                 all.shuffle(&mut self.random);
                 all.truncate(self.random.random_range(1..=nodes.len().max(3)));
-                self.ask(&all, None, "reassignments requested");
+                self.request_reassignment(&all, None, "reassignments requested");
             }
         }
     }
@@ -44,11 +44,12 @@ impl World {
     /// membership can spare it. The target matters because a vote may move to a machine that has
     /// just died. Otherwise only `cluster recover` would help, and nothing would be left to check.
     fn lose_machine(&mut self) {
-        let node = self.any_node();
+        let node = self.pick_fault_node();
         let is_first = self.machines.values().all(|machine| !machine.is_dead);
-        let destined = self.placement.target_nodes();
-        let left = destined.iter().filter(|other| **other != node).count();
-        if !is_first || left <= destined.len() / 2 || !self.can_do_without(Some(node)) {
+        let target_nodes = self.placement.target_nodes();
+        let remaining = target_nodes.iter().filter(|other| **other != node).count();
+        if !is_first || remaining <= target_nodes.len() / 2 || !self.has_quorum_without(Some(node))
+        {
             return;
         }
         let now = self.now;
@@ -56,16 +57,16 @@ impl World {
         machine.is_dead = true;
         machine.restart_at = u64::MAX;
         machine.stop(now);
-        self.tally.count("permanent machine failures");
-        self.note(format_args!("{node} failed permanently"));
+        self.counters.count("permanent machine failures");
+        self.log_event(format_args!("{node} failed permanently"));
     }
 
-    fn ask(&mut self, nodes: &[u64], replace: Option<u64>, what: &'static str) {
-        self.tally.count(what);
+    fn request_reassignment(&mut self, nodes: &[u64], replace: Option<u64>, label: &'static str) {
+        self.counters.count(label);
         if self.is_accepted(nodes, replace) {
-            self.decide(nodes, replace);
+            self.set_target(nodes, replace);
         } else {
-            self.tally.count("operator commands rejected");
+            self.counters.count("operator commands rejected");
         }
     }
 
@@ -75,20 +76,21 @@ impl World {
         let is_dead = |node: &u64| self.machines[node].is_dead;
         let is_new = |node: &u64| !holders.contains(node) || replace == Some(*node);
         let alive = nodes.iter().filter(|node| !is_dead(node)).count();
-        let lives = alive > nodes.len() / 2 && !nodes.iter().any(|n| is_new(n) && is_dead(n));
-        let injected_bug = self.setting.injected_bug;
-        (lives || injected_bug == Some(InjectedBug::MoveToTheDead))
+        let has_live_majority =
+            alive > nodes.len() / 2 && !nodes.iter().any(|n| is_new(n) && is_dead(n));
+        let injected_bug = self.run_config.injected_bug;
+        (has_live_majority || injected_bug == Some(InjectedBug::MoveToDeadNodes))
             && (replace.is_none()
-                || self.can_do_without(replace)
+                || self.has_quorum_without(replace)
                 || injected_bug == Some(InjectedBug::UncheckedReplacement))
     }
 
     /// Returns whether, in the leader's view, the group has a majority of live, caught-up replicas
     /// without `node`. Replicas that are being replaced are excluded.
-    pub(super) fn can_do_without(&self, node: Option<u64>) -> bool {
-        let leaders = self.machines.values().filter(|machine| machine.leads());
+    pub(super) fn has_quorum_without(&self, node: Option<u64>) -> bool {
+        let leaders = self.machines.values().filter(|machine| machine.is_leader());
         let newest = leaders.max_by_key(|machine| {
-            machine.running.as_ref().map(|running| running.core().visible().term)
+            machine.running.as_ref().map(|running| running.core().view().term)
         });
         let Some(running) = newest.and_then(|machine| machine.running.as_ref()) else {
             return false;
@@ -99,23 +101,23 @@ impl World {
         let is_members = |it: &Proposal| matches!(it.body, ProposalBody::Members(_));
         let is_changing = core.is_changing_members()
             || leader.is_some_and(|leader| leader.proposals.iter().any(is_members));
-        if core.visible().term < self.newest_term || is_changing {
+        if core.view().term < self.newest_term || is_changing {
             return false;
         }
         let (members, followers): (Members, _) = (core.members(), core.followers());
-        let holds_all = |id: u64| {
+        let is_caught_up = |id: u64| {
             let follower = followers.iter().find(|other| other.replica == id);
             id == core.replica() || follower.is_some_and(|follower| follower.caught_up)
         };
         members.has_complete_majority(|id| {
             let Some(on) = members.nodes.get(&id) else { return false };
-            let is_given_up = self.placement.assigned_to(*on).is_some_and(|newer| newer > id);
-            Some(*on) != node && !self.machines[on].is_dead && !is_given_up && holds_all(id)
+            let is_superseded = self.placement.assigned_to(*on).is_some_and(|newer| newer > id);
+            Some(*on) != node && !self.machines[on].is_dead && !is_superseded && is_caught_up(id)
         })
     }
 
     /// Issues the final command, which replaces the dead machines.
-    pub(super) fn replace_the_dead(&mut self) {
+    pub(super) fn replace_dead_machines(&mut self) {
         let is_dead = |node: &u64| self.machines[node].is_dead;
         let mut nodes = self.placement.target_nodes();
         if !nodes.iter().any(is_dead) && !self.placement.replicas.values().any(is_dead) {
@@ -125,6 +127,6 @@ impl World {
         let mut free: Vec<u64> = free.collect();
         // The group shrinks if no spare machine is left.
         nodes.retain_mut(|node| !is_dead(node) || free.pop().map(|spare| *node = spare).is_some());
-        self.decide(&nodes, None);
+        self.set_target(&nodes, None);
     }
 }

@@ -15,7 +15,7 @@ use rand::rngs::SmallRng;
 
 use super::history::{History, Subject};
 use super::machine::REPLICA_BASE;
-use super::plan::Tally;
+use super::plan::Counters;
 use crate::replica::core::{Appended, Core};
 use crate::replica::envelope::EntryKind;
 use crate::replica::members::Members;
@@ -34,7 +34,7 @@ struct KnownEntry {
 
 /// A committed entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Committed {
+struct CommittedEntry {
     term: u64,
     /// Term of the leader that committed it.
     by_term: u64,
@@ -42,7 +42,7 @@ struct Committed {
 
 /// The oracle's observations of a replica since it last started.
 #[derive(Debug, Default)]
-pub(super) struct View {
+pub(super) struct ObservedReplica {
     /// Index of the first of `terms`.
     base: u64,
     terms: std::collections::VecDeque<u64>,
@@ -53,20 +53,20 @@ pub(super) struct View {
     /// The state machine's applied index.
     applied: u64,
     /// The replica's term at the last observation, if it was the leader.
-    leads_in: Option<u64>,
+    leader_term: Option<u64>,
     is_new: bool,
     /// The replica's applied membership. `before` is the previous one, if it has just changed.
     members: Arc<Members>,
     before: Option<Arc<Members>>,
 }
 
-impl View {
+impl ObservedReplica {
     pub(super) fn new() -> Self {
         Self { is_new: true, ..Self::default() }
     }
 
     /// Records a membership change, if any. Returns true if it enters a joint configuration.
-    pub(super) fn note_members(&mut self, changed: Option<Arc<Members>>) -> bool {
+    pub(super) fn record_members(&mut self, changed: Option<Arc<Members>>) -> bool {
         self.before = None;
         let Some(members) = changed else { return false };
         let is_joint = !members.outgoing.is_empty() && self.members.outgoing.is_empty();
@@ -105,11 +105,11 @@ pub(super) struct Observations {
 pub(super) struct Oracle {
     /// Whether to check acknowledgements against the replicas' internal state too, not only against
     /// the final logs. Tests turn it off to show that a bug is visible to clients.
-    pub(super) omniscient: bool,
+    pub(super) checks_internal_state: bool,
     entries: HashMap<(u64, u64), KnownEntry>,
     /// The index and checksum of each batch, by base offset and term.
     batches: HashMap<(u64, u64), (u64, u32)>,
-    committed: BTreeMap<u64, Committed>,
+    committed: BTreeMap<u64, CommittedEntry>,
     leaders: BTreeMap<u64, u64>,
     /// The base offset, term and index of each acknowledged batch, by producer and sequence.
     acknowledged: BTreeMap<(i64, i32), (u64, u64, u64)>,
@@ -122,7 +122,7 @@ pub(super) struct Oracle {
 
 impl Oracle {
     pub(super) fn new(subject: Option<Box<dyn Subject>>) -> Self {
-        Self { omniscient: true, history: subject.map(History::new), ..Self::default() }
+        Self { checks_internal_state: true, history: subject.map(History::new), ..Self::default() }
     }
 
     /// Returns the state machine under test, if any.
@@ -138,41 +138,41 @@ impl Oracle {
     /// Checks a replica after any change for Log Matching, Election Safety and Leader Completeness.
     /// Also checks that committed entries were durable on a majority and never change, and that the
     /// commit index never decreases.
-    pub(super) fn observe(&mut self, core: &Core, view: &mut View) -> Observations {
-        let visible = core.visible();
+    pub(super) fn observe(&mut self, core: &Core, view: &mut ObservedReplica) -> Observations {
+        let published = core.view();
         let is_first = view.is_new;
         // The leader at the previous observation may have committed entries and then stepped down.
-        let led_in = view.leads_in;
-        view.leads_in = visible.is_leader.then_some(visible.term);
-        let leads_in = view.leads_in.or(led_in);
-        if let Some(by_term) = leads_in {
+        let previous_leader_term = view.leader_term;
+        view.leader_term = published.is_leader.then_some(published.term);
+        let leader_term = view.leader_term.or(previous_leader_term);
+        if let Some(by_term) = leader_term {
             self.observe_dropped(core, view, by_term);
         }
         let truncated = self.observe_log(core, view);
-        let mut noticed = Observations { truncated, ..Observations::default() };
-        if visible.is_leader {
-            let leader = *self.leaders.entry(visible.term).or_insert(core.replica());
-            assert_eq!(leader, core.replica(), "two leaders in term {}", visible.term);
-            if led_in != Some(visible.term) {
-                noticed.elected = Some(visible.term);
-                self.check_completeness(core, visible.term);
+        let mut observations = Observations { truncated, ..Observations::default() };
+        if published.is_leader {
+            let leader = *self.leaders.entry(published.term).or_insert(core.replica());
+            assert_eq!(leader, core.replica(), "two leaders in term {}", published.term);
+            if previous_leader_term != Some(published.term) {
+                observations.elected = Some(published.term);
+                self.check_completeness(core, published.term);
             }
         }
-        noticed.progress = self.observe_commit(core, view, leads_in);
-        assert!(visible.log_start_offset <= visible.high_watermark, "{visible:?}");
-        assert!(visible.high_watermark <= visible.log_end_offset, "{visible:?}");
-        assert!(visible.high_watermark >= view.high_watermark, "the high watermark decreased");
-        assert!(visible.log_start_offset >= view.log_start, "the log start offset decreased");
-        noticed.log_start_moved = !is_first && visible.log_start_offset > view.log_start;
-        view.high_watermark = visible.high_watermark;
-        view.log_start = visible.log_start_offset;
+        observations.progress = self.observe_commit(core, view, leader_term);
+        assert!(published.log_start_offset <= published.high_watermark, "{published:?}");
+        assert!(published.high_watermark <= published.log_end_offset, "{published:?}");
+        assert!(published.high_watermark >= view.high_watermark, "the high watermark decreased");
+        assert!(published.log_start_offset >= view.log_start, "the log start offset decreased");
+        observations.log_start_moved = !is_first && published.log_start_offset > view.log_start;
+        view.high_watermark = published.high_watermark;
+        view.log_start = published.log_start_offset;
         self.observe_machine(core, view);
-        noticed
+        observations
     }
 
     /// Records the entries that a leader has committed, applied and dropped from its log since the
     /// previous observation.
-    fn observe_dropped(&mut self, core: &Core, view: &mut View, by_term: u64) {
+    fn observe_dropped(&mut self, core: &Core, view: &mut ObservedReplica, by_term: u64) {
         let dropped = core.reader().first_index().min(view.end());
         for index in (view.committed + 1).max(view.base)..dropped {
             let term =
@@ -182,13 +182,13 @@ impl Oracle {
             {
                 known.synced |= bit(core.replica());
             }
-            self.learn_commit(core, view, index, term, by_term);
+            self.record_commit(core, view, index, term, by_term);
             view.committed = index;
         }
     }
 
     /// Records newly appended and newly durable entries. Returns true if a suffix was truncated.
-    fn observe_log(&mut self, core: &Core, view: &mut View) -> bool {
+    fn observe_log(&mut self, core: &Core, view: &mut ObservedReplica) -> bool {
         let reader = core.reader();
         let (first, last) = (reader.first_index(), reader.last_index());
         let mut truncated = false;
@@ -215,7 +215,7 @@ impl Oracle {
             let new =
                 reader.entries(next, last + 1, 1 << 20).expect("appended entries are readable");
             for entry in &new {
-                self.learn(core.replica(), entry, prev_term);
+                self.record_entry(core.replica(), entry, prev_term);
                 prev_term = entry.meta.term;
                 view.terms.push_back(prev_term);
             }
@@ -232,7 +232,7 @@ impl Oracle {
         truncated
     }
 
-    fn learn(&mut self, replica: u64, entry: &StoredEntry, prev_term: u64) {
+    fn record_entry(&mut self, replica: u64, entry: &StoredEntry, prev_term: u64) {
         let (index, term) = (entry.meta.index, entry.meta.term);
         let fingerprint = fingerprint(entry);
         let new = KnownEntry { fingerprint, prev_term, appended: 0, synced: 0 };
@@ -256,13 +256,14 @@ impl Oracle {
 
     /// Checks that state machines are equal at the same index, whether applied, replayed or
     /// installed.
-    fn observe_machine(&self, core: &Core, view: &mut View) {
+    fn observe_machine(&self, core: &Core, view: &mut ObservedReplica) {
         let applied = core.applied();
-        let history = self.history.as_ref().filter(|_| self.omniscient && view.applied != applied);
+        let history =
+            self.history.as_ref().filter(|_| self.checks_internal_state && view.applied != applied);
         if let Some(history) = history
-            && let Some(image) = core.image()
+            && let Some(snapshot) = core.machine_snapshot()
         {
-            history.check_state(core.replica(), applied, &image);
+            history.check_state(core.replica(), applied, &snapshot);
         }
         view.applied = applied;
     }
@@ -281,7 +282,12 @@ impl Oracle {
         }
     }
 
-    fn observe_commit(&mut self, core: &Core, view: &mut View, leads_in: Option<u64>) -> bool {
+    fn observe_commit(
+        &mut self,
+        core: &Core,
+        view: &mut ObservedReplica,
+        leader_term: Option<u64>,
+    ) -> bool {
         let committed = core.committed();
         assert!(committed >= view.committed, "the commit index decreased on {}", core.replica());
         let reader = core.reader();
@@ -293,27 +299,34 @@ impl Oracle {
                 continue;
             }
             assert!(
-                leads_in.is_some() || !self.omniscient,
+                leader_term.is_some() || !self.checks_internal_state,
                 "{} commits entry {index} before its leader",
                 core.replica()
             );
-            self.learn_commit(core, view, index, term, leads_in.unwrap_or(core.visible().term));
+            self.record_commit(core, view, index, term, leader_term.unwrap_or(core.view().term));
             progress = true;
         }
         view.committed = committed;
         progress
     }
 
-    fn learn_commit(&mut self, core: &Core, view: &View, index: u64, term: u64, by_term: u64) {
+    fn record_commit(
+        &mut self,
+        core: &Core,
+        view: &ObservedReplica,
+        index: u64,
+        term: u64,
+        by_term: u64,
+    ) {
         let known = self.entries.get(&(index, term)).expect("committed entries were appended");
         let holders = known.synced;
         assert!(
-            view.is_quorum(holders) || !self.omniscient,
+            view.is_quorum(holders) || !self.checks_internal_state,
             "{} commits entry {index}, which is durable on {holders:b} only, with {:?}",
             core.replica(),
             view.members
         );
-        let before = self.committed.insert(index, Committed { term, by_term });
+        let before = self.committed.insert(index, CommittedEntry { term, by_term });
         assert!(
             before.is_none_or(|before| before.term == term),
             "entry {index} was already committed as {before:?}"
@@ -332,9 +345,9 @@ impl Oracle {
     }
 
     /// Checks that an acknowledged batch has the reported offset and the requested durability.
-    pub(super) fn acknowledged(
+    pub(super) fn check_ack(
         &mut self,
-        (replica, view): (u64, &View),
+        (replica, view): (u64, &ObservedReplica),
         (producer, sequence): (i64, i32),
         acks: Acks,
         appended: &Appended,
@@ -351,7 +364,7 @@ impl Oracle {
         let known = self.entries[&(index, key.1)];
         let is_committed = self.committed.get(&index).is_some_and(|found| found.term == key.1);
         match acks {
-            _ if is_committed || !self.omniscient => {}
+            _ if is_committed || !self.checks_internal_state => {}
             Acks::Quorum => {
                 let holders = known.appended;
                 assert!(view.is_quorum(holders), "{what}: appended on {holders:b} only");
@@ -388,26 +401,26 @@ impl Oracle {
 
     /// Generates the next state machine command.
     pub(super) fn next_command(&mut self, random: &mut SmallRng) -> Bytes {
-        self.commanded().subject.next_command(random)
+        self.history_mut().subject.next_command(random)
     }
 
     /// Checks a command's result, and returns the name of the counter to increment.
-    pub(super) fn answered(&mut self, command: &Bytes, outcome: &Bytes) -> &'static str {
-        let omniscient = self.omniscient;
-        let history = self.commanded();
-        if omniscient {
-            history.check_answer(command, outcome);
+    pub(super) fn check_response(&mut self, command: &Bytes, outcome: &Bytes) -> &'static str {
+        let checks_internal_state = self.checks_internal_state;
+        let history = self.history_mut();
+        if checks_internal_state {
+            history.check_outcome(command, outcome);
         }
-        history.subject.answered(command, outcome)
+        history.subject.check_response(command, outcome)
     }
 
-    fn commanded(&mut self) -> &mut History {
+    fn history_mut(&mut self) -> &mut History {
         self.history.as_mut().expect("the group has a state machine")
     }
 
     /// Checks that an entry returned to a consumer is committed, unchanged, and contains the
     /// requested offset.
-    pub(super) fn read(&self, entry: &StoredEntry, position: u64) {
+    pub(super) fn check_read(&self, entry: &StoredEntry, position: u64) {
         let (index, term) = (entry.meta.index, entry.meta.term);
         let committed = self.committed.get(&index);
         assert!(
@@ -432,10 +445,14 @@ impl Oracle {
     /// Checks the final state. All replicas are identical. Every retained, acknowledged record
     /// appears once, at its acknowledged offset and in producer order. No other record is
     /// duplicated.
-    pub(super) fn check_end<'a>(&self, cores: impl Iterator<Item = &'a Core>, tally: &mut Tally) {
+    pub(super) fn check_final_state<'a>(
+        &self,
+        cores: impl Iterator<Item = &'a Core>,
+        counters: &mut Counters,
+    ) {
         let cores: Vec<&Core> = cores.collect();
         for core in &cores {
-            let visible = core.visible();
+            let published = core.view();
             let reader = core.reader();
             assert_eq!(core.committed(), self.committed(), "replica {} lags", core.replica());
             let all = reader
@@ -446,11 +463,11 @@ impl Oracle {
                 let committed = self.committed.get(&entry.meta.index).map(|found| found.term);
                 assert_eq!(committed, Some(entry.meta.term), "entry {}", entry.meta.index);
             }
-            self.check_records(core, visible.log_start_offset);
-            tally.add("entries compared at the end", all.len() as u64);
+            self.check_records(core, published.log_start_offset);
+            counters.add("entries compared at the end", all.len() as u64);
         }
         for pair in cores.windows(2) {
-            let (a, b) = (pair[0].visible(), pair[1].visible());
+            let (a, b) = (pair[0].view(), pair[1].view());
             assert_eq!(
                 (a.log_start_offset, a.high_watermark, a.log_end_offset),
                 (b.log_start_offset, b.high_watermark, b.log_end_offset),
@@ -463,16 +480,16 @@ impl Oracle {
     }
 
     fn check_records(&self, core: &Core, log_start: u64) {
-        let visible = core.visible();
+        let published = core.view();
         let stored = core
             .reader()
-            .read_offsets(log_start, visible.high_watermark, u64::MAX)
+            .read_offsets(log_start, published.high_watermark, u64::MAX)
             .expect("everything is readable");
         let mut last: BTreeMap<i64, i32> = BTreeMap::new();
         let mut found: BTreeMap<(i64, i32), u64> = BTreeMap::new();
         let mut position = log_start;
         for entry in &stored {
-            self.read(entry, position);
+            self.check_read(entry, position);
             position = entry.end_offset();
             let header = BatchHeader::read(&entry.payload).expect("stored batches are valid");
             let before = last.insert(header.producer_id, header.base_sequence);
@@ -484,7 +501,7 @@ impl Oracle {
             );
             found.insert((header.producer_id, header.base_sequence), entry.base_offset);
         }
-        assert!(position == visible.high_watermark || stored.is_empty());
+        assert!(position == published.high_watermark || stored.is_empty());
         for (key, (offset, term, index)) in &self.acknowledged {
             assert_eq!(
                 self.committed.get(index).map(|found| found.term),

@@ -8,7 +8,7 @@ use rand::rngs::SmallRng;
 
 /// The kind of entries that the group replicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum GroupKind {
     /// Record batches.
     Partition,
     /// Commands for a state machine, as in the metadata group.
@@ -27,7 +27,7 @@ pub(super) enum InjectedBug {
     /// A replica forgets its vote.
     VoteTwice,
     /// A sleeping replica ignores the failure of its leader's node.
-    SleepOn,
+    NeverWake,
     /// A leader reports the end offset without confirming its leadership.
     UnconfirmedRead,
     /// Consumers receive uncommitted entries.
@@ -35,7 +35,7 @@ pub(super) enum InjectedBug {
     /// An operator can replace a replica that the group needs for a caught-up majority.
     UncheckedReplacement,
     /// An operator can move a group to dead machines.
-    MoveToTheDead,
+    MoveToDeadNodes,
 }
 
 /// The faults of a run.
@@ -46,7 +46,7 @@ pub(super) struct Faults {
     pub(super) duplicate: u32,
     pub(super) delay: u32,
     /// Mean time between fault events, in slices. `None` disables them.
-    pub(super) accident_slices: Option<u64>,
+    pub(super) mean_interval_slices: Option<u64>,
     /// Restricts the run to one kind of fault event.
     pub(super) only: Option<FaultEvent>,
     pub(super) injected_bug: Option<InjectedBug>,
@@ -57,7 +57,7 @@ impl Faults {
         lose: 0,
         duplicate: 0,
         delay: 0,
-        accident_slices: None,
+        mean_interval_slices: None,
         only: None,
         injected_bug: None,
     };
@@ -69,7 +69,7 @@ impl Faults {
             lose: pick(random, [2, 10, 40]),
             duplicate: pick(random, [2, 10, 30]),
             delay: pick(random, [5, 20, 80]),
-            accident_slices: Some(u64::from(pick(random, [200, 350, 600]))),
+            mean_interval_slices: Some(u64::from(pick(random, [200, 350, 600]))),
             only: None,
             injected_bug: None,
         }
@@ -95,7 +95,7 @@ pub(super) enum FaultEvent {
     Transfer,
     Trim,
     /// Producers go idle for a while, and then the leader is paused for a long time.
-    Quiet,
+    Idle,
     /// The membership changes, or a replica with a lost disk is replaced.
     Members,
     /// Operators issue several commands in a row, or a machine dies permanently.
@@ -113,7 +113,7 @@ const WEIGHTS: [(FaultEvent, u32); 13] = [
     (FaultEvent::ClockJump, 5),
     (FaultEvent::Transfer, 12),
     (FaultEvent::Trim, 12),
-    (FaultEvent::Quiet, 5),
+    (FaultEvent::Idle, 5),
     (FaultEvent::Members, 24),
     (FaultEvent::Operators, 12),
 ];
@@ -122,9 +122,9 @@ impl FaultEvent {
     pub(super) fn draw(random: &mut SmallRng) -> Self {
         let sum: u32 = WEIGHTS.iter().map(|(_, weight)| weight).sum();
         let mut at = random.random_range(0..sum);
-        for (accident, weight) in WEIGHTS {
+        for (fault, weight) in WEIGHTS {
             if at < weight {
-                return accident;
+                return fault;
             }
             at -= weight;
         }
@@ -134,7 +134,7 @@ impl FaultEvent {
 
 /// Event counts of a run, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Tally(BTreeMap<&'static str, u64>);
+pub(super) struct Counters(BTreeMap<&'static str, u64>);
 
 /// Expected events per simulated hour, for every kind of group.
 pub(super) const EXPECTED: &[(&str, u64)] = &[
@@ -173,7 +173,7 @@ pub(super) const EXPECTED: &[(&str, u64)] = &[
 ];
 
 /// Additional expected events per simulated hour, for partitions.
-pub(super) const OF_PARTITIONS: &[(&str, u64)] = &[
+pub(super) const EXPECTED_FOR_PARTITIONS: &[(&str, u64)] = &[
     ("acknowledged: synced by a majority", 4_000),
     ("acknowledged: appended by a majority", 1_000),
     ("acknowledged: appended by the leader", 1_000),
@@ -190,41 +190,41 @@ pub(super) const OF_PARTITIONS: &[(&str, u64)] = &[
     ("wake-ups by an unresponsive node", 4),
 ];
 
-impl Tally {
-    pub(super) fn count(&mut self, what: &'static str) {
-        self.add(what, 1);
+impl Counters {
+    pub(super) fn count(&mut self, label: &'static str) {
+        self.add(label, 1);
     }
 
-    pub(super) fn add(&mut self, what: &'static str, times: u64) {
-        *self.0.entry(what).or_insert(0) += times;
+    pub(super) fn add(&mut self, label: &'static str, times: u64) {
+        *self.0.entry(label).or_insert(0) += times;
     }
 
-    pub(super) fn get(&self, what: &str) -> u64 {
-        self.0.get(what).copied().unwrap_or(0)
+    pub(super) fn get(&self, label: &str) -> u64 {
+        self.0.get(label).copied().unwrap_or(0)
     }
 
     pub(super) fn add_all(&mut self, other: &Self) {
-        for (what, times) in &other.0 {
-            self.add(what, *times);
+        for (label, times) in &other.0 {
+            self.add(label, *times);
         }
     }
 
     /// Returns the events that occurred less than half as often as expected.
-    pub(super) fn rare(&self, always: &[(&str, u64)], here: &[(&str, u64)]) -> Vec<String> {
+    pub(super) fn too_rare(&self, common: &[(&str, u64)], specific: &[(&str, u64)]) -> Vec<String> {
         let seconds = self.get("simulated seconds");
-        let expected = always.iter().chain(here);
+        let expected = common.iter().chain(specific);
         expected
-            .filter(|(what, in_an_hour)| self.get(what) * 7_200 < in_an_hour * seconds)
-            .map(|(what, in_an_hour)| {
-                let times = self.get(what);
-                format!("{what}: {times} in {seconds} s, expected {in_an_hour} per hour")
+            .filter(|(label, per_hour)| self.get(label) * 7_200 < per_hour * seconds)
+            .map(|(label, per_hour)| {
+                let times = self.get(label);
+                format!("{label}: {times} in {seconds} s, expected {per_hour} per hour")
             })
             .collect()
     }
 }
 
-impl std::fmt::Display for Tally {
+impl std::fmt::Display for Counters {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.0.iter().try_for_each(|(what, times)| writeln!(f, "{what:<44} {times:>12}"))
+        self.0.iter().try_for_each(|(label, times)| writeln!(f, "{label:<44} {times:>12}"))
     }
 }

@@ -3,7 +3,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::plan::{EXPECTED, FaultEvent, Faults, InjectedBug, Tally};
+use super::plan::{Counters, EXPECTED, FaultEvent, Faults, InjectedBug};
 use super::{Subject, World};
 
 /// The default number of seeds. `scripts/simulate` overrides it.
@@ -30,15 +30,15 @@ impl Runs {
 
     /// Runs the seeds selected by the environment, and prints the event counts.
     pub(crate) fn check_seeds(&self) {
-        let first = variable("HIGHWATER_SIMULATION_FIRST", 1);
-        let seeds = variable("HIGHWATER_SIMULATION_SEEDS", SEEDS);
-        let seconds = variable("HIGHWATER_SIMULATION_SECONDS", SECONDS);
+        let first = env_or("HIGHWATER_SIMULATION_FIRST", 1);
+        let seeds = env_or("HIGHWATER_SIMULATION_SEEDS", SEEDS);
+        let seconds = env_or("HIGHWATER_SIMULATION_SECONDS", SECONDS);
         let group = self.group;
-        let mut sum = Tally::default();
+        let mut sum = Counters::default();
         let mut failed = Vec::new();
         for seed in first..first + seeds {
             match run(self.world(seed, None), seconds) {
-                Ok(world) => sum.add_all(&world.tally),
+                Ok(world) => sum.add_all(&world.counters),
                 Err(why) => {
                     println!(
                         "{why}\nseed {seed} fails; replay it with: scripts/simulate --group {group} --seeds 1 --first {seed} --seconds {seconds}\n"
@@ -49,15 +49,15 @@ impl Runs {
         }
         println!("group {group}, seeds {first} to {}\n{sum}", first + seeds - 1);
         assert!(failed.is_empty(), "failing seeds of group {group}: {failed:?}");
-        let rare = sum.rare(EXPECTED, self.expected);
-        assert!(seeds < FREQUENCY_CHECK_RUNS_MIN || rare.is_empty(), "too rare: {rare:#?}");
+        let too_rare = sum.too_rare(EXPECTED, self.expected);
+        assert!(seeds < FREQUENCY_CHECK_RUNS_MIN || too_rare.is_empty(), "too rare: {too_rare:#?}");
     }
 
     /// Checks that the same seed gives an identical trace, and another seed a different one.
     pub(crate) fn check_traces(&self) {
         let trace = |seed| {
             let world = run(self.world(seed, None), 30).unwrap_or_else(|why| panic!("{why}"));
-            (world.trace, world.digest, world.tally)
+            (world.trace, world.digest, world.counters)
         };
         let (a, b) = (trace(42), trace(42));
         assert!(a.0.len() > 1_000);
@@ -66,15 +66,22 @@ impl Runs {
     }
 
     /// Checks that a bug injected by the subject fails one of `seeds` runs with a message that
-    /// contains `words`. Unless `omniscient`, only client-visible behaviour is checked.
-    pub(crate) fn assert_detects_bug(&self, bug: &str, words: &str, seeds: u64, omniscient: bool) {
+    /// contains `expected_text`. Unless `checks_internal_state`, only client-visible behaviour is
+    /// checked.
+    pub(crate) fn assert_detects_bug(
+        &self,
+        bug: &str,
+        expected_text: &str,
+        seeds: u64,
+        checks_internal_state: bool,
+    ) {
         let world = |seed| {
             let mut world = self.world(seed, None);
-            world.oracle.omniscient = omniscient;
+            world.oracle.checks_internal_state = checks_internal_state;
             world
         };
-        let why = find(bug, seeds, world);
-        assert!(why.contains(words), "{why}");
+        let why = first_failure(bug, seeds, world);
+        assert!(why.contains(expected_text), "{why}");
     }
 
     /// Checks that a bug injected into the replication layer is detected from client-visible
@@ -87,16 +94,16 @@ impl Runs {
     ) {
         let world = |seed| {
             let mut world = self.world(seed, Some(injected_bug));
-            world.oracle.omniscient = false;
+            world.oracle.checks_internal_state = false;
             world.faults.only = only;
             world
         };
-        find(&format!("{injected_bug:?}"), seeds, world);
+        first_failure(&format!("{injected_bug:?}"), seeds, world);
     }
 }
 
 /// Returns the first failure among the seeds, and panics if all pass.
-fn find(bug: &str, seeds: u64, world: impl Fn(u64) -> World) -> String {
+fn first_failure(bug: &str, seeds: u64, world: impl Fn(u64) -> World) -> String {
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
     let found = (1..=seeds).find_map(|seed| run(world(seed), SECONDS).err().map(|why| (seed, why)));
@@ -118,6 +125,6 @@ pub(super) fn run(mut world: World, seconds: u64) -> Result<World, String> {
     }
 }
 
-fn variable(name: &str, default: u64) -> u64 {
+fn env_or(name: &str, default: u64) -> u64 {
     std::env::var(name).ok().and_then(|value| value.parse().ok()).unwrap_or(default)
 }

@@ -1,10 +1,11 @@
 //! Simulation tests of a partition's Raft group.
 
 use super::World;
-use super::plan::{FaultEvent, Faults, InjectedBug, OF_PARTITIONS};
+use super::plan::{EXPECTED_FOR_PARTITIONS, FaultEvent, Faults, InjectedBug};
 use super::runs::{Runs, run};
 
-const PARTITION: Runs = Runs { group: "partition", subject: || None, expected: OF_PARTITIONS };
+const PARTITION: Runs =
+    Runs { group: "partition", subject: || None, expected: EXPECTED_FOR_PARTITIONS };
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
@@ -15,8 +16,8 @@ fn the_same_seed_gives_the_same_trace() {
 fn without_faults_one_leader_acknowledges_everything() {
     let world = World::new(1, None, |_| Faults::NONE);
     let world = run(world, 30).unwrap_or_else(|why| panic!("{why}"));
-    assert!(world.tally.get("acknowledged: synced by a majority") > 100, "{}", world.tally);
-    assert_eq!(world.tally.get("leaders elected"), 1, "{}", world.tally);
+    assert!(world.counters.get("acknowledged: synced by a majority") > 100, "{}", world.counters);
+    assert_eq!(world.counters.get("leaders elected"), 1, "{}", world.counters);
 }
 
 #[test]
@@ -46,7 +47,7 @@ fn offset_reuse_after_truncation_is_detected() {
 #[test]
 fn group_that_stays_asleep_without_a_leader_is_detected() {
     // Other faults would wake the group.
-    PARTITION.assert_detects_replication_bug(InjectedBug::SleepOn, Some(FaultEvent::Quiet), 20);
+    PARTITION.assert_detects_replication_bug(InjectedBug::NeverWake, Some(FaultEvent::Idle), 20);
 }
 
 #[test]
@@ -77,7 +78,7 @@ fn replacing_a_needed_replica_is_detected() {
 #[test]
 fn move_to_dead_machines_is_detected() {
     PARTITION.assert_detects_replication_bug(
-        InjectedBug::MoveToTheDead,
+        InjectedBug::MoveToDeadNodes,
         Some(FaultEvent::Operators),
         20,
     );

@@ -28,7 +28,7 @@ use super::failures::was_not_sent;
 use super::sender::{self, Sender};
 use crate::cluster::NodeId;
 use crate::error::BrokerError;
-use crate::net::{Connection, InFlight, from_administrators, turned_on};
+use crate::net::{Connection, InFlight, accept_admin_socket, wait_until_set};
 use crate::rpc::calls::{CallHandler, ResponseFuture};
 use crate::rpc::listener_context::FORWARDING_LISTENER;
 use crate::rpc::serve::serve;
@@ -76,7 +76,7 @@ impl Servers {
             Ok(response) => response,
             Err(status) => ready(Ok(status.into_http())).boxed(),
         });
-        let sockets = from_administrators(socket, self.limits()).map(|(connection, socket)| {
+        let sockets = accept_admin_socket(socket, self.limits()).map(|(connection, socket)| {
             (SocketConnection { connection, upstreams: Arc::default() }, socket)
         });
         let limits = self.service.config.limits.streams_per_connection;
@@ -100,7 +100,7 @@ impl Servers {
             }
         };
         let service = Arc::clone(&self.service);
-        let connection = Connection::of_admin_socket(in_flight);
+        let connection = Connection::for_admin_socket(in_flight);
         Arc::new(move |mut request| {
             if !request.headers().contains_key(TARGET_NODE_KEY) {
                 return internal(request);
@@ -139,7 +139,7 @@ impl Router {
         head.extensions.clear();
         head.headers.remove(header::AUTHORIZATION);
         let mut metadata = MetadataMap::from_headers(head.headers);
-        sender::put(&mut metadata, &self.service.cluster_id(), self.service.node_id());
+        sender::insert_identity(&mut metadata, &self.service.cluster_id(), self.service.node_id());
         head.headers = metadata.into_headers();
         let closing = self.closing.clone();
         let response = channel.oneshot(Request::from_parts(head, body));
@@ -165,9 +165,10 @@ impl Router {
 fn admit(service: &Service, request: &Request<Body>) -> Result<(), Status> {
     let metadata = MetadataMap::from_headers(request.headers().clone());
     let head = tonic::Request::from_parts(metadata, request.extensions().clone(), ());
-    let sender = Sender::of(&head);
+    let sender = Sender::from_request(&head);
     sender.check_member(&service.internals_for_node().node.shared_view())?;
-    let admitted = service.admit_admin_call_for_node(sender.node, sender.certified.is_some());
+    let admitted =
+        service.admit_admin_call_for_node(sender.node, sender.certificate_node.is_some());
     admitted.map_err(|error| to_status(&error))?;
     match target_node(request.headers())? {
         Some(node) if node != service.node_id() => {
@@ -216,7 +217,7 @@ fn relay_body(node: NodeId, body: Body, closing: watch::Receiver<bool>) -> Body 
         let (mut body, mut closing) = state?;
         let frame = tokio::select! {
             frame = body.frame() => frame?.map_err(|status| interrupted(node, status.message())),
-            () = turned_on(&mut closing) => Err(interrupted(node, "the socket's node is stopping")),
+            () = wait_until_set(&mut closing) => Err(interrupted(node, "the socket's node is stopping")),
         };
         Some(match frame {
             Ok(frame) => (Ok(frame), Some((body, closing))),

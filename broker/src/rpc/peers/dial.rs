@@ -84,15 +84,15 @@ impl Dialer {
         let name = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::from([0, 0, 0, 0])));
         let handshake = tls.connector().connect(name, stream);
         let stream = tokio::time::timeout(CONNECT_TIMEOUT, handshake).await??;
-        let wire = PlainOrTls::Tls(Box::new(TlsStream::Client(stream)));
-        let found = wire.node().map_err(io::Error::other)?;
+        let transport = PlainOrTls::Tls(Box::new(TlsStream::Client(stream)));
+        let found = transport.node().map_err(io::Error::other)?;
         match found {
             Some(found) if !nodes.is_empty() && !nodes.contains(&found) => {
                 Err(io::Error::other(format!(
                     "the certificate at {address} is node {found}'s, but node {nodes:?} was expected"
                 )))
             }
-            _ => Ok(TokioIo::new(wire)),
+            _ => Ok(TokioIo::new(transport)),
         }
     }
 
@@ -120,7 +120,7 @@ mod tests {
     use crate::config::Config;
     use crate::rpc::peers::failures::was_not_sent;
 
-    fn load(authority: &certs::Authority, issued: &certs::Issued) -> Arc<NodeTls> {
+    fn load(authority: &certs::TestCa, issued: &certs::CertificateFiles) -> Arc<NodeTls> {
         let mut config = Config::default();
         config.internal_tls.cert_file = Some(issued.certificate.clone());
         config.internal_tls.key_file = Some(issued.key.clone());
@@ -144,16 +144,16 @@ mod tests {
     #[tokio::test]
     async fn peer_certificate_must_match_the_expected_node() {
         let dir = tempfile::tempdir().unwrap();
-        let authority = certs::Authority::new(dir.path(), "authority");
+        let authority = certs::TestCa::new(dir.path(), "authority");
         let node = |id: u64| authority.issue(dir.path(), &format!("node-{id}"), &certs::node(id));
-        let ninth = load(&authority, &node(9));
+        let node_9 = load(&authority, &node(9));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let server = async {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
                 // The dialer may hang up first.
-                let _ = ninth.acceptor().accept(stream).await;
+                let _ = node_9.acceptor().accept(stream).await;
             }
         };
         let client = async {

@@ -14,7 +14,7 @@ mod raft_transport;
 mod sender;
 
 pub(crate) use dial::Dialer;
-pub(super) use nodes::Nodes;
+pub(super) use nodes::NodeService;
 pub(crate) use peer_calls::GrpcPeerCalls;
 pub(crate) use peer_streams::GrpcPeerStreams;
 pub(super) use raft_transport::RaftTransport;

@@ -21,20 +21,20 @@ use crate::rpc::status;
 use crate::service::DescribeFor;
 
 /// NodeService of the internal listener.
-pub(in crate::rpc) struct Nodes {
+pub(in crate::rpc) struct NodeService {
     pub(in crate::rpc) context: ListenerContext,
     /// Limits the publishes in flight that other nodes forward.
     pub(in crate::rpc) in_flight: Arc<InFlight>,
 }
 
-impl Nodes {
+impl NodeService {
     fn node(&self) -> &Node {
         self.context.internals_for_node().node
     }
 
     /// Rejects senders from outside the cluster. Discovery and join calls skip this check.
     fn check<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        Sender::of(request).check_member(&self.node().shared_view())
+        Sender::from_request(request).check_member(&self.node().shared_view())
     }
 }
 
@@ -50,8 +50,8 @@ fn required<T>(field: Option<T>, name: &str) -> Result<T, BrokerError> {
     })
 }
 
-impl Nodes {
-    pub(in crate::rpc) fn add_to(self, calls: &mut Calls) {
+impl NodeService {
+    pub(in crate::rpc) fn register_methods(self, calls: &mut Calls) {
         let service = Arc::new(self);
         calls.unary(node_methods::GET_FOUNDING_STATE, &service, Self::get_founding_state);
         calls.unary(node_methods::PROMISE_FOUNDING, &service, Self::promise_founding);
@@ -84,10 +84,11 @@ impl Nodes {
         self: Arc<Self>,
         request: Request<internal::GetFoundingStateRequest>,
     ) -> Result<Response<internal::GetFoundingStateResponse>, Status> {
-        let certified = Sender::of(&request).certified;
+        let certificate_node = Sender::from_request(&request).certificate_node;
         let mut request = request.into_inner();
         // Ignore the member if its claimed id differs from its certificate.
-        request.member = request.member.filter(|it| check_node(certified, it.node_id).is_ok());
+        request.member =
+            request.member.filter(|it| check_node(certificate_node, it.node_id).is_ok());
         Ok(Response::new(self.node().founding_state(&request)))
     }
 
@@ -113,12 +114,12 @@ impl Nodes {
         self: Arc<Self>,
         request: Request<internal::JoinClusterRequest>,
     ) -> Result<Response<internal::JoinClusterResponse>, Status> {
-        let sender = Sender::of(&request);
+        let sender = Sender::from_request(&request);
         sender.check(&self.node().shared_view().cluster_id)?;
-        let certified = sender.certified;
+        let certificate_node = sender.certificate_node;
         let join = request.into_inner();
         let requested_id = join.node.as_ref().map_or(0, |node| node.node_id);
-        if let Err(why) = check_node(certified, requested_id) {
+        if let Err(why) = check_node(certificate_node, requested_id) {
             let field = "node id".to_owned();
             return respond(Err(BrokerError::InvalidArgument { field, why }));
         }
@@ -130,7 +131,7 @@ impl Nodes {
         request: Request<internal::ProposeMetadataRequest>,
     ) -> Result<Response<internal::ProposeMetadataResponse>, Status> {
         let view = self.node().shared_view();
-        let sender = Sender::of(&request);
+        let sender = Sender::from_request(&request);
         sender.check(&view.cluster_id)?;
         if let Some(removed) = sender.removed(&view) {
             // This is how a removed node learns of its removal and exits.
@@ -171,7 +172,7 @@ impl Nodes {
         self.check(&request)?;
         let internal::GetPartitionsRequest { group_ids, wants_ends } = request.into_inner();
         let wanted: HashSet<u64> = group_ids.into_iter().collect();
-        let what = if wants_ends { DescribeFor::Ends } else { DescribeFor::Health };
+        let what = if wants_ends { DescribeFor::EndOffsets } else { DescribeFor::Health };
         let led = self.context.led_partitions_here(wanted.iter().copied(), what).await.into_iter();
         let groups = led.map(|(group_id, partition)| {
             let partition = Some(partition);
@@ -212,7 +213,7 @@ impl Nodes {
         request: Request<internal::GetMembersRequest>,
     ) -> Result<Response<internal::GetMembersResponse>, Status> {
         self.check(&request)?;
-        let mut members = self.node().members_of_led(request.get_ref()).await;
+        let mut members = self.node().led_group_members(request.get_ref()).await;
         members.problems.extend(self.context.internals_for_node().groups.problems());
         Ok(Response::new(members))
     }
@@ -232,7 +233,7 @@ impl Nodes {
         self.check(&request)?;
         let (response, memory) =
             respond(self.context.fetch_here(request.get_ref()).await)?.into_inner();
-        Ok(crate::rpc::unsent::response(response, memory))
+        Ok(crate::rpc::response_memory::response(response, memory))
     }
 
     async fn forward_commit_offsets(

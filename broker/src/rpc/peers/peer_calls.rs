@@ -22,7 +22,7 @@ use super::{node_methods, sender};
 use crate::cluster::peer::{PeerCalls, PeerError};
 use crate::error::BrokerError;
 use crate::rpc::INTERNAL_MESSAGE_BYTES_MAX;
-use crate::rpc::any_message::{AnyMessage, Untyped};
+use crate::rpc::any_message::{AnyMessage, RawCodec};
 use crate::rpc::status::status as status_of;
 
 /// The timeout of a call, in addition to any wait that the request specifies.
@@ -39,12 +39,12 @@ pub(crate) struct GrpcPeerCalls {
     dialer: Dialer,
     /// Provides this node's identity and the peers' addresses.
     streams: Arc<GrpcPeerStreams>,
-    channels: Mutex<HashMap<(String, Expected), Channel>>,
+    channels: Mutex<HashMap<(String, ExpectedPeer), Channel>>,
 }
 
 /// The node whose certificate the peer must present.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Expected {
+enum ExpectedPeer {
     /// The node that the cluster metadata lists at the address, if any.
     Known,
     /// Any node, for calls that discover which one is there.
@@ -57,7 +57,7 @@ impl GrpcPeerCalls {
         Self { dialer, streams, channels: Mutex::default() }
     }
 
-    fn channel(&self, address: &str, expected: Expected) -> Result<Channel, PeerError> {
+    fn channel(&self, address: &str, expected: ExpectedPeer) -> Result<Channel, PeerError> {
         let mut channels = self.channels.lock();
         let key = (address.to_owned(), expected);
         if let Some(channel) = channels.get(&key) {
@@ -68,8 +68,8 @@ impl GrpcPeerCalls {
         }
         let streams = Arc::clone(&self.streams);
         let nodes_at = Box::new(move |address: &str| match expected {
-            Expected::Known => streams.nodes_at(address),
-            Expected::Any => Vec::new(),
+            ExpectedPeer::Known => streams.nodes_at(address),
+            ExpectedPeer::Any => Vec::new(),
         });
         let channel = self.dialer.channel(address, nodes_at).map_err(|error| {
             PeerError::Unreachable { address: address.to_owned(), why: error.to_string() }
@@ -78,24 +78,24 @@ impl GrpcPeerCalls {
         Ok(channel)
     }
 
-    async fn call<A: Message + Default>(
+    async fn call<Resp: Message + Default>(
         &self,
         address: &str,
         method: &'static str,
         request: impl Message + 'static,
-    ) -> Result<A, PeerError> {
+    ) -> Result<Resp, PeerError> {
         self.call_with_wait(address, method, request, Duration::ZERO).await
     }
 
     /// Makes a call whose timeout is extended by `wait`.
-    async fn call_with_wait<A: Message + Default>(
+    async fn call_with_wait<Resp: Message + Default>(
         &self,
         address: &str,
         method: &'static str,
         request: impl Message + 'static,
         wait: Duration,
-    ) -> Result<A, PeerError> {
-        let channel = self.channel(address, Expected::Known)?;
+    ) -> Result<Resp, PeerError> {
+        let channel = self.channel(address, ExpectedPeer::Known)?;
         let response = self.exchange(channel, method, AnyMessage::new(request), wait).await;
         decode(address, response)
     }
@@ -112,7 +112,7 @@ impl GrpcPeerCalls {
         let mut request = Request::new(message);
         request.set_timeout(deadline);
         if let Some((cluster_id, node)) = self.streams.own_identity() {
-            sender::put(request.metadata_mut(), &cluster_id, node);
+            sender::insert_identity(request.metadata_mut(), &cluster_id, node);
         }
         let mut grpc = Grpc::new(channel)
             .max_decoding_message_size(INTERNAL_MESSAGE_BYTES_MAX)
@@ -120,7 +120,7 @@ impl GrpcPeerCalls {
         let call = async {
             let ready = grpc.ready().await;
             ready.map_err(|error| Status::unknown(format!("Service was not ready: {error}")))?;
-            grpc.unary(request, PathAndQuery::from_static(method), Untyped).await
+            grpc.unary(request, PathAndQuery::from_static(method), RawCodec).await
         };
         match tokio::time::timeout(deadline, call).await {
             Ok(response) => Ok(response?.into_inner()),
@@ -129,11 +129,11 @@ impl GrpcPeerCalls {
     }
 }
 
-fn decode<A: Message + Default>(
+fn decode<Resp: Message + Default>(
     address: &str,
     response: Result<Bytes, Status>,
-) -> Result<A, PeerError> {
-    let decoded = |bytes| A::decode(bytes).map_err(|error| Status::internal(error.to_string()));
+) -> Result<Resp, PeerError> {
+    let decoded = |bytes| Resp::decode(bytes).map_err(|error| Status::internal(error.to_string()));
     response.and_then(decoded).map_err(|status| peer_error(address, &status))
 }
 
@@ -144,7 +144,7 @@ impl PeerCalls for GrpcPeerCalls {
         address: &str,
         request: internal::GetFoundingStateRequest,
     ) -> Result<internal::GetFoundingStateResponse, PeerError> {
-        let channel = self.channel(address, Expected::Any)?;
+        let channel = self.channel(address, ExpectedPeer::Any)?;
         let (message, wait) = (AnyMessage::new(request), Duration::ZERO);
         decode(
             address,
@@ -275,10 +275,11 @@ impl PeerCalls for GrpcPeerCalls {
         address: &str,
         request: internal::ForwardAskRequest,
     ) -> Result<v1::AskResponse, PeerError> {
-        let question = request.question.as_ref();
-        let wait = question.map_or(0, |question| u64::from(question.timeout_ms));
-        let service = question.map(|question| question.service.clone()).unwrap_or_default();
-        let channel = self.channel(address, Expected::Known)?;
+        let ask_request = request.question.as_ref();
+        let wait = ask_request.map_or(0, |ask_request| u64::from(ask_request.timeout_ms));
+        let service =
+            ask_request.map(|ask_request| ask_request.service.clone()).unwrap_or_default();
+        let channel = self.channel(address, ExpectedPeer::Known)?;
         let (message, wait) = (AnyMessage::new(request), Duration::from_millis(wait));
         let response = self.exchange(channel, node_methods::FORWARD_ASK, message, wait).await;
         let response = response.map_err(|status| match was_not_sent(&status) {

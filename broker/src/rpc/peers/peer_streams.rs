@@ -58,7 +58,7 @@ pub(crate) struct GrpcPeerStreams {
 /// One peer: its address, its task and, while connected, its queue.
 struct Peer {
     address: String,
-    slot: Slot,
+    slot: QueueSlot,
     task: AbortHandle,
 }
 
@@ -69,7 +69,7 @@ impl Drop for Peer {
 }
 
 /// Holds a peer's queue while its stream is established.
-type Slot = Arc<Mutex<Option<Queue>>>;
+type QueueSlot = Arc<Mutex<Option<Queue>>>;
 
 /// The sending end of a queue.
 #[derive(Clone)]
@@ -125,7 +125,7 @@ impl GrpcPeerStreams {
     }
 
     fn start(&self, node: NodeId, address: String) -> Peer {
-        let slot = Slot::default();
+        let slot = QueueSlot::default();
         let connection = Connection {
             dialer: self.dialer.clone(),
             node,
@@ -167,7 +167,7 @@ struct Connection {
     dialer: Dialer,
     node: NodeId,
     address: String,
-    slot: Slot,
+    slot: QueueSlot,
     events: Events,
 }
 
@@ -212,7 +212,7 @@ impl Connection {
         backoff: &mut Duration,
     ) -> Result<(), String> {
         let connected = self.dialer.connect(&self.address, self.node).await;
-        let channel = connected.map_err(|error| describe(&error))?;
+        let channel = connected.map_err(|error| format_with_causes(&error))?;
         let (queue, batches) = Queue::new();
         let outbound = outbound(events.own_hello(self.node), batches, Arc::clone(&queue.bytes));
         let handshake = async {
@@ -267,7 +267,7 @@ fn outbound(
 }
 
 /// Formats an error with its causes. On its own, tonic's error is just "transport error".
-fn describe(error: &dyn std::error::Error) -> String {
+fn format_with_causes(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |error| error.source());
     causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }

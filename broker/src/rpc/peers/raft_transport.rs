@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::sender::{Sender, check_node};
 use crate::cluster::NodeId;
 use crate::cluster::peer::PeerEvents;
-use crate::net::turned_on;
+use crate::net::wait_until_set;
 use crate::rpc::calls::{Calls, ResponseStream};
 use crate::rpc::status;
 use crate::service::Service;
@@ -29,7 +29,7 @@ impl RaftTransport {
         Self { events: Arc::new(service.internals_for_node().node.clone()), closing }
     }
 
-    pub(in crate::rpc) fn add_to(self, calls: &mut Calls) {
+    pub(in crate::rpc) fn register_methods(self, calls: &mut Calls) {
         let service = Arc::new(self);
         calls.stream(grpc::EXCHANGE, &service, Self::exchange);
     }
@@ -38,20 +38,21 @@ impl RaftTransport {
         self: Arc<Self>,
         request: Request<Streaming<internal::ExchangeRequest>>,
     ) -> Result<Response<ResponseStream<internal::ExchangeResponse>>, Status> {
-        let certified = Sender::of(&request).certified;
+        let certificate_node = Sender::from_request(&request).certificate_node;
         let mut inbound = request.into_inner();
         let hello = match inbound.message().await? {
             Some(internal::ExchangeRequest { message: Some(Message::Hello(hello)) }) => hello,
             _ => return Err(Status::invalid_argument("the first message must be hello")),
         };
-        check_node(certified, hello.node_id).map_err(Status::permission_denied)?;
-        let own = self.events.hello(&hello).map_err(|error| status::status(&error, &|_| None))?;
+        check_node(certificate_node, hello.node_id).map_err(Status::permission_denied)?;
+        let own_hello =
+            self.events.hello(&hello).map_err(|error| status::status(&error, &|_| None))?;
         let receiver = Receiver {
             inbound,
             from: hello.node_id,
             events: Arc::clone(&self.events),
             closing: self.closing.clone(),
-            own: Some(own),
+            own_hello: Some(own_hello),
         };
         // Polling the response stream drives the receiver, so it is dropped with the connection and
         // no task leaks.
@@ -69,19 +70,19 @@ struct Receiver {
     from: NodeId,
     events: Arc<dyn PeerEvents>,
     closing: watch::Receiver<bool>,
-    own: Option<internal::PeerHello>,
+    own_hello: Option<internal::PeerHello>,
 }
 
 impl Receiver {
     /// Returns the hello response first. The next call delivers messages until the stream ends.
     async fn next(&mut self) -> Option<Result<internal::ExchangeResponse, Status>> {
-        if let Some(hello) = self.own.take() {
+        if let Some(hello) = self.own_hello.take() {
             return Some(Ok(internal::ExchangeResponse { hello: Some(hello) }));
         }
         loop {
             let message = tokio::select! {
                 message = self.inbound.message() => message,
-                () = turned_on(&mut self.closing) => return None,
+                () = wait_until_set(&mut self.closing) => return None,
             };
             match message {
                 Ok(Some(internal::ExchangeRequest { message: Some(Message::Batch(batch)) })) => {

@@ -15,7 +15,7 @@ const CLUSTER: &str = "highwater-cluster-id";
 const NODE: &str = "highwater-node-id";
 
 /// Adds the sender's identity to the metadata.
-pub(super) fn put(metadata: &mut MetadataMap, cluster_id: &str, node: NodeId) {
+pub(super) fn insert_identity(metadata: &mut MetadataMap, cluster_id: &str, node: NodeId) {
     // The broker generates both ids, so they are ASCII.
     if let (false, Ok(value)) = (cluster_id.is_empty(), cluster_id.parse()) {
         metadata.insert(CLUSTER, value);
@@ -32,11 +32,11 @@ pub(super) struct Sender<'a> {
     /// The node id that it claims.
     pub(super) node: Option<NodeId>,
     /// The node id in its certificate; `None` without TLS.
-    pub(super) certified: Option<NodeId>,
+    pub(super) certificate_node: Option<NodeId>,
 }
 
 impl<'a> Sender<'a> {
-    pub(super) fn of<T>(request: &'a Request<T>) -> Self {
+    pub(super) fn from_request<T>(request: &'a Request<T>) -> Self {
         Self::read(request.metadata(), request.extensions())
     }
 
@@ -45,27 +45,27 @@ impl<'a> Sender<'a> {
         Self {
             cluster: header(CLUSTER),
             node: header(NODE).and_then(|text| text.parse().ok()),
-            certified: extensions.get::<Caller>().and_then(|caller| caller.node),
+            certificate_node: extensions.get::<Caller>().and_then(|caller| caller.node),
         }
     }
 
     /// Rejects a sender from another cluster, or whose claimed id differs from its certificate.
-    /// `own` is this node's cluster id, or empty.
-    pub(super) fn check(&self, own: &str) -> Result<(), Status> {
+    /// `own_cluster_id` is this node's cluster id, or empty.
+    pub(super) fn check(&self, own_cluster_id: &str) -> Result<(), Status> {
         let reject = |why: String| {
             let error = BrokerError::InvalidArgument { field: "sender".to_owned(), why };
             Err(status::status(&error, &|_| None))
         };
         if let Some(cluster) = self.cluster
-            && !own.is_empty()
-            && cluster != own
+            && !own_cluster_id.is_empty()
+            && cluster != own_cluster_id
         {
             return reject(format!(
-                "it belongs to cluster {cluster}, but this node belongs to cluster {own}"
+                "it belongs to cluster {cluster}, but this node belongs to cluster {own_cluster_id}"
             ));
         }
         match self.node {
-            Some(node) => check_node(self.certified, node).or_else(reject),
+            Some(node) => check_node(self.certificate_node, node).or_else(reject),
             None => Ok(()),
         }
     }
@@ -86,16 +86,16 @@ impl<'a> Sender<'a> {
 
     /// Returns the sender's id if it was removed from the cluster.
     pub(super) fn removed(&self, view: &SharedView) -> Option<NodeId> {
-        self.certified.or(self.node).filter(|node| view.removed_nodes.contains(node))
+        self.certificate_node.or(self.node).filter(|node| view.removed_nodes.contains(node))
     }
 }
 
 /// Fails if the claimed node id differs from the one in the certificate.
-pub(super) fn check_node(certified: Option<NodeId>, node: NodeId) -> Result<(), String> {
-    match certified {
-        Some(certified) if certified != node => {
-            Err(format!("it claims to be node {node}, but its certificate is node {certified}'s"))
-        }
+pub(super) fn check_node(certificate_node: Option<NodeId>, node: NodeId) -> Result<(), String> {
+    match certificate_node {
+        Some(certificate_node) if certificate_node != node => Err(format!(
+            "it claims to be node {node}, but its certificate is node {certificate_node}'s"
+        )),
         _ => Ok(()),
     }
 }
@@ -104,16 +104,16 @@ pub(super) fn check_node(certified: Option<NodeId>, node: NodeId) -> Result<(), 
 mod tests {
     use super::*;
 
-    fn request(cluster: &str, node: NodeId, certified: Option<NodeId>) -> Request<()> {
+    fn request(cluster: &str, node: NodeId, certificate_node: Option<NodeId>) -> Request<()> {
         let mut request = Request::new(());
-        put(request.metadata_mut(), cluster, node);
-        request.extensions_mut().insert(Caller { node: certified });
+        insert_identity(request.metadata_mut(), cluster, node);
+        request.extensions_mut().insert(Caller { node: certificate_node });
         request
     }
 
     #[test]
     fn wrong_cluster_or_node_id_is_rejected() {
-        for (cluster, node, certified, own, is_accepted) in [
+        for (cluster, node, certificate_node, own_cluster_id, is_accepted) in [
             ("a", 3, Some(3), "a", true),
             ("a", 3, None, "a", true),
             // One of the two belongs to no cluster yet.
@@ -124,8 +124,13 @@ mod tests {
             ("b", 3, Some(3), "a", false),
             ("a", 4, Some(3), "a", false),
         ] {
-            let outcome = Sender::of(&request(cluster, node, certified)).check(own);
-            assert_eq!(outcome.is_ok(), is_accepted, "{cluster} {node} {certified:?} {own}");
+            let outcome = Sender::from_request(&request(cluster, node, certificate_node))
+                .check(own_cluster_id);
+            assert_eq!(
+                outcome.is_ok(),
+                is_accepted,
+                "{cluster} {node} {certificate_node:?} {own_cluster_id}"
+            );
         }
     }
 
@@ -133,14 +138,14 @@ mod tests {
     fn removed_node_is_rejected_despite_a_valid_certificate() {
         let mut view = SharedView::default();
         (view.cluster_id, view.removed_nodes) = ("a".into(), vec![4]);
-        for (node, certified, is_accepted) in
+        for (node, certificate_node, is_accepted) in
             [(4, Some(4), false), (0, Some(4), false), (4, None, false), (3, Some(3), true)]
         {
-            let request = request("a", node, certified);
-            let sender = Sender::of(&request);
+            let request = request("a", node, certificate_node);
+            let sender = Sender::from_request(&request);
             assert!(sender.check("a").is_ok(), "a join request must get as far as its rejection");
             let outcome = sender.check_member(&view);
-            assert_eq!(outcome.is_ok(), is_accepted, "{node} {certified:?}");
+            assert_eq!(outcome.is_ok(), is_accepted, "{node} {certificate_node:?}");
             if let Err(status) = outcome {
                 assert!(status.message().contains("node 4 was removed"), "{status}");
             }

@@ -103,7 +103,7 @@ impl Simulation {
             State::Working(grant) if now >= client.due_at => {
                 let used =
                     if is_reader { (grant.amount / batch).max(1) * batch } else { grant.amount };
-                bucket.settle(now, grant, used);
+                bucket.reconcile(now, grant, used);
                 client.used += used;
                 next
             }
@@ -191,7 +191,7 @@ proptest! {
         simulation.bucket.overdraw(Duration::ZERO, 3_600 * old);
         simulation.run(SECOND);
         simulation.change_rate(new);
-        prop_assert!(simulation.run(RECHECK + 10 * TICK) > 0.0, "the debt is forgiven");
+        prop_assert!(simulation.run(RECHECK_INTERVAL + 10 * TICK) > 0.0, "the debt is forgiven");
         simulation.run(4 * SECOND);
         let seconds = simulation.run(WINDOW);
         prop_assert!(is_near_the_limit(seconds), "{seconds}");
@@ -264,7 +264,7 @@ fn a_grant_from_before_a_change_is_not_charged_to_the_new_rate() {
     bucket.set_rate(Duration::ZERO, 1 << 30);
     let grant = bucket.poll(Duration::ZERO, 1, Demand::UpTo(1), Waker::noop()).unwrap();
     bucket.set_rate(Duration::ZERO, 100);
-    assert_eq!(bucket.settle(Duration::ZERO, grant, 50 << 20), Duration::ZERO);
+    assert_eq!(bucket.reconcile(Duration::ZERO, grant, 50 << 20), Duration::ZERO);
 }
 
 #[test]
@@ -273,7 +273,7 @@ fn extreme_values_do_not_overflow() {
         let mut bucket = TokenBucket::default();
         bucket.set_rate(Duration::ZERO, rate);
         let grant = bucket.poll(Duration::ZERO, 1, Demand::UpTo(u64::MAX), Waker::noop()).unwrap();
-        bucket.settle(Duration::ZERO, grant, u64::MAX);
+        bucket.reconcile(Duration::ZERO, grant, u64::MAX);
         assert!(bucket.overdraw(Duration::ZERO, u64::MAX) >= SECOND);
         assert_eq!(bucket.is_idle(Duration::from_secs(1 << 40)), rate == u64::MAX);
     }

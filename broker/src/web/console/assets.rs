@@ -26,8 +26,10 @@ pub(super) async fn serve(PathParams(name): PathParams<String>) -> Result<Respon
         let detail = format!("there is no file '{name}'");
         return Err(HttpError::new(StatusCode::NOT_FOUND, "UNKNOWN_PATH", detail));
     };
-    let kept = HeaderValue::from_static("public, max-age=31536000, immutable");
-    let headers =
-        [(header::CONTENT_TYPE, HeaderValue::from_static(kind)), (header::CACHE_CONTROL, kept)];
+    let cache_control = HeaderValue::from_static("public, max-age=31536000, immutable");
+    let headers = [
+        (header::CONTENT_TYPE, HeaderValue::from_static(kind)),
+        (header::CACHE_CONTROL, cache_control),
+    ];
     Ok((headers, *content).into_response())
 }

@@ -14,19 +14,19 @@ use highwater_proto::v1;
 use litemap::LiteMap;
 use maud::{Markup, html};
 
-use super::text::{count, escaped};
+use super::text::{count, url_encode};
 use super::{event, events, redirect};
-pub(super) use crate::service::holds_dead_letters as is_topic;
-use crate::service::{PageBounds, ScanDirection, returns_of};
+pub(super) use crate::service::is_dead_letter_topic as is_topic;
+use crate::service::{PageBounds, ScanDirection, requeue_group_of};
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
 use crate::web::positions;
 
 /// The number of events after which "Requeue all" stops, because the browser is waiting.
-const RETURNED_MAX: usize = 2_000;
+const REQUEUE_MAX: usize = 2_000;
 /// Events requeued between commits. If a batch is interrupted, the next click requeues it again.
-const RETURNED_AT_ONCE: usize = 50;
+const REQUEUE_BATCH_EVENTS: usize = 50;
 
 /// A dead letter's original position and failure reason.
 #[derive(Debug, PartialEq)]
@@ -42,7 +42,7 @@ pub(super) struct Origin {
 impl Origin {
     /// Reads the origin from the headers. Returns `None` if they are missing: a large event may
     /// leave no room for them.
-    pub(super) fn of(record: &v1::FetchedRecord) -> Option<Self> {
+    pub(super) fn from_headers(record: &v1::FetchedRecord) -> Option<Self> {
         let header_value = |name: &str| {
             let header = record.headers.iter().find(|header| header.key == name)?;
             Some(String::from_utf8_lossy(header.value.as_deref()?).into_owned())
@@ -73,10 +73,11 @@ pub(super) async fn requeue(
     caller: Caller,
     _: Request,
 ) -> Result<Response, HttpError> {
-    web.may_change()?;
+    web.check_writable()?;
     let record = event::find(&web, &caller, &topic, partition, offset).await?;
-    let unsaid = || HttpError::invalid("event", "has no headers that identify its original topic");
-    let origin = Origin::of(&record).ok_or_else(unsaid)?;
+    let missing_origin =
+        || HttpError::invalid("event", "has no headers that identify its original topic");
+    let origin = Origin::from_headers(&record).ok_or_else(missing_origin)?;
     let (partition, offset) = event::copy(&web, &caller, &origin.topic, record).await?;
     Ok(redirect(&format!("{}?done=returned", events::path(&origin.topic, partition, offset))))
 }
@@ -84,7 +85,7 @@ pub(super) async fn requeue(
 /// Renders the button that requeues all events that it has not requeued before.
 pub(super) fn button_for_all(topic: &str) -> Markup {
     html! {
-        form method="post" action={ "/topics/" (escaped(topic)) "/return" } {
+        form method="post" action={ "/topics/" (url_encode(topic)) "/return" } {
             button { "Requeue all" }
             small { " Skips events that this button has already requeued." }
         }
@@ -92,14 +93,14 @@ pub(super) fn button_for_all(topic: &str) -> Markup {
 }
 
 /// Renders the result of "Requeue all" from the redirect's `returned` parameter.
-pub(super) fn report(done: &str) -> Option<Markup> {
-    let numbers: Option<Vec<i64>> = done.split('-').map(|it| it.parse().ok()).collect();
-    let [returned, kept, more] = numbers?[..] else { return None };
+pub(super) fn report(parameter: &str) -> Option<Markup> {
+    let numbers: Option<Vec<i64>> = parameter.split('-').map(|it| it.parse().ok()).collect();
+    let [requeued, failed, more] = numbers?[..] else { return None };
     Some(html! {
         p.notice.good role="status" {
-            (count(returned, "event")) " requeued."
-            @if kept > 0 {
-                " " (count(kept, "event")) " could not be requeued: the original topic is unknown, was deleted or rejected them."
+            (count(requeued, "event")) " requeued."
+            @if failed > 0 {
+                " " (count(failed, "event")) " could not be requeued: the original topic is unknown, was deleted or rejected them."
             }
             @if more > 0 { " More events remain: click the button again." }
         }
@@ -107,7 +108,7 @@ pub(super) fn report(done: &str) -> Option<Markup> {
 }
 
 /// Publishes events to their original topic, and returns how many were rejected.
-async fn send_back(
+async fn requeue_records(
     web: &Web,
     caller: &Caller,
     topic: &str,
@@ -120,15 +121,15 @@ async fn send_back(
         Err(_) => {}
     }
     // Some records are invalid. Retry one at a time to find them.
-    let mut refused = 0;
+    let mut rejected = 0;
     for record in records {
         match event::copy(web, caller, topic, record).await {
             Ok(_) => {}
-            Err(error) if error.is_invalid_record() => refused += 1,
+            Err(error) if error.is_invalid_record() => rejected += 1,
             Err(error) => return Err(error),
         }
     }
-    Ok(refused)
+    Ok(rejected)
 }
 
 pub(super) async fn requeue_all(
@@ -137,49 +138,49 @@ pub(super) async fn requeue_all(
     caller: Caller,
     _: Request,
 ) -> Result<Response, HttpError> {
-    web.may_change()?;
-    let group = returns_of(&topic);
+    web.check_writable()?;
+    let group = requeue_group_of(&topic);
     // Of two concurrent requests, the second finds nothing left to requeue.
-    let _alone = web.returning.lock(&topic).await;
+    let _guard = web.requeue_locks.lock(&topic).await;
     let mut cursor = web
         .service
         .cursor_of_group(&caller.principal, &group, &topic, None, positions::start())
         .await?;
     let bounds = PageBounds {
-        records_max: RETURNED_AT_ONCE,
+        records_max: REQUEUE_BATCH_EVENTS,
         step: 50,
-        looked_at_max: u64::MAX,
+        scanned_max: u64::MAX,
         time_max: Duration::from_secs(5),
     };
-    let (mut returned, mut kept) = (0, 0);
-    let is_over = loop {
+    let (mut requeued, mut failed) = (0, 0);
+    let is_complete = loop {
         let page = web
             .service
             .page(&caller.principal, &cursor, ScanDirection::Forward, bounds, &|_| true)
             .await?;
         let mut by_topic: LiteMap<String, Vec<v1::FetchedRecord>> = LiteMap::new();
         for (_, record) in page.records {
-            match Origin::of(&record) {
+            match Origin::from_headers(&record) {
                 // Requeueing into the topic that is being read would loop forever.
                 Some(origin) if origin.topic != topic => {
                     by_topic.entry(origin.topic).or_default().push(record);
                 }
-                _ => kept += 1,
+                _ => failed += 1,
             }
         }
         web.service.check_dead_letter_origins(&caller.principal, by_topic.keys())?;
         for (origin, records) in by_topic {
             let count = records.len();
-            let refused = send_back(&web, &caller, &origin, records).await?;
-            returned += count - refused;
-            kept += refused;
+            let rejected = requeue_records(&web, &caller, &origin, records).await?;
+            requeued += count - rejected;
+            failed += rejected;
         }
         cursor = page.cursor;
         web.service.commit_cursor(&caller.principal, &group, &cursor).await?;
-        if page.is_over || returned + kept >= RETURNED_MAX {
-            break page.is_over;
+        if page.is_exhausted || requeued + failed >= REQUEUE_MAX {
+            break page.is_exhausted;
         }
     };
-    let more = u8::from(!is_over);
-    Ok(redirect(&format!("/topics/{}?returned={returned}-{kept}-{more}", escaped(&topic))))
+    let more = u8::from(!is_complete);
+    Ok(redirect(&format!("/topics/{}?returned={requeued}-{failed}-{more}", url_encode(&topic))))
 }

@@ -12,7 +12,7 @@ use prost::Message;
 
 use super::Column::Text;
 use super::dead_letters::{self, Origin};
-use super::text::{escaped, excerpt, indented, moment, size, word};
+use super::text::{excerpt, pretty_json, shell_quote, size, timestamp, url_encode};
 use super::{PageResult, command, events, field, head, redirect, table};
 use crate::budget::Reservation;
 use crate::web::body::declared_bytes;
@@ -22,10 +22,10 @@ use crate::web::parameters::Parameters;
 use crate::web::{Web, positions};
 
 /// How much of a payload is displayed. The full value is available as a download.
-const SHOWN_BYTES_MAX: usize = 64 << 10;
+const DISPLAY_BYTES_MAX: usize = 64 << 10;
 
 /// The success messages, by the `done` parameter of the redirect.
-const DONE: [(&str, &str); 3] = [
+const SUCCESS_MESSAGES: [(&str, &str); 3] = [
     ("published", "Event published."),
     ("again", "Published again: this is the copy."),
     ("returned", "Requeued: the group that dead-lettered this event will receive it again."),
@@ -75,8 +75,8 @@ pub(super) async fn copy(
     topic: &str,
     record: v1::FetchedRecord,
 ) -> Result<(u32, i64), HttpError> {
-    let placed = copy_all(web, caller, topic, vec![record]).await?;
-    Ok(placed.first().copied().unwrap_or_default())
+    let published = copy_all(web, caller, topic, vec![record]).await?;
+    Ok(published.first().copied().unwrap_or_default())
 }
 
 /// Publishes copies of records in order, and returns their partitions and offsets.
@@ -103,20 +103,21 @@ pub(super) async fn show(
 ) -> PageResult {
     let query = request.uri().query().unwrap_or_default();
     let parameters = Parameters::read(query.as_bytes(), &["done"])?;
-    let done =
-        parameters.non_empty("done").and_then(|done| DONE.iter().find(|(known, _)| *known == done));
+    let done = parameters
+        .non_empty("done")
+        .and_then(|done| SUCCESS_MESSAGES.iter().find(|(known, _)| *known == done));
     let record = find(&web, &caller, &topic, partition, offset).await?;
     let path = events::path(&topic, partition, offset);
     let main = html! {
-        p.crumbs { a href={ "/topics/" (escaped(&topic)) } { (topic) } }
+        p.crumbs { a href={ "/topics/" (url_encode(&topic)) } { (topic) } }
         h1 { "Event " (partition) ":" (offset) }
         @if let Some((_, text)) = done { p.notice.good role="status" { (text) } }
         dl.facts {
             div { dt { "Partition" } dd { (partition) } }
             div { dt { "Offset" } dd { (offset) } }
-            div { dt { "Time (UTC)" } dd { (moment(record.timestamp_ms)) } }
+            div { dt { "Time (UTC)" } dd { (timestamp(record.timestamp_ms)) } }
         }
-        @if let Some(origin) = Origin::of(&record) { (dead_letter_notice(&topic, &origin)) }
+        @if let Some(origin) = Origin::from_headers(&record) { (dead_letter_notice(&topic, &origin)) }
         h2 { "Key" }
         (payload(record.key.as_ref()))
         h2 { "Value" }
@@ -144,24 +145,24 @@ fn dead_letter_notice(topic: &str, origin: &Origin) -> Markup {
 fn payload(bytes: Option<&Bytes>) -> Markup {
     let Some(bytes) = bytes else { return html! { p.none { "none" } } };
     let length = size(bytes.len() as u64);
-    let shown = bytes.slice(..bytes.len().min(SHOWN_BYTES_MAX));
-    let is_cut = shown.len() < bytes.len();
+    let prefix = bytes.slice(..bytes.len().min(DISPLAY_BYTES_MAX));
+    let is_truncated = prefix.len() < bytes.len();
     // Truncation may split a UTF-8 character.
-    let text = match std::str::from_utf8(&shown) {
+    let text = match std::str::from_utf8(&prefix) {
         Ok(text) => text,
-        Err(error) if is_cut && error.error_len().is_none() => {
-            std::str::from_utf8(&shown[..error.valid_up_to()]).unwrap_or_default()
+        Err(error) if is_truncated && error.error_len().is_none() => {
+            std::str::from_utf8(&prefix[..error.valid_up_to()]).unwrap_or_default()
         }
         Err(_) => return html! { p.none { (length) " of binary data" } },
     };
     html! {
-        pre tabindex="0" { code { (indented(text)) } }
-        @if is_cut { p { "Truncated. The full size is " (length) "." } }
+        pre tabindex="0" { code { (pretty_json(text)) } }
+        @if is_truncated { p { "Truncated. The full size is " (length) "." } }
     }
 }
 
 fn headers(record: &v1::FetchedRecord) -> Markup {
-    let chars_max = SHOWN_BYTES_MAX / record.headers.len().max(1);
+    let chars_max = DISPLAY_BYTES_MAX / record.headers.len().max(1);
     let rows = html! {
         table {
             (head(&[Text("Name"), Text("Value")]))
@@ -183,8 +184,8 @@ fn headers(record: &v1::FetchedRecord) -> Markup {
 
 fn actions(web: &Web, topic: &str, partition: u32, record: &v1::FetchedRecord) -> Markup {
     let offset = record.offset;
-    let name = word(topic);
-    let copied = |to: &str| {
+    let name = shell_quote(topic);
+    let copy_command = |to: &str| {
         format!(
             "broker-cli consume {name} -p {partition} -o {offset} -n 1 -o json | broker-cli produce {to} --input json"
         )
@@ -193,13 +194,13 @@ fn actions(web: &Web, topic: &str, partition: u32, record: &v1::FetchedRecord) -
         @if !web.is_read_only() {
             section {
                 h2 { "Publish it again" }
-                @if let Some(origin) = Origin::of(record).filter(|_| dead_letters::is_topic(topic)) {
+                @if let Some(origin) = Origin::from_headers(record).filter(|_| dead_letters::is_topic(topic)) {
                     p {
                         "Requeue it to its original topic, and group " (origin.group) " processes it again. "
                         "Workers of other groups skip it."
                     }
                     (dead_letters::button(topic, partition, offset, &origin))
-                    (command(&copied(&word(&origin.topic))))
+                    (command(&copy_command(&shell_quote(&origin.topic))))
                 } @else {
                     p {
                         "A copy with the same key, value and headers goes to the end of " (topic) ". "
@@ -208,7 +209,7 @@ fn actions(web: &Web, topic: &str, partition: u32, record: &v1::FetchedRecord) -
                     form method="post" action={ (events::path(topic, partition, offset)) "/again" } {
                         button { "Publish again" }
                     }
-                    (command(&copied(&name)))
+                    (command(&copy_command(&name)))
                 }
             }
         }
@@ -223,7 +224,7 @@ pub(super) async fn download(
 ) -> Result<Response, HttpError> {
     let (record, memory) = find_reserved(&web, &caller, &topic, partition, offset).await?;
     // Topic names contain no characters that need escaping.
-    let name = format!("attachment; filename=\"{}-{partition}-{offset}\"", escaped(&topic));
+    let name = format!("attachment; filename=\"{}-{partition}-{offset}\"", url_encode(&topic));
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
         (header::CONTENT_DISPOSITION, name),
@@ -237,7 +238,7 @@ pub(super) async fn publish_again(
     caller: Caller,
     _: Request,
 ) -> Result<Response, HttpError> {
-    web.may_change()?;
+    web.check_writable()?;
     let record = find(&web, &caller, &topic, partition, offset).await?;
     let (partition, offset) = copy(&web, &caller, &topic, record).await?;
     Ok(redirect(&format!("{}?done=again", events::path(&topic, partition, offset))))
@@ -245,9 +246,9 @@ pub(super) async fn publish_again(
 
 /// Renders the publish form of the topic page.
 pub(super) fn form(topic: &str) -> Markup {
-    let name = word(topic);
+    let name = shell_quote(topic);
     html! {
-        form method="post" action={ "/topics/" (escaped(topic)) "/publish" } {
+        form method="post" action={ "/topics/" (url_encode(topic)) "/publish" } {
             (field(
                 "Key",
                 html! { input name="key" autocomplete="off"; },
@@ -272,10 +273,10 @@ pub(super) async fn publish(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    web.may_change()?;
+    web.check_writable()?;
     let bytes = declared_bytes(request.body());
     let permit = web.service.begin_publish(&caller.principal, &topic, bytes).await?;
-    let body = web.read(request.into_body()).await?;
+    let body = web.read_body(request.into_body()).await?;
     let fields = Parameters::read(&body.bytes, &["key", "value", "headers", "partition"])?;
     let mut headers = Vec::new();
     for line in
@@ -296,7 +297,7 @@ pub(super) async fn publish(
         timestamp_ms: None,
     };
     let partition = fields.number("partition")?;
-    let placed = permit.publish(&caller.in_flight, partition, vec![record]).await?;
-    let (partition, offset) = placed.first().copied().unwrap_or_default();
+    let published = permit.publish(&caller.in_flight, partition, vec![record]).await?;
+    let (partition, offset) = published.first().copied().unwrap_or_default();
     Ok(redirect(&format!("{}?done=published", events::path(&topic, partition, offset))))
 }

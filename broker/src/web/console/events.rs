@@ -5,7 +5,7 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::dead_letters::{self, Origin};
-use super::text::{excerpt, moment, size};
+use super::text::{excerpt, size, timestamp};
 
 /// How many characters of a key or value a row shows.
 const EXCERPT_CHARS: usize = 160;
@@ -38,12 +38,12 @@ impl EventTable<'_> {
         let offset = record.offset;
         html! {
             tr {
-                td.time { (moment(record.timestamp_ms)) }
+                td.time { (timestamp(record.timestamp_ms)) }
                 td { a href=(path(self.topic, partition, offset)) { (partition) ":" (offset) } }
-                td.key { (short(record.key.as_ref())) }
-                td.value { (short(record.value.as_ref())) }
+                td.key { (excerpt_cell(record.key.as_ref())) }
+                td.value { (excerpt_cell(record.value.as_ref())) }
                 @if dead_letters::is_topic(self.topic) {
-                    @let origin = Origin::of(record);
+                    @let origin = Origin::from_headers(record);
                     td { (origin.as_ref().map_or("unknown", |it| it.reason.as_str())) }
                     td {
                         @if let Some(origin) = &origin {
@@ -61,11 +61,11 @@ impl EventTable<'_> {
 
 /// Returns the path of an event's page.
 pub(super) fn path(topic: &str, partition: u32, offset: i64) -> String {
-    format!("/topics/{}/{partition}/{offset}", super::text::escaped(topic))
+    format!("/topics/{}/{partition}/{offset}", super::text::url_encode(topic))
 }
 
 /// Renders an excerpt of a key or value.
-fn short(bytes: Option<&Bytes>) -> Markup {
+fn excerpt_cell(bytes: Option<&Bytes>) -> Markup {
     let Some(bytes) = bytes else { return html! { span.none { "none" } } };
     match std::str::from_utf8(bytes) {
         Ok(text) => html! { code { (excerpt(text, EXCERPT_CHARS)) } },

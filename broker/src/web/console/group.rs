@@ -12,9 +12,9 @@ use litemap::LiteMap;
 use maud::{Markup, html};
 
 use super::Column::{Number, Text};
-use super::text::{count, duration, escaped, number, number_if_known, word};
+use super::text::{count, duration, number, number_if_known, shell_quote, url_encode};
 use super::{PageResult, command, field, groups, head, redirect, table};
-use crate::service::{Flow, GroupReport, Lag, PartitionReport};
+use crate::service::{ConsumptionState, GroupReport, Lag, PartitionReport};
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
@@ -22,19 +22,23 @@ use crate::web::parameters::Parameters;
 use crate::web::positions::{self, StartPosition};
 
 /// Explains a partition's flow state in plain words.
-fn explained(flow: Flow) -> &'static str {
+fn explain_flow(flow: ConsumptionState) -> &'static str {
     match flow {
-        Flow::Reading => "events are being delivered",
-        Flow::CaughtUp => "all events have been processed",
-        Flow::NotAssigned => "no member of this group is assigned to it",
-        Flow::MemberAway => {
+        ConsumptionState::Reading => "events are being delivered",
+        ConsumptionState::CaughtUp => "all events have been processed",
+        ConsumptionState::NotAssigned => "no member of this group is assigned to it",
+        ConsumptionState::MemberAway => {
             "its member is disconnected; another takes over when the session expires"
         }
-        Flow::Moving => "waiting for its previous member to release it",
-        Flow::OutOfCredit => "waiting for the consumer to process the events it has received",
-        Flow::Paused => "the consumer has paused it",
-        Flow::LeaderMissing => "waiting for a leader: too few replicas are reachable",
-        Flow::RetentionPassed => "its next events were deleted before they were processed",
+        ConsumptionState::Moving => "waiting for its previous member to release it",
+        ConsumptionState::OutOfCredit => {
+            "waiting for the consumer to process the events it has received"
+        }
+        ConsumptionState::Paused => "the consumer has paused it",
+        ConsumptionState::LeaderMissing => "waiting for a leader: too few replicas are reachable",
+        ConsumptionState::RetentionPassed => {
+            "its next events were deleted before they were processed"
+        }
     }
 }
 
@@ -45,13 +49,13 @@ pub(super) async fn show(
     request: Request,
 ) -> PageResult {
     let query = request.uri().query().unwrap_or_default();
-    let is_moved = Parameters::read(query.as_bytes(), &["done"])?.non_empty("done").is_some();
+    let was_reset = Parameters::read(query.as_bytes(), &["done"])?.non_empty("done").is_some();
     let report = web.service.group_report(&caller.principal, &group).await?;
     let main = html! {
         p.crumbs { a href="/groups" { "Consumer groups" } }
         h1 { (group) }
-        @if is_moved { p.notice.good role="status" { "The offsets were reset." } }
-        (verdict(&report))
+        @if was_reset { p.notice.good role="status" { "The offsets were reset." } }
+        (status_summary(&report))
         h2 { "Partitions" }
         (table("Partitions", partitions(&report)))
         h2 { "Members" }
@@ -63,10 +67,14 @@ pub(super) async fn show(
     Ok(web.page("/groups", &group, main))
 }
 
-fn verdict(report: &GroupReport) -> Markup {
+fn status_summary(report: &GroupReport) -> Markup {
     let mut waits: LiteMap<&str, i64> = LiteMap::new();
-    for it in report.partitions.iter().filter(|it| it.lag != Some(0) && it.flow != Flow::Reading) {
-        *waits.entry(explained(it.flow)).or_default() += 1;
+    for it in report
+        .partitions
+        .iter()
+        .filter(|it| it.lag != Some(0) && it.flow != ConsumptionState::Reading)
+    {
+        *waits.entry(explain_flow(it.flow)).or_default() += 1;
     }
     let Lag { known, unknown_partitions } = report.lag();
     let is_caught_up = known == 0 && unknown_partitions == 0;
@@ -91,9 +99,9 @@ fn verdict(report: &GroupReport) -> Markup {
 }
 
 fn partitions(report: &GroupReport) -> Markup {
-    let named: HashMap<&str, &str> =
+    let client_ids: HashMap<&str, &str> =
         report.members.iter().map(|it| (it.member_id.as_str(), it.client_id.as_str())).collect();
-    let member = |it: &PartitionReport| match named.get(it.member_id.as_str()) {
+    let member = |it: &PartitionReport| match client_ids.get(it.member_id.as_str()) {
         Some(name) if !name.is_empty() => (*name).to_owned(),
         _ if it.member_id.is_empty() => "-".to_owned(),
         _ => it.member_id.clone(),
@@ -107,14 +115,14 @@ fn partitions(report: &GroupReport) -> Markup {
             tbody {
                 @for it in &report.partitions {
                     tr {
-                        th scope="row" { a href={ "/topics/" (escaped(&it.topic)) } { (it.topic) } }
+                        th scope="row" { a href={ "/topics/" (url_encode(&it.topic)) } { (it.topic) } }
                         td.number { (it.partition) }
                         td.number { (it.committed_offset.map_or_else(|| "-".to_owned(), number)) }
                         td.number { (number_if_known(it.offsets.as_ref().map(|offsets| offsets.end))) }
                         td.number { (number_if_known(it.lag)) }
                         td { (it.lag_ms.map_or_else(|| "-".to_owned(), duration)) }
                         td { (member(it)) }
-                        td { strong { (it.flow) } ": " (explained(it.flow)) }
+                        td { strong { (it.flow) } ": " (explain_flow(it.flow)) }
                     }
                 }
             }
@@ -149,7 +157,7 @@ fn reset_form(report: &GroupReport) -> Markup {
         section {
             h2 { "Reset offsets" }
             p { "Make the group reprocess or skip events. You will see a preview first." }
-            form method="get" action={ "/groups/" (escaped(&report.group)) "/reset" } {
+            form method="get" action={ "/groups/" (url_encode(&report.group)) "/reset" } {
                 label { "Topic" select name="topic" { @for topic in &topics { option { (topic) } } } }
                 (field(
                     "To",
@@ -158,7 +166,7 @@ fn reset_form(report: &GroupReport) -> Markup {
                 ))
                 button { "Preview the reset" }
             }
-            (command(&format!("broker-cli group reset-offsets {} --to start", word(&report.group))))
+            (command(&format!("broker-cli group reset-offsets {} --to start", shell_quote(&report.group))))
         }
     }
 }
@@ -173,12 +181,12 @@ struct Reset {
 impl Reset {
     fn read(web: &Web, text: &[u8]) -> Result<Self, HttpError> {
         let fields = Parameters::read(text, &["topic", "to"])?;
-        let needed = |name: &str| {
+        let required_field = |name: &str| {
             let value = fields.non_empty(name).map(str::to_owned);
             value.ok_or_else(|| HttpError::invalid(name, "is required"))
         };
-        let (topic, to) = (needed("topic")?, needed("to")?);
-        match positions::place(&topic, &to, web.service.clock.wall_ms())? {
+        let (topic, to) = (required_field("topic")?, required_field("to")?);
+        match positions::parse_start(&topic, &to, web.service.clock.wall_ms())? {
             StartPosition::At(position) => Ok(Self { topic, to, position }),
             StartPosition::Cursor(_) => {
                 Err(HttpError::invalid("to", "must be start, end, an offset or @TIME"))
@@ -207,29 +215,29 @@ pub(super) async fn preview(
     let report = web.service.group_report(&caller.principal, &group).await?;
     let reset = Reset::read(&web, request.uri().query().unwrap_or_default().as_bytes())?;
     let dry_run = reset.request(&group, true);
-    let moved = web.service.reset_offsets_anywhere(&caller.principal, dry_run).await?.offsets;
+    let new_offsets = web.service.reset_offsets_anywhere(&caller.principal, dry_run).await?.offsets;
     let before = |partition: u32| {
         let mut all = report.partitions.iter();
         let found = all.find(|it| it.topic == reset.topic && it.partition == partition);
         found.and_then(|it| it.committed_offset)
     };
-    let name = word(&group);
+    let name = shell_quote(&group);
     let main = html! {
-        p.crumbs { a href={ "/groups/" (escaped(&group)) } { (group) } }
+        p.crumbs { a href={ "/groups/" (url_encode(&group)) } { (group) } }
         h1 { "Reset " (group) " to " (reset.to) "?" }
         p { "Nothing has changed yet. The reset would have this effect:" }
         (table("Changes", html! {
             table {
                 (head(&[Text("Topic"), Number("Partition"), Number("From"), Number("To"), Text("Effect")]))
                 tbody {
-                    @for it in &moved {
+                    @for it in &new_offsets {
                         @let from = before(it.partition);
                         tr {
                             th scope="row" { (it.topic) }
                             td.number { (it.partition) }
                             td.number { (from.map_or_else(|| "-".to_owned(), number)) }
                             td.number { (number(it.offset)) }
-                            td { (consequence(from, it.offset)) }
+                            td { (describe_effect(from, it.offset)) }
                         }
                     }
                 }
@@ -241,20 +249,20 @@ pub(super) async fn preview(
                 input type="hidden" name="to" value=(reset.to);
                 div.actions {
                     button { "Reset offsets" }
-                    a.button href={ "/groups/" (escaped(&group)) } { "Cancel" }
+                    a.button href={ "/groups/" (url_encode(&group)) } { "Cancel" }
                 }
             }
             (command(&format!(
                 "broker-cli group reset-offsets {name} --topic {} --to {} --execute",
-                word(&reset.topic),
-                word(&reset.to)
+                shell_quote(&reset.topic),
+                shell_quote(&reset.to)
             )))
         }
     };
     Ok(web.page("/groups", &format!("Reset {group}"), main))
 }
 
-fn consequence(from: Option<i64>, to: i64) -> String {
+fn describe_effect(from: Option<i64>, to: i64) -> String {
     match from.map(|from| to - from) {
         Some(0) => "nothing changes".to_owned(),
         Some(ahead) if ahead > 0 => format!("{} skipped", count(ahead, "event")),
@@ -269,9 +277,9 @@ pub(super) async fn reset(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    web.may_change()?;
-    let body = web.read(request.into_body()).await?;
+    web.check_writable()?;
+    let body = web.read_body(request.into_body()).await?;
     let reset = Reset::read(&web, &body.bytes)?;
     web.service.reset_offsets_anywhere(&caller.principal, reset.request(&group, false)).await?;
-    Ok(redirect(&format!("/groups/{}?done=moved", escaped(&group))))
+    Ok(redirect(&format!("/groups/{}?done=moved", url_encode(&group))))
 }

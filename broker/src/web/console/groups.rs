@@ -8,14 +8,14 @@ use highwater_proto::v1;
 use maud::html;
 
 use super::Column::{Number, Text};
-use super::text::{UNKNOWN, count, duration, escaped, number, partial_sum};
+use super::text::{UNKNOWN, count, duration, number, partial_sum, url_encode};
 use super::{PageResult, head, pages, table};
-use crate::service::{Gathered, GroupReport, Lag};
+use crate::service::{GatheredResults, GroupReport, Lag};
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::parameters::Parameters;
 
-const GROUPS_A_PAGE: usize = 50;
+const GROUPS_PER_PAGE: usize = 50;
 
 /// Returns the state's name as `broker-cli group list` prints it.
 pub(super) fn state(state: v1::GroupState) -> &'static str {
@@ -39,27 +39,28 @@ pub(super) async fn show(
 ) -> PageResult {
     let query = request.uri().query().unwrap_or_default();
     let parameters = Parameters::read(query.as_bytes(), &["q", "page"])?;
-    let wanted = parameters.non_empty("q").unwrap_or_default().to_lowercase();
-    let Gathered { mut found, silent } = web.service.list_groups(&caller.principal).await?;
-    found.retain(|it| it.group.to_lowercase().contains(&wanted));
+    let name_filter = parameters.non_empty("q").unwrap_or_default().to_lowercase();
+    let GatheredResults { items: mut found, failures } =
+        web.service.list_groups(&caller.principal).await?;
+    found.retain(|it| it.group.to_lowercase().contains(&name_filter));
     let all = found.len();
-    let page_count = all.div_ceil(GROUPS_A_PAGE).max(1);
+    let page_count = all.div_ceil(GROUPS_PER_PAGE).max(1);
     let page = parameters.number("page")?.unwrap_or(1).clamp(1, page_count);
     let found: Vec<v1::GroupListing> =
-        found.into_iter().skip((page - 1) * GROUPS_A_PAGE).take(GROUPS_A_PAGE).collect();
+        found.into_iter().skip((page - 1) * GROUPS_PER_PAGE).take(GROUPS_PER_PAGE).collect();
     let names = found.iter().map(|it| it.group.clone()).collect();
-    let reports = web.service.group_reports(&caller.principal, names).await?.found;
+    let reports = web.service.group_reports(&caller.principal, names).await?.items;
     let reports: HashMap<&str, &GroupReport> =
         reports.iter().map(|report| (report.group.as_str(), report)).collect();
     let main = html! {
         h1 { "Consumer groups" }
         form.filter method="get" role="search" {
-            label { "Name contains" input type="search" name="q" value=(wanted); }
+            label { "Name contains" input type="search" name="q" value=(name_filter); }
             button { "Search" }
         }
-        @for why in &silent { p.notice { "Some groups may be missing: " (why) } }
-        @if all > 0 || silent.is_empty() {
-            p { @if !silent.is_empty() { "At least " } (count(i64::try_from(all).unwrap_or(i64::MAX), "group")) }
+        @for why in &failures { p.notice { "Some groups may be missing: " (why) } }
+        @if all > 0 || failures.is_empty() {
+            p { @if !failures.is_empty() { "At least " } (count(i64::try_from(all).unwrap_or(i64::MAX), "group")) }
         }
         (table("Consumer groups", html! {
             table {
@@ -71,20 +72,20 @@ pub(super) async fn show(
                     @for it in &found {
                         @let report = reports.get(it.group.as_str());
                         tr {
-                            th scope="row" { a href={ "/groups/" (escaped(&it.group)) } { (it.group) } }
+                            th scope="row" { a href={ "/groups/" (url_encode(&it.group)) } { (it.group) } }
                             td { (state(it.state())) }
                             td.number { (number(it.members)) }
                             td.number { (report.map_or_else(|| UNKNOWN.to_owned(), |it| lag(it.lag()))) }
                             td { (report.and_then(|it| it.lag_ms()).map_or_else(|| "-".to_owned(), duration)) }
                         }
                     }
-                    @if found.is_empty() && silent.is_empty() {
+                    @if found.is_empty() && failures.is_empty() {
                         tr { td colspan="5" { "No groups found. A group is created when its first consumer joins." } }
                     }
                 }
             }
         }))
-        (pages(page, page_count, |page| format!("/groups?q={}&page={page}", escaped(&wanted))))
+        (pages(page, page_count, |page| format!("/groups?q={}&page={page}", url_encode(&name_filter))))
     };
     Ok(web.page("/groups", "Consumer groups", main))
 }

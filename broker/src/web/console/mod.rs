@@ -115,7 +115,7 @@ impl Web {
     }
 
     /// Renders an error page.
-    pub(super) fn refused(&self, error: &HttpError) -> Response {
+    pub(super) fn error_page(&self, error: &HttpError) -> Response {
         let status = error.status();
         let title = match status {
             StatusCode::NOT_FOUND => "Not found",
@@ -138,7 +138,7 @@ impl Web {
     }
 
     /// Fails if the console is read-only.
-    fn may_change(&self) -> Result<(), HttpError> {
+    fn check_writable(&self) -> Result<(), HttpError> {
         if !self.is_read_only() {
             return Ok(());
         }

@@ -20,7 +20,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> PageRes
     let cluster = web.service.visible_cluster(&caller.principal);
     let topics: Vec<_> = cluster.topics().filter(|topic| !is_internal(&topic.name)).collect();
     let main = html! {
-        (verdict(&health))
+        (status_summary(&health))
         dl.facts {
             div { dt { "Nodes alive" } dd { (alive) " of " (nodes.len()) } }
             div { dt { "Topics" } dd { a href="/topics" { (number(topics.len())) } } }
@@ -54,7 +54,7 @@ fn problems(problems: &[String]) -> Markup {
     }
 }
 
-fn verdict(health: &v1::GetHealthResponse) -> Markup {
+fn status_summary(health: &v1::GetHealthResponse) -> Markup {
     html! {
         section.verdict .good[health.healthy] .bad[!health.healthy] {
             @if health.healthy { h1 { "The cluster is healthy" } } @else {

@@ -11,12 +11,12 @@ use super::head;
 use super::text::number;
 use crate::metrics::{Metrics, Totals};
 
-const STEP: Duration = Duration::from_secs(10);
-const STEP_SECONDS: u64 = 10;
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
+const SAMPLE_INTERVAL_SECONDS: u64 = 10;
 /// Sampling intervals per hour.
-const STEPS: usize = 360;
+const SAMPLES_PER_HOUR: usize = 360;
 /// Sampling intervals per table row.
-const ROW: usize = 30;
+const SAMPLES_PER_ROW: usize = 30;
 const HEIGHT: u64 = 100;
 
 /// Cumulative event counts, one sample per interval.
@@ -27,16 +27,16 @@ pub(in crate::web) struct Rates {
 
 impl Rates {
     /// Takes samples forever.
-    pub(in crate::web) async fn keep(&self, metrics: &Metrics) {
+    pub(in crate::web) async fn run_sampler(&self, metrics: &Metrics) {
         loop {
             self.sample(metrics.totals());
-            tokio::time::sleep(STEP).await;
+            tokio::time::sleep(SAMPLE_INTERVAL).await;
         }
     }
 
     fn sample(&self, totals: Totals) {
         let mut samples = self.samples.lock();
-        if samples.len() > STEPS {
+        if samples.len() > SAMPLES_PER_HOUR {
             samples.pop_front();
         }
         samples.push_back(totals);
@@ -45,7 +45,7 @@ impl Rates {
     /// Returns the events published and read per second, for each interval.
     fn per_second(&self) -> Vec<(u64, u64)> {
         let samples = self.samples.lock();
-        let rate = |after: u64, before: u64| after.saturating_sub(before) / STEP_SECONDS;
+        let rate = |after: u64, before: u64| after.saturating_sub(before) / SAMPLE_INTERVAL_SECONDS;
         let steps = samples.iter().zip(samples.iter().skip(1));
         steps.map(|(a, b)| (rate(b.published, a.published), rate(b.read, a.read))).collect()
     }
@@ -55,15 +55,16 @@ impl Rates {
         let Some(&(published, read)) = rates.last() else {
             return html! { p { "Rates of this node appear after a few seconds." } };
         };
-        let most = rates.iter().map(|&(a, b)| a.max(b)).max().unwrap_or(0).max(1);
-        let first = STEPS - rates.len().min(STEPS);
-        let line = |of: fn(&(u64, u64)) -> u64| {
+        let peak = rates.iter().map(|&(a, b)| a.max(b)).max().unwrap_or(0).max(1);
+        let first = SAMPLES_PER_HOUR - rates.len().min(SAMPLES_PER_HOUR);
+        let line = |select: fn(&(u64, u64)) -> u64| {
             let points = rates.iter().zip(first..);
-            let points = points.map(|(it, x)| format!("{x},{}", HEIGHT - of(it) * HEIGHT / most));
+            let points =
+                points.map(|(it, x)| format!("{x},{}", HEIGHT - select(it) * HEIGHT / peak));
             points.collect::<Vec<_>>().join(" ")
         };
-        let average = |rows: &[(u64, u64)], of: fn(&(u64, u64)) -> u64| {
-            rows.iter().map(of).sum::<u64>() / rows.len().max(1) as u64
+        let average = |rows: &[(u64, u64)], select: fn(&(u64, u64)) -> u64| {
+            rows.iter().map(select).sum::<u64>() / rows.len().max(1) as u64
         };
         html! {
             figure.rates {
@@ -71,17 +72,17 @@ impl Rates {
                     span.published { "Published: " strong { (number(published)) } " events/s" }
                     span.read { "Read: " strong { (number(read)) } " events/s" }
                 }
-                svg viewBox={ "0 -4 " (STEPS) " " (HEIGHT + 8) } preserveAspectRatio="none" aria-hidden="true" {
+                svg viewBox={ "0 -4 " (SAMPLES_PER_HOUR) " " (HEIGHT + 8) } preserveAspectRatio="none" aria-hidden="true" {
                     polyline.published points=(line(|it| it.0)) {}
                     polyline.read points=(line(|it| it.1)) {}
                 }
-                p.scale { span { "an hour ago" } span { "peak: " (number(most)) " events/s" } span { "now" } }
+                p.scale { span { "an hour ago" } span { "peak: " (number(peak)) " events/s" } span { "now" } }
                 details {
                     summary { "Show as a table" }
                     table {
                         (head(&[Text("Minutes ago"), Number("Published/s"), Number("Read/s")]))
                         tbody {
-                            @for (row, minutes) in rates.rchunks(ROW).zip((0..).step_by(5)) {
+                            @for (row, minutes) in rates.rchunks(SAMPLES_PER_ROW).zip((0..).step_by(5)) {
                                 tr {
                                     th scope="row" { (minutes) " to " (minutes + 5) }
                                     td.number { (number(average(row, |it| it.0))) }
@@ -107,11 +108,11 @@ mod tests {
         for step in 0..500 {
             rates.sample(Totals { published: step * 50, read: 7 });
         }
-        assert_eq!(rates.per_second(), vec![(5, 0); STEPS]);
-        let shown = rates.show().into_string();
+        assert_eq!(rates.per_second(), vec![(5, 0); SAMPLES_PER_HOUR]);
+        let rendered = rates.show().into_string();
         assert!(
-            shown.contains("<strong>5</strong> events/s") && shown.contains("359,0"),
-            "{shown}"
+            rendered.contains("<strong>5</strong> events/s") && rendered.contains("359,0"),
+            "{rendered}"
         );
     }
 }

@@ -10,7 +10,7 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::Column::Text;
-use super::text::{escaped, word};
+use super::text::{shell_quote, url_encode};
 use super::{PageResult, command, field, head, redirect, table};
 use crate::service::topic_config::{self, TopicConfig};
 use crate::service::{TopicUpdate, UpdatePlan};
@@ -45,7 +45,7 @@ pub(super) fn form(topic: &str, config: &BTreeMap<String, String>) -> Markup {
     let config = TopicConfig::read(config);
     html! {
         h3 { "Change retention" }
-        form method="get" action={ "/topics/" (escaped(topic)) "/retention" } {
+        form method="get" action={ "/topics/" (url_encode(topic)) "/retention" } {
             (field(
                 "Keep events for",
                 html! { input name="retention" autocomplete="off"; },
@@ -109,12 +109,12 @@ impl<'a> Plan<'a> {
 
     fn page(&self, web: &Web) -> Html<String> {
         let (topic, set) = (self.topic, &self.set);
-        let path = format!("/topics/{}", escaped(topic));
+        let path = format!("/topics/{}", url_encode(topic));
         let is_destructive = self.deletion.is_destructive();
         let summary = self.deletion.summary().unwrap_or_else(|| "deletes no records".to_owned());
         let options: Vec<String> = set
             .iter()
-            .map(|(key, value)| format!("-c {}", word(&format!("{key}={value}"))))
+            .map(|(key, value)| format!("-c {}", shell_quote(&format!("{key}={value}"))))
             .collect();
         let main = html! {
             p.crumbs { a href=(path) { (topic) } }
@@ -149,7 +149,7 @@ impl<'a> Plan<'a> {
                         a.button href=(path) { "Cancel" }
                     }
                 }
-                (command(&format!("broker-cli topic alter {} {}", word(topic), options.join(" "))))
+                (command(&format!("broker-cli topic alter {} {}", shell_quote(topic), options.join(" "))))
             }
         };
         web.page("/topics", &format!("Retention of {topic}"), main)
@@ -173,8 +173,8 @@ pub(super) async fn change(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    web.may_change()?;
-    let body = web.read(request.into_body()).await?;
+    web.check_writable()?;
+    let body = web.read_body(request.into_body()).await?;
     let fields = Parameters::read(&body.bytes, &["retention", "size", "policy", CONFIRMED])?;
     let plan = Plan::new(&web, &caller, &topic, &fields).await?;
     // The preview may have been skipped, or have been harmless when it was shown.
@@ -182,5 +182,5 @@ pub(super) async fn change(
         return Ok(plan.page(&web).into_response());
     }
     plan.update.apply().await?;
-    Ok(redirect(&format!("/topics/{}#configuration", escaped(&topic))))
+    Ok(redirect(&format!("/topics/{}#configuration", url_encode(&topic))))
 }

@@ -16,7 +16,7 @@ pub(super) struct Search {
 
 #[derive(Debug, PartialEq)]
 struct Term {
-    place: Target,
+    target: Target,
     relation: Relation,
     text: String,
 }
@@ -25,17 +25,21 @@ struct Term {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Relation {
     /// A substring match that ignores ASCII case.
-    Has,
+    Contains,
     /// An exact, case-sensitive match.
-    Is,
+    Equals,
     /// For JSON fields only. Numbers compare numerically, and other values, such as timestamps,
     /// lexicographically.
-    Above,
-    Below,
+    GreaterThan,
+    LessThan,
 }
 
-const RELATIONS: [(char, Relation); 4] =
-    [('~', Relation::Has), ('=', Relation::Is), ('>', Relation::Above), ('<', Relation::Below)];
+const RELATIONS: [(char, Relation); 4] = [
+    ('~', Relation::Contains),
+    ('=', Relation::Equals),
+    ('>', Relation::GreaterThan),
+    ('<', Relation::LessThan),
+];
 
 #[derive(Debug, PartialEq)]
 enum Target {
@@ -66,18 +70,18 @@ impl Search {
 
 /// Splits `text` into words, each with whether it started with a quote.
 fn words(text: &str) -> Vec<(String, bool)> {
-    let (mut words, mut word, mut is_within, mut began_quoted) =
+    let (mut words, mut word, mut is_in_quotes, mut began_quoted) =
         (Vec::new(), String::new(), false, false);
-    for letter in text.chars() {
-        match letter {
+    for character in text.chars() {
+        match character {
             '"' => {
                 began_quoted |= word.is_empty();
-                is_within = !is_within;
+                is_in_quotes = !is_in_quotes;
             }
-            letter if letter.is_whitespace() && !is_within => {
+            character if character.is_whitespace() && !is_in_quotes => {
                 words.push((std::mem::take(&mut word), std::mem::take(&mut began_quoted)));
             }
-            letter => word.push(letter),
+            character => word.push(character),
         }
     }
     words.push((word, began_quoted));
@@ -86,14 +90,14 @@ fn words(text: &str) -> Vec<(String, bool)> {
 }
 
 fn term(word: String, is_quoted: bool) -> Term {
-    let anywhere = |text| Term { place: Target::Anywhere, relation: Relation::Has, text };
-    let found = word.char_indices().find_map(|(at, letter)| {
-        let known = RELATIONS.iter().find(|(sign, _)| *sign == letter);
+    let anywhere = |text| Term { target: Target::Anywhere, relation: Relation::Contains, text };
+    let found = word.char_indices().find_map(|(at, character)| {
+        let known = RELATIONS.iter().find(|(sign, _)| *sign == character);
         known.map(|(_, relation)| (at, *relation))
     });
     let Some((at, relation)) = found.filter(|_| !is_quoted) else { return anywhere(word) };
-    let is_order = matches!(relation, Relation::Above | Relation::Below);
-    let place = match &word[..at] {
+    let is_order = matches!(relation, Relation::GreaterThan | Relation::LessThan);
+    let target = match &word[..at] {
         "key" if !is_order => Target::Key,
         "value" if !is_order => Target::Value,
         other => match (other.strip_prefix("header."), other.strip_prefix("json.")) {
@@ -103,15 +107,15 @@ fn term(word: String, is_quoted: bool) -> Term {
             _ => return anywhere(word),
         },
     };
-    Term { place, relation, text: word[at + 1..].to_owned() }
+    Term { target, relation, text: word[at + 1..].to_owned() }
 }
 
 impl Term {
     fn matches(&self, record: &v1::FetchedRecord) -> bool {
-        let key = || self.is_in(record.key.as_deref());
-        let value = || self.is_in(record.value.as_deref());
-        let header = |it: &v1::Header| self.is_in(it.value.as_deref());
-        match &self.place {
+        let key = || self.matches_bytes(record.key.as_deref());
+        let value = || self.matches_bytes(record.value.as_deref());
+        let header = |it: &v1::Header| self.matches_bytes(it.value.as_deref());
+        match &self.target {
             Target::Anywhere => key() || value() || record.headers.iter().any(header),
             Target::Key => key(),
             Target::Value => value(),
@@ -119,37 +123,40 @@ impl Term {
             Target::Field(path) => {
                 let value = record.value.as_deref().unwrap_or_default();
                 let value = serde_json::from_slice::<Value>(value).ok();
-                value.as_ref().and_then(|value| field(value, path)).is_some_and(|it| self.fits(it))
+                value
+                    .as_ref()
+                    .and_then(|value| field(value, path))
+                    .is_some_and(|it| self.matches_json(it))
             }
         }
     }
 
     /// Returns whether a JSON field satisfies the term.
-    fn fits(&self, found: &Value) -> bool {
+    fn matches_json(&self, found: &Value) -> bool {
         let text = match found {
             Value::String(text) => text.clone(),
             other => other.to_string(),
         };
         // Compare integers exactly: ids can exceed the precision of `f64`.
-        let whole = (text.parse::<i128>().ok(), self.text.parse::<i128>().ok());
+        let integers = (text.parse::<i128>().ok(), self.text.parse::<i128>().ok());
         let numbers = (found.as_f64(), self.text.parse::<f64>().ok());
-        let order = match (whole, numbers) {
+        let order = match (integers, numbers) {
             ((Some(found), Some(wanted)), (Some(_), _)) => Some(found.cmp(&wanted)),
             (_, (Some(found), Some(wanted))) => found.partial_cmp(&wanted),
             _ => Some(text.as_str().cmp(&self.text)),
         };
         match self.relation {
-            Relation::Has => self.is_in(Some(text.as_bytes())),
-            Relation::Is => order == Some(Ordering::Equal),
-            Relation::Above => order == Some(Ordering::Greater),
-            Relation::Below => order == Some(Ordering::Less),
+            Relation::Contains => self.matches_bytes(Some(text.as_bytes())),
+            Relation::Equals => order == Some(Ordering::Equal),
+            Relation::GreaterThan => order == Some(Ordering::Greater),
+            Relation::LessThan => order == Some(Ordering::Less),
         }
     }
 
-    fn is_in(&self, bytes: Option<&[u8]>) -> bool {
+    fn matches_bytes(&self, bytes: Option<&[u8]>) -> bool {
         let (Some(bytes), text) = (bytes, self.text.as_bytes()) else { return false };
         match self.relation {
-            Relation::Is => bytes == text,
+            Relation::Equals => bytes == text,
             _ => {
                 text.is_empty() || bytes.windows(text.len()).any(|it| it.eq_ignore_ascii_case(text))
             }

@@ -9,11 +9,12 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use prost_types::Timestamp;
 
 /// The characters to percent-encode: all except the unreserved ones of RFC 3986.
-const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const URL_ENCODE_SET: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Percent-encodes a name for a URL.
-pub(super) fn escaped(name: &str) -> String {
-    utf8_percent_encode(name, PLAIN).to_string()
+pub(super) fn url_encode(name: &str) -> String {
+    utf8_percent_encode(name, URL_ENCODE_SET).to_string()
 }
 
 /// Formats `1204331` as `1,204,331`.
@@ -21,8 +22,8 @@ pub(super) fn number(number: impl Display) -> String {
     let digits = number.to_string();
     let (sign, digits) = digits.split_at(usize::from(digits.starts_with('-')));
     let mut text = sign.to_owned();
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
             text.push(',');
         }
         text.push(digit);
@@ -31,8 +32,8 @@ pub(super) fn number(number: impl Display) -> String {
 }
 
 /// Formats a count with its noun: `1 event`, `2 events`.
-pub(super) fn count(count: i64, one: &str) -> String {
-    format!("{} {one}{}", number(count), if count == 1 { "" } else { "s" })
+pub(super) fn count(count: i64, noun: &str) -> String {
+    format!("{} {noun}{}", number(count), if count == 1 { "" } else { "s" })
 }
 
 /// Shown in place of a value from a leader that did not respond.
@@ -47,12 +48,12 @@ pub(super) fn number_if_known(value: Option<i64>) -> String {
 pub(super) fn partial_sum<T: Default + PartialEq>(
     sum: T,
     unknown_partitions: usize,
-    show: impl Fn(T) -> String,
+    format_value: impl Fn(T) -> String,
 ) -> String {
     match unknown_partitions {
-        0 => show(sum),
+        0 => format_value(sum),
         _ if sum == T::default() => UNKNOWN.to_owned(),
-        _ => format!("at least {}", show(sum)),
+        _ => format!("at least {}", format_value(sum)),
     }
 }
 
@@ -91,15 +92,15 @@ pub(super) fn duration(ms: i64) -> String {
 }
 
 /// Renders a timestamp in UTC.
-pub(super) fn moment(ms: i64) -> Markup {
+pub(super) fn timestamp(ms: i64) -> Markup {
     let nanos = i32::try_from(ms.rem_euclid(1_000) * 1_000_000).unwrap_or(0);
-    let moment = Timestamp { seconds: ms.div_euclid(1_000), nanos }.to_string();
-    let shown = moment.replace('T', " ");
-    html! { time datetime=(moment) { (shown.trim_end_matches('Z')) } }
+    let rfc3339 = Timestamp { seconds: ms.div_euclid(1_000), nanos }.to_string();
+    let display = rfc3339.replace('T', " ");
+    html! { time datetime=(rfc3339) { (display.trim_end_matches('Z')) } }
 }
 
 /// Quotes `text` for a POSIX shell, if necessary.
-pub(super) fn word(text: &str) -> String {
+pub(super) fn shell_quote(text: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-/=:@,+".contains(&byte);
     if !text.is_empty() && text.bytes().all(is_plain) {
         return text.to_owned();
@@ -116,32 +117,32 @@ pub(super) fn excerpt(text: &str, chars_max: usize) -> String {
 }
 
 /// Pretty-prints JSON, preserving number literals and member order. Returns other text unchanged.
-pub(super) fn indented(text: &str) -> String {
+pub(super) fn pretty_json(text: &str) -> String {
     if serde_json::from_str::<serde::de::IgnoredAny>(text).is_err() {
         return text.to_owned();
     }
-    let (mut lines, mut depth, mut is_text, mut is_escaped) =
+    let (mut lines, mut depth, mut is_in_string, mut is_escaped) =
         (String::new(), 0_usize, false, false);
-    let mut letters = text.chars();
+    let mut characters = text.chars();
     let break_line = |lines: &mut String, depth: usize| {
         lines.push('\n');
         lines.extend(std::iter::repeat_n("  ", depth));
     };
-    while let Some(letter) = letters.next() {
-        if is_text {
-            lines.push(letter);
-            is_text = is_escaped || letter != '"';
-            is_escaped = letter == '\\' && !is_escaped;
+    while let Some(character) = characters.next() {
+        if is_in_string {
+            lines.push(character);
+            is_in_string = is_escaped || character != '"';
+            is_escaped = character == '\\' && !is_escaped;
             continue;
         }
-        match letter {
+        match character {
             '"' => {
-                lines.push(letter);
-                is_text = true;
+                lines.push(character);
+                is_in_string = true;
             }
             '{' | '[' => {
-                lines.push(letter);
-                let rest = letters.as_str().trim_start();
+                lines.push(character);
+                let rest = characters.as_str().trim_start();
                 if rest.starts_with(['}', ']']) {
                     continue;
                 }
@@ -153,15 +154,15 @@ pub(super) fn indented(text: &str) -> String {
                     depth = depth.saturating_sub(1);
                     break_line(&mut lines, depth);
                 }
-                lines.push(letter);
+                lines.push(character);
             }
             ',' => {
-                lines.push(letter);
+                lines.push(character);
                 break_line(&mut lines, depth);
             }
             ':' => lines.push_str(": "),
-            letter if letter.is_whitespace() => {}
-            letter => lines.push(letter),
+            character if character.is_whitespace() => {}
+            character => lines.push(character),
         }
     }
     lines
@@ -180,15 +181,15 @@ mod tests {
             [duration(7), duration(90_061_000), duration(3_600_000)],
             ["7 ms", "1d 1h", "1h"]
         );
-        assert!(moment(1_357_034_400_250).into_string().contains(">2013-01-01 10:00:00.250<"));
+        assert!(timestamp(1_357_034_400_250).into_string().contains(">2013-01-01 10:00:00.250<"));
         assert_eq!([excerpt("größe", 3), excerpt("abc", 3)], ["grö…", "abc"]);
     }
 
     #[test]
     fn names_are_escaped_for_urls_and_shells() {
-        assert_eq!(escaped("a/b?c=1&<d>#é"), "a%2Fb%3Fc%3D1%26%3Cd%3E%23%C3%A9");
+        assert_eq!(url_encode("a/b?c=1&<d>#é"), "a%2Fb%3Fc%3D1%26%3Cd%3E%23%C3%A9");
         assert_eq!(
-            [word("orders"), word(""), word("$(id) it's")],
+            [shell_quote("orders"), shell_quote(""), shell_quote("$(id) it's")],
             ["orders", "''", r"'$(id) it'\''s'"]
         );
     }
@@ -197,7 +198,7 @@ mod tests {
     fn indenting_json_changes_only_whitespace() {
         let text = r#"{"b":1.10,"a":[1, {"x":"{,:\"}"}],"e":{},"f":[ ]}"#;
         let expected = "{\n  \"b\": 1.10,\n  \"a\": [\n    1,\n    {\n      \"x\": \"{,:\\\"}\"\n    }\n  ],\n  \"e\": {},\n  \"f\": []\n}";
-        assert_eq!(indented(text), expected);
-        assert_eq!(indented("{not: json}"), "{not: json}");
+        assert_eq!(pretty_json(text), expected);
+        assert_eq!(pretty_json("{not: json}"), "{not: json}");
     }
 }

@@ -9,15 +9,15 @@ use axum::response::Response;
 use highwater_proto::v1;
 use maud::{Markup, html};
 
-use super::text::{escaped, number, partial_sum, size};
+use super::text::{number, partial_sum, size, url_encode};
 use super::{PageResult, command, field, pages, redirect, retention, table};
-use crate::service::{NewTopic, TopicView, is_internal, offsets_of, replication_factor};
+use crate::service::{NewTopic, TopicView, is_internal, offset_range, replication_factor};
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 
-const TOPICS_A_PAGE: usize = 100;
+const TOPICS_PER_PAGE: usize = 100;
 
 /// The values of the `sort` parameter, and their column headings.
 const SORTS: [(&str, &str); 4] =
@@ -25,16 +25,16 @@ const SORTS: [(&str, &str); 4] =
 
 /// The totals of a topic's partitions, as reported by their leaders.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Sum {
+pub(super) struct TopicTotals {
     events: i64,
     bytes: u64,
     /// Partitions whose leaders did not respond.
     unavailable: usize,
 }
 
-impl Sum {
+impl TopicTotals {
     pub(super) fn add(&mut self, partition: &v1::Partition) {
-        match offsets_of(partition) {
+        match offset_range(partition) {
             Some(offsets) => {
                 self.events += offsets.end - offsets.start;
                 self.bytes += partition.size_bytes;
@@ -59,48 +59,52 @@ pub(super) async fn show(
 ) -> PageResult {
     let query = request.uri().query().unwrap_or_default();
     let parameters = Parameters::read(query.as_bytes(), &["q", "sort", "page", "internal"])?;
-    let wanted = parameters.non_empty("q").unwrap_or_default().to_lowercase();
+    let name_filter = parameters.non_empty("q").unwrap_or_default().to_lowercase();
     let with_internal = parameters.non_empty("internal").is_some();
     let sort = parameters.non_empty("sort").unwrap_or("name");
     let cluster = web.service.current_cluster(&caller.principal)?;
     let mut topics: Vec<Arc<TopicView>> = cluster
         .topics()
         .filter(|topic| with_internal || !is_internal(&topic.name))
-        .filter(|topic| topic.name.to_lowercase().contains(&wanted))
+        .filter(|topic| topic.name.to_lowercase().contains(&name_filter))
         .cloned()
         .collect();
     let count = topics.len();
-    let page_count = count.div_ceil(TOPICS_A_PAGE).max(1);
+    let page_count = count.div_ceil(TOPICS_PER_PAGE).max(1);
     let page = parameters.number("page")?.unwrap_or(1).clamp(1, page_count);
-    let first = (page - 1) * TOPICS_A_PAGE;
+    let first = (page - 1) * TOPICS_PER_PAGE;
     let sums = match sort {
         // Only these sort orders need totals for all topics, not just for the current page.
         "events" | "size" => {
             let sums = sums(&web, &caller, &topics).await;
-            let of = |topic: &TopicView| sums.get(&topic.name).copied().unwrap_or_default();
+            let totals_of = |topic: &TopicView| sums.get(&topic.name).copied().unwrap_or_default();
             topics.sort_by_cached_key(|topic| match sort {
-                "events" => std::cmp::Reverse(u64::try_from(of(topic).events).unwrap_or(0)),
-                _ => std::cmp::Reverse(of(topic).bytes),
+                "events" => std::cmp::Reverse(u64::try_from(totals_of(topic).events).unwrap_or(0)),
+                _ => std::cmp::Reverse(totals_of(topic).bytes),
             });
-            topics = topics.into_iter().skip(first).take(TOPICS_A_PAGE).collect();
+            topics = topics.into_iter().skip(first).take(TOPICS_PER_PAGE).collect();
             sums
         }
         other => {
             if other == "partitions" {
                 topics.sort_by_key(|topic| std::cmp::Reverse(topic.partitions.len()));
             }
-            topics = topics.into_iter().skip(first).take(TOPICS_A_PAGE).collect();
+            topics = topics.into_iter().skip(first).take(TOPICS_PER_PAGE).collect();
             sums(&web, &caller, &topics).await
         }
     };
     let link = |sort: &str, page: usize| {
         let internal = if with_internal { "&internal=1" } else { "" };
-        format!("/topics?q={}&sort={}&page={page}{internal}", escaped(&wanted), escaped(sort))
+        format!(
+            "/topics?q={}&sort={}&page={page}{internal}",
+            url_encode(&name_filter),
+            url_encode(sort)
+        )
     };
     let main = html! {
         h1 { "Topics" }
         form.filter method="get" role="search" {
-            label { "Name contains" input type="search" name="q" value=(wanted); }
+            label { "Name contains" input type="search" name="q" value=(name_filter); }
             label.check { input type="checkbox" name="internal" value="1" checked[with_internal]; "Include internal topics" }
             button { "Search" }
         }
@@ -112,8 +116,12 @@ pub(super) async fn show(
     Ok(web.page("/topics", "Topics", main))
 }
 
-async fn sums(web: &Web, caller: &Caller, topics: &[Arc<TopicView>]) -> HashMap<String, Sum> {
-    let mut sums: HashMap<String, Sum> = HashMap::new();
+async fn sums(
+    web: &Web,
+    caller: &Caller,
+    topics: &[Arc<TopicView>],
+) -> HashMap<String, TopicTotals> {
+    let mut sums: HashMap<String, TopicTotals> = HashMap::new();
     for (topic, partition) in web.service.partition_states(&caller.principal, topics).await {
         sums.entry(topic).or_default().add(&partition);
     }
@@ -122,7 +130,7 @@ async fn sums(web: &Web, caller: &Caller, topics: &[Arc<TopicView>]) -> HashMap<
 
 fn rows(
     topics: &[Arc<TopicView>],
-    sums: &HashMap<String, Sum>,
+    sums: &HashMap<String, TopicTotals>,
     sort: &str,
     link: impl Fn(&str) -> String,
 ) -> Markup {
@@ -141,7 +149,7 @@ fn rows(
                 @for topic in topics {
                     @let sum = sums.get(&topic.name).copied().unwrap_or_default();
                     tr {
-                        th scope="row" { a href={ "/topics/" (escaped(&topic.name)) } { (topic.name) } }
+                        th scope="row" { a href={ "/topics/" (url_encode(&topic.name)) } { (topic.name) } }
                         td.number { (number(topic.partitions.len())) }
                         td.number {
                             (sum.events())
@@ -191,8 +199,8 @@ pub(super) async fn create(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    web.may_change()?;
-    let body = web.read(request.into_body()).await?;
+    web.check_writable()?;
+    let body = web.read_body(request.into_body()).await?;
     let fields = Parameters::read(&body.bytes, &["name", "partitions", "policy", "retention"])?;
     let name = fields.non_empty("name").unwrap_or_default().to_owned();
     let creation = web.service.begin_topic_creation(&caller.principal, &name).await?;
@@ -201,5 +209,5 @@ pub(super) async fn create(
     config.retain(|_, value| value != "delete");
     let partitions = fields.number("partitions")?.unwrap_or(0);
     creation.create(NewTopic { partitions, config, ..NewTopic::default() }).await?;
-    Ok(redirect(&format!("/topics/{}", escaped(&name))))
+    Ok(redirect(&format!("/topics/{}", url_encode(&name))))
 }

@@ -12,10 +12,10 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::Column::Text;
-use super::text::{escaped, moment, word};
+use super::text::{shell_quote, timestamp, url_encode};
 use super::{PageResult, command, field, head, redirect, table};
 use crate::access::rights;
-use crate::service::quota_in_words;
+use crate::service::format_quota;
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
@@ -24,7 +24,7 @@ use crate::web::parameters::Parameters;
 /// The fields of this page's forms.
 const FIELDS: [&str; 7] = ["do", "word", "kind", "name", "key", "expires", "password"];
 
-const WORDS: [(&str, v1::RightWord); 4] = [
+const ACTIONS: [(&str, v1::RightWord); 4] = [
     ("publish", v1::RightWord::Publish),
     ("consume", v1::RightWord::Consume),
     ("see", v1::RightWord::See),
@@ -37,13 +37,13 @@ const KINDS: [(&str, v1::ResourceKind); 3] = [
 ];
 
 pub(super) fn path(name: &str) -> String {
-    format!("/users/{}", escaped(name))
+    format!("/users/{}", url_encode(name))
 }
 
 /// Renders the three form fields that specify a permission.
-pub(super) fn right_fields() -> Markup {
+pub(super) fn permission_fields() -> Markup {
     html! {
-        label { "Action" select name="word" { @for (word, _) in WORDS { option { (word) } } } }
+        label { "Action" select name="word" { @for (action, _) in ACTIONS { option { (action) } } } }
         label { "Resource" select name="kind" { @for (kind, _) in KINDS { option { (kind) } } } }
         (field("Name", html! {
             input name="name" autocomplete="off" placeholder="orders, orders.* or *";
@@ -52,19 +52,20 @@ pub(super) fn right_fields() -> Markup {
 }
 
 /// Parses the permission in a form. Returns `None` if no topic or group name was entered.
-pub(super) fn right_of(fields: &Parameters) -> Result<Option<v1::Right>, HttpError> {
+pub(super) fn parse_permission(fields: &Parameters) -> Result<Option<v1::Right>, HttpError> {
     let name = fields.non_empty("name").unwrap_or_default().to_owned();
     let value_of = |field: &str| fields.non_empty(field).unwrap_or_default().to_owned();
     let kind = KINDS.iter().find(|(kind, _)| *kind == value_of("kind")).map(|(_, kind)| *kind);
-    let word = WORDS.iter().find(|(word, _)| *word == value_of("word")).map(|(_, word)| *word);
-    let (Some(word), Some(kind)) = (word, kind) else {
+    let action =
+        ACTIONS.iter().find(|(action, _)| *action == value_of("word")).map(|(_, action)| *action);
+    let (Some(action), Some(kind)) = (action, kind) else {
         return Err(HttpError::invalid(
             "right",
             "needs an action (publish, consume, see, admin) and a resource (topic, group, cluster)",
         ));
     };
     let is_complete = !name.is_empty() || kind == v1::ResourceKind::Cluster;
-    Ok(is_complete.then(|| v1::Right { word: word.into(), kind: kind.into(), name }))
+    Ok(is_complete.then(|| v1::Right { word: action.into(), kind: kind.into(), name }))
 }
 
 pub(super) async fn show(
@@ -82,14 +83,14 @@ pub(super) async fn show(
         h1 { (name) }
         h2 { "Permissions" }
         @if user.rights.is_empty() && user.other_rights.is_empty() { p.none { "none" } } @else {
-            (table("Permissions", given(&user, may_change)))
+            (table("Permissions", permissions_table(&user, may_change)))
         }
         @if may_change {
             form.filter method="post" {
-                (right_fields())
+                (permission_fields())
                 button name="do" value="give" { "Grant permission" }
             }
-            (command(&format!("broker-cli user may {} publish topic orders", word(&name))))
+            (command(&format!("broker-cli user may {} publish topic orders", shell_quote(&name))))
         }
         h2 { "API keys" }
         @if user.keys.is_empty() { p.none { "none" } } @else { (table("Keys", keys(&user, may_change))) }
@@ -112,7 +113,7 @@ pub(super) async fn show(
             }
         }
         h2 { "Quota" }
-        p { (quota.as_ref().map_or_else(|| "no quota of its own".to_owned(), quota_in_words)) }
+        p { (quota.as_ref().map_or_else(|| "no quota of its own".to_owned(), format_quota)) }
         @if may_change {
             details {
                 summary { "Remove this user" }
@@ -124,7 +125,7 @@ pub(super) async fn show(
     Ok(web.page("/users", &name, main))
 }
 
-fn given(user: &v1::User, may_change: bool) -> Markup {
+fn permissions_table(user: &v1::User, may_change: bool) -> Markup {
     html! {
         table {
             (head(&[Text("Permission"), Text("")]))
@@ -135,7 +136,7 @@ fn given(user: &v1::User, may_change: bool) -> Markup {
                         th scope="row" { (label) }
                         td { @if may_change {
                             form method="post" {
-                                input type="hidden" name="word" value=(form_value(&WORDS, right.word()));
+                                input type="hidden" name="word" value=(form_value(&ACTIONS, right.word()));
                                 input type="hidden" name="kind" value=(form_value(&KINDS, right.kind()));
                                 input type="hidden" name="name" value=(right.name);
                                 button name="do" value="take" aria-label={ "Revoke " (label) } { "Revoke" }
@@ -149,8 +150,8 @@ fn given(user: &v1::User, may_change: bool) -> Markup {
     }
 }
 
-fn form_value<T: PartialEq>(words: &[(&'static str, T)], wanted: T) -> &'static str {
-    words.iter().find(|(_, it)| *it == wanted).map_or("", |(word, _)| word)
+fn form_value<T: PartialEq>(options: &[(&'static str, T)], wanted: T) -> &'static str {
+    options.iter().find(|(_, it)| *it == wanted).map_or("", |(action, _)| action)
 }
 
 fn keys(user: &v1::User, may_change: bool) -> Markup {
@@ -161,8 +162,8 @@ fn keys(user: &v1::User, may_change: bool) -> Markup {
                 @for key in &user.keys {
                     tr {
                         th scope="row" { code { (key.id) } }
-                        td { (moment(key.created_at_ms)) }
-                        td { @if key.expires_at_ms == 0 { "never" } @else { (moment(key.expires_at_ms)) } }
+                        td { (timestamp(key.created_at_ms)) }
+                        td { @if key.expires_at_ms == 0 { "never" } @else { (timestamp(key.expires_at_ms)) } }
                         td { @if may_change {
                             form method="post" {
                                 input type="hidden" name="key" value=(key.id);
@@ -183,13 +184,13 @@ pub(super) async fn change(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    web.may_change()?;
-    let body = web.read(request.into_body()).await?;
+    web.check_writable()?;
+    let body = web.read_body(request.into_body()).await?;
     let fields = Parameters::read(&body.bytes, &FIELDS)?;
     let (service, principal) = (&web.service, &caller.principal);
     match fields.non_empty("do").unwrap_or_default() {
         verb @ ("give" | "take") => {
-            let right = right_of(&fields)?;
+            let right = parse_permission(&fields)?;
             let right =
                 right.ok_or_else(|| HttpError::invalid("name", "must specify a topic or group"))?;
             service.change_right(principal, &name, &right, verb == "take").await?;
@@ -200,8 +201,8 @@ pub(super) async fn change(
         }
         "new-key" => {
             let lifetime = fields.non_empty("expires").map(lifetime).transpose()?;
-            let made = service.create_key(principal, &name, lifetime.unwrap_or(0)).await?;
-            return Ok(new_key(&web, &name, &made.key));
+            let created = service.create_key(principal, &name, lifetime.unwrap_or(0)).await?;
+            return Ok(new_key(&web, &name, &created.key));
         }
         "revoke" => {
             let id = fields.non_empty("key").unwrap_or_default();

@@ -24,7 +24,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> PageRes
                 @for user in &users {
                     tr {
                         th scope="row" { a href=(user::path(&user.name)) { (user.name) } }
-                        td { (shows(user)) }
+                        td { (describe_credentials(user)) }
                         td {
                             @for right in &user.rights { div { (rights::format_permission(right)) } }
                             @for right in &user.other_rights { div { (right) } }
@@ -60,7 +60,7 @@ fn new_user() -> Markup {
                 (field("Password", html! {
                     input type="password" name="password" minlength="8" autocomplete="new-password";
                 }, "Optional. You can create an API key afterwards."))
-                (user::right_fields())
+                (user::permission_fields())
                 button { "Add" }
             }
             (command("broker-cli user add NAME --may 'publish topic orders'"))
@@ -73,11 +73,11 @@ pub(super) async fn add(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    web.may_change()?;
-    let body = web.read(request.into_body()).await?;
+    web.check_writable()?;
+    let body = web.read_body(request.into_body()).await?;
     let fields = Parameters::read(&body.bytes, &["user", "password", "word", "kind", "name"])?;
     let name = fields.non_empty("user").unwrap_or_default().to_owned();
-    let right = user::right_of(&fields)?;
+    let right = user::parse_permission(&fields)?;
     let password = fields.text("password").unwrap_or_default().to_owned();
     let request = v1::PutUserRequest {
         name: name.clone(),
@@ -90,7 +90,7 @@ pub(super) async fn add(
 }
 
 /// Describes the credentials with which a user can authenticate.
-fn shows(user: &v1::User) -> String {
+fn describe_credentials(user: &v1::User) -> String {
     match (user.has_password, user.keys.len()) {
         (false, 0) => "none stored".to_owned(),
         (true, 0) => "a password".to_owned(),

@@ -5,7 +5,7 @@ use highwater_testing::free_address;
 
 use super::membership::create;
 use super::nodes::*;
-use crate::certs::{self, Authority};
+use crate::certs::{self, TestCa};
 use crate::harness::*;
 
 /// Gives every node new addresses, as if its machine had been recreated.
@@ -54,7 +54,7 @@ async fn nodes_that_swap_addresses_keep_their_ids_with_and_without_tls() {
     for has_certificates in [false, true] {
         let mut nodes = Nodes::prepare(|_| {});
         let pki = tempfile::tempdir().unwrap();
-        let authority = Authority::new(pki.path(), "authority");
+        let authority = TestCa::new(pki.path(), "authority");
         for index in (0..3).filter(|_| has_certificates) {
             let name = format!("node-{index}");
             let issued = authority.issue(pki.path(), &name, &certs::node(index as u64 + 1));
@@ -85,7 +85,7 @@ async fn isolated_node_reports_the_unreachable_seeds() {
     let missing = nodes.seeds()[0].clone();
     nodes.stop_all().await;
     nodes.run(2).await;
-    nodes.waits_for(2, &["not caught up yet", &missing, "--seeds"]).await;
+    nodes.wait_until_blocked_by(2, &["not caught up yet", &missing, "--seeds"]).await;
     nodes.run_all().await;
     nodes.stop_all().await;
 }
@@ -157,9 +157,9 @@ async fn fetch_error_by_id(nodes: &Nodes, id: &str) -> String {
 async fn second_cluster_at_the_addresses_of_removed_nodes_is_reported() {
     let mut nodes = Nodes::start(|_| {}).await;
     let cluster = nodes.cluster_id(0);
-    let founders = nodes.seeds();
+    let original_seeds = nodes.seeds();
     for index in 0..3 {
-        let new = nodes.prepare_another();
+        let new = nodes.prepare_extra_node();
         let members: Vec<String> =
             (index..new).map(|at| nodes.config(at).listen.internal.clone()).collect();
         nodes.config(new).node.seeds = members;
@@ -181,7 +181,7 @@ async fn second_cluster_at_the_addresses_of_removed_nodes_is_reported() {
     assert_ne!(other, cluster);
     until("the first cluster detecting the second", || async {
         let found = nodes.broker(5).node().other_clusters();
-        founders
+        original_seeds
             .iter()
             .all(|at| found.iter().any(|line| line.contains(at) && line.contains(&other)))
     })

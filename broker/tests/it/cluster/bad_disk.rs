@@ -36,8 +36,8 @@ async fn unreadable_page_stops_the_node_and_names_the_file() {
     make_end_unreadable(&damaged);
     // Either the reader or the scrubber hits the page first.
     assert_eq!(read_all(&client, TOPIC).await, before, "another node serves the read");
-    assert_eq!(cluster.nodes[leader].ended().await.code(), Some(1));
-    let logged = cluster.nodes[leader].logged();
+    assert_eq!(cluster.nodes[leader].wait_exit().await.code(), Some(1));
+    let logged = cluster.nodes[leader].log_output();
     let name = damaged.file_name().unwrap().to_str().unwrap();
     let why = logged.lines().find(|line| line.contains("cannot read a page of"));
     assert!(why.is_some_and(|line| line.contains(name)), "{logged}");
@@ -46,7 +46,7 @@ async fn unreadable_page_stops_the_node_and_names_the_file() {
     cluster.run_all().await;
     until("the repair", || async { was_repaired(&dir) }).await;
     healthy(&client).await;
-    cluster.lead(&client, TOPIC, leader).await;
+    cluster.make_leader(&client, TOPIC, leader).await;
     assert_eq!(read_all(&client, TOPIC).await[0][..12], before[0]);
 }
 
@@ -74,10 +74,10 @@ async fn node_with_corrupt_hard_states_exits_while_the_others_serve() {
     for at in [9, snapshot + 5, snapshot + 40 + 8] {
         corrupt(&journal, at);
         cluster.nodes[victim].run();
-        assert_eq!(cluster.nodes[victim].ended().await.code(), Some(1), "byte {at}");
+        assert_eq!(cluster.nodes[victim].wait_exit().await.code(), Some(1), "byte {at}");
         corrupt(&journal, at);
     }
-    let logged = cluster.nodes[victim].logged();
+    let logged = cluster.nodes[victim].log_output();
     let name = journal.file_name().unwrap().to_str().unwrap();
     let reported =
         logged.lines().filter(|line| line.starts_with("broker: ") && line.contains(name));
@@ -108,7 +108,7 @@ async fn missing_or_corrupt_index_files_are_rebuilt() {
     const RECORDS: i64 = 24;
     let quiet = |config: &mut Config| config.storage.scrub_bytes_per_s = 0;
     let TestBroker { mut broker, dir: data_dir } = TestBroker::start_with(quiet).await;
-    let clients = Clients::of(broker.client_addr());
+    let clients = Clients::connect(broker.client_addr());
     let create = v1::TopicServiceCreateRequest {
         name: TOPIC.into(),
         partitions: 1,
@@ -166,7 +166,7 @@ async fn missing_or_corrupt_index_files_are_rebuilt() {
             replica.is_some_and(|replica| replica.high_watermark() == RECORDS as u64)
         })
         .await;
-        let clients = Clients::of(broker.client_addr());
+        let clients = Clients::connect(broker.client_addr());
         assert_eq!(lookups(&clients, RECORDS).await, before, "{how}");
         let again: Vec<Vec<u8>> = sealed.iter().map(|path| std::fs::read(path).unwrap()).collect();
         assert!(again == whole, "{how}: the index files are rebuilt identically");

@@ -9,7 +9,7 @@ use crate::harness::*;
 const VALUE_BYTES: usize = 300 << 10;
 
 struct Publisher {
-    stamp: Stamp,
+    stamp: ProducerSequence,
     stream: ProduceStream,
 }
 
@@ -18,7 +18,7 @@ impl Publisher {
         let init = v1::ProduceInit { idempotent: true, ..Default::default() };
         let mut stream = nodes.clients(leader).produce_stream(init).await;
         let id = stream.initialized().await.producer_id;
-        Self { stamp: Stamp { id, epoch: 0, sequence: 0 }, stream }
+        Self { stamp: ProducerSequence { id, epoch: 0, sequence: 0 }, stream }
     }
 
     async fn send(&mut self, batches: i32) {
@@ -33,12 +33,12 @@ impl Publisher {
 }
 
 /// Builds a batch whose content identifies its sequence number.
-fn batch_message(stamp: Stamp) -> v1::ProduceBatch {
+fn batch_message(stamp: ProducerSequence) -> v1::ProduceBatch {
     let value = format!("{:08}", stamp.sequence).repeat(VALUE_BYTES / 8);
     v1::ProduceBatch {
         request_id: 1,
         topic: "orders".into(),
-        batch: stamped(stamp, value.as_bytes()),
+        batch: idempotent_batch(stamp, value.as_bytes()),
         ..Default::default()
     }
 }
@@ -71,7 +71,7 @@ async fn follower_behind_retention_catches_up_by_snapshot() {
     until("the follower catching up", || async { nodes.status(behind, group).log_end_offset == 3 })
         .await;
     nodes.stop(behind).await;
-    let had = first_index_on_disk(&nodes, behind, group);
+    let first_index_before = first_index_on_disk(&nodes, behind, group);
     publisher.send(12).await;
     // Three segments are sealed by now; retention keeps about the last one.
     let update = v1::TopicServiceUpdateRequest {
@@ -88,7 +88,7 @@ async fn follower_behind_retention_catches_up_by_snapshot() {
     until("retention passing the follower's end", || async {
         [leader, third].iter().all(|index| {
             nodes.status(*index, group).log_start_offset > 3
-                && first_index_on_disk(&nodes, *index, group) > had + 4
+                && first_index_on_disk(&nodes, *index, group) > first_index_before + 4
         })
     })
     .await;
@@ -103,7 +103,7 @@ async fn follower_behind_retention_catches_up_by_snapshot() {
     })
     .await;
     assert!(
-        first_index_on_disk(&nodes, behind, group) > had + 4,
+        first_index_on_disk(&nodes, behind, group) > first_index_before + 4,
         "the follower's log starts after the deleted entries"
     );
     assert_eq!(nodes.status(behind, group).quarantined, None);
@@ -120,11 +120,11 @@ async fn follower_behind_retention_catches_up_by_snapshot() {
     let mut stream = nodes.clients(behind).produce_stream(init).await;
     stream.initialized().await;
     for sequence in [14, 11, 13] {
-        stream.send_batch(batch_message(Stamp { sequence, ..publisher.stamp })).await;
+        stream.send_batch(batch_message(ProducerSequence { sequence, ..publisher.stamp })).await;
         let ack = stream.outcome().await.unwrap();
         assert_eq!((ack.base_offset, ack.duplicate), (i64::from(sequence), true));
     }
-    stream.send_batch(batch_message(Stamp { sequence: 16, ..publisher.stamp })).await;
+    stream.send_batch(batch_message(ProducerSequence { sequence: 16, ..publisher.stamp })).await;
     assert_eq!(stream.outcome().await.unwrap_err().reason, "OUT_OF_ORDER_SEQUENCE");
     stream.send_batch(batch_message(publisher.stamp)).await;
     let ack = stream.outcome().await.unwrap();

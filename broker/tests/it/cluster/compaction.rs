@@ -227,11 +227,12 @@ async fn compact_and_delete_policy_bounds_the_size_and_survives_a_restart() {
         let start = nodes.status(leader, group).log_start_offset;
         let records = nodes.fetch_all(leader, TOPIC).await;
         assert!(records.len() < 60, "{}", records.len());
-        let there = records.iter().map(|it| (it.offset, it.value.clone().unwrap().to_vec()));
+        let stored_records =
+            records.iter().map(|record| (record.offset, record.value.clone().unwrap().to_vec()));
         let expected = live.values().filter(|(offset, _)| offset.cast_unsigned() >= start);
         let mut expected: Vec<_> = expected.cloned().collect();
         expected.sort_unstable();
-        assert!(there.eq(expected), "every last record from {start} on");
+        assert!(stored_records.eq(expected), "every last record from {start} on");
         nodes.stop_all().await;
         nodes.run_all().await;
     }

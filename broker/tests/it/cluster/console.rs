@@ -39,7 +39,7 @@ async fn console_of_any_node_lists_and_resets_every_group() {
         let commit =
             v1::CommitOffsetsRequest { group: group.into(), offsets: vec![offset.clone()] };
         soon("committing", async {
-            while !stored(&three, &commit).await {
+            while !try_commit(&three, &commit).await {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         })
@@ -65,7 +65,7 @@ async fn console_of_any_node_lists_and_resets_every_group() {
 }
 
 /// Tries the commit at each node. Returns whether one of them, the coordinator, accepted it.
-async fn stored(three: &ThreeNodes, commit: &v1::CommitOffsetsRequest) -> bool {
+async fn try_commit(three: &ThreeNodes, commit: &v1::CommitOffsetsRequest) -> bool {
     for index in 0..3 {
         if three.clients(index).groups().commit_offsets(commit.clone()).await.is_ok() {
             return true;
@@ -82,7 +82,7 @@ async fn console_does_not_show_unavailable_partitions_and_coordinators_as_empty(
     three.clients(0).publish("orders", 0, &["a", "b"]).await;
     let offset = v1::CommittedOffset { topic: "orders".into(), offset: 1, ..Default::default() };
     let commit = v1::CommitOffsetsRequest { group: "billing".into(), offsets: vec![offset] };
-    until("the commit", || stored(&three, &commit)).await;
+    until("the commit", || try_commit(&three, &commit)).await;
     while three.brokers.len() > 1 {
         three.brokers.pop().unwrap().stop().await;
     }

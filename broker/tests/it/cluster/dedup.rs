@@ -7,7 +7,11 @@ use super::nodes::*;
 use crate::harness::*;
 
 /// Sends a batch to the partition's leader on a new stream, reusing the producer id.
-async fn send(nodes: &Nodes, stamp: Stamp, value: &str) -> Result<v1::ProduceAck, v1::ErrorDetail> {
+async fn send(
+    nodes: &Nodes,
+    stamp: ProducerSequence,
+    value: &str,
+) -> Result<v1::ProduceAck, v1::ErrorDetail> {
     let leader = nodes.leader(nodes.groups("orders")[0]).await;
     let init = v1::ProduceInit { producer_id: stamp.id, idempotent: true, ..Default::default() };
     let mut stream = nodes.clients(leader).produce_stream(init).await;
@@ -15,7 +19,7 @@ async fn send(nodes: &Nodes, stamp: Stamp, value: &str) -> Result<v1::ProduceAck
     let message = v1::ProduceBatch {
         request_id: 1,
         topic: "orders".into(),
-        batch: stamped(stamp, value.as_bytes()),
+        batch: idempotent_batch(stamp, value.as_bytes()),
         ..Default::default()
     };
     stream.send_batch(message).await;
@@ -34,11 +38,11 @@ async fn retry_is_deduplicated_by_a_new_leader_and_after_a_full_restart() {
     nodes.clients(0).create_topic("orders", 1).await;
     let group = nodes.groups("orders")[0];
     let id = new_producer(&nodes).await;
-    let first = Stamp { id, epoch: 0, sequence: 0 };
-    let second = Stamp { sequence: 1, ..first };
+    let first = ProducerSequence { id, epoch: 0, sequence: 0 };
+    let second = ProducerSequence { sequence: 1, ..first };
     let written = send(&nodes, first, "a").await.unwrap();
     assert_eq!((written.base_offset, written.duplicate), (0, false));
-    let assert_known = async |nodes: &Nodes, stamp: Stamp, value: &str, offset: i64| {
+    let assert_known = async |nodes: &Nodes, stamp: ProducerSequence, value: &str, offset: i64| {
         let again = send(nodes, stamp, value).await.unwrap();
         assert_eq!((again.base_offset, again.duplicate), (offset, true), "{stamp:?}");
     };
@@ -71,21 +75,21 @@ async fn every_leader_rejects_gaps_unknown_producers_and_old_epochs() {
     nodes.clients(0).create_topic("orders", 1).await;
     let group = nodes.groups("orders")[0];
     let id = new_producer(&nodes).await;
-    let stranger = new_producer(&nodes).await;
-    assert_ne!(id, stranger);
-    let stamp = Stamp { id, epoch: 0, sequence: 0 };
+    let unknown_producer = new_producer(&nodes).await;
+    assert_ne!(id, unknown_producer);
+    let stamp = ProducerSequence { id, epoch: 0, sequence: 0 };
     send(&nodes, stamp, "a").await.unwrap();
     // A new epoch of the producer restarts at sequence 0 and fences the old epoch.
-    let newer = Stamp { epoch: 1, ..stamp };
+    let newer = ProducerSequence { epoch: 1, ..stamp };
     let written = send(&nodes, newer, "b").await.unwrap();
     assert_eq!((written.base_offset, written.duplicate), (1, false));
     for _ in 0..2 {
         for (refused, reason) in [
-            (Stamp { sequence: 2, ..newer }, "OUT_OF_ORDER_SEQUENCE"),
-            (Stamp { epoch: 2, sequence: 1, ..newer }, "OUT_OF_ORDER_SEQUENCE"),
-            (Stamp { sequence: 1, ..stamp }, "PRODUCER_FENCED"),
+            (ProducerSequence { sequence: 2, ..newer }, "OUT_OF_ORDER_SEQUENCE"),
+            (ProducerSequence { epoch: 2, sequence: 1, ..newer }, "OUT_OF_ORDER_SEQUENCE"),
+            (ProducerSequence { sequence: 1, ..stamp }, "PRODUCER_FENCED"),
             (stamp, "PRODUCER_FENCED"),
-            (Stamp { id: stranger, epoch: 0, sequence: 5 }, "UNKNOWN_PRODUCER"),
+            (ProducerSequence { id: unknown_producer, epoch: 0, sequence: 5 }, "UNKNOWN_PRODUCER"),
         ] {
             let error = send(&nodes, refused, "no").await.unwrap_err();
             assert_eq!(error.reason, reason, "{refused:?}");

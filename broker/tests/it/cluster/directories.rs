@@ -12,7 +12,7 @@ use highwater_testing::free_address;
 use super::nodes::*;
 use super::processes::*;
 use super::repair::segments;
-use crate::certs::{Authority, local};
+use crate::certs::{TestCa, local};
 use crate::harness::*;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -22,15 +22,15 @@ async fn locked_or_foreign_directory_exits_with_2_and_names_the_setting() {
     let mut process = Process::prepare(data_dir.clone(), &free_address(), &["--node-id=3".into()]);
     process.run();
     process.ready().await;
-    let (code, output) = run_to_end(&data_dir, &["--node-id=3".into()]).await;
+    let (code, output) = run_until_exit(&data_dir, &["--node-id=3".into()]).await;
     assert_eq!(code, Some(2), "{output}");
     assert!(
         output.contains("node.data_dir") && output.contains("a directory of its own"),
         "{output}"
     );
     process.terminate();
-    assert_eq!(process.ended().await.code(), Some(0));
-    let (code, output) = run_to_end(&data_dir, &["--node-id=4".into()]).await;
+    assert_eq!(process.wait_exit().await.code(), Some(0));
+    let (code, output) = run_until_exit(&data_dir, &["--node-id=4".into()]).await;
     assert_eq!(code, Some(2), "{output}");
     assert!(output.contains("node.id") && output.contains("data directory of node 3"), "{output}");
     // The failed starts left the directory intact.
@@ -50,8 +50,8 @@ async fn sigterm_interrupts_a_slow_startup() {
     process.run();
     until("the start", async || !process.http_response("/livez").await.is_empty()).await;
     process.terminate();
-    assert_eq!(process.ended().await.code(), Some(0));
-    assert!(process.logged().contains("stopping before startup finished"));
+    assert_eq!(process.wait_exit().await.code(), Some(0));
+    assert!(process.log_output().contains("stopping before startup finished"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -61,7 +61,7 @@ async fn port_in_use_exits_with_2_before_touching_any_file() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = dir.path().join("data");
     let (code, output) =
-        run_to_end(&data_dir, &[format!("--set=listeners.more.bind={address}")]).await;
+        run_until_exit(&data_dir, &[format!("--set=listeners.more.bind={address}")]).await;
     assert_eq!(code, Some(2), "{output}");
     assert!(output.contains(&address) && output.contains("in use"), "{output}");
     assert!(!data_dir.exists());
@@ -70,7 +70,7 @@ async fn port_in_use_exits_with_2_before_touching_any_file() {
 #[test]
 fn config_check_reads_the_files_that_the_configuration_names() {
     let dir = tempfile::tempdir().unwrap();
-    let authority = Authority::new(dir.path(), "authority");
+    let authority = TestCa::new(dir.path(), "authority");
     let issued = authority.issue(dir.path(), "broker", &local());
     let check = |certificate: &std::path::Path| {
         let mut command = broker_command();
@@ -96,7 +96,7 @@ async fn unwritable_directory_exits_with_its_path() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("a-file");
     std::fs::write(&file, "not a directory").unwrap();
-    let (code, output) = run_to_end(&file.join("data"), &[]).await;
+    let (code, output) = run_until_exit(&file.join("data"), &[]).await;
     assert!(matches!(code, Some(1 | 2)), "{code:?} {output}");
     assert!(output.contains("a-file/data"), "{output}");
 }
@@ -117,8 +117,8 @@ async fn directory_of_another_cluster_exits_with_2_and_names_both_clusters() {
     let flags = [format!("--seeds={}", seeds.join(",")), "--node-id=3".to_owned()];
     let mut process = Process::prepare(data_dir, &seeds[2], &flags);
     process.run();
-    assert_eq!(process.ended().await.code(), Some(2));
-    let logged = process.logged();
+    assert_eq!(process.wait_exit().await.code(), Some(2));
+    let logged = process.log_output();
     assert!(logged.contains("node.data_dir"), "{logged}");
     assert!(logged.contains(&cluster) && logged.contains(&other), "{logged}");
     // The cluster is unaffected and accepts its own node again.
@@ -228,6 +228,6 @@ async fn truncated_and_lagging_replicas_wait_for_the_complete_one() {
     cluster.nodes[2].run();
     healthy(&client).await;
     let values: Vec<String> =
-        read_all(&client, "orders").await.remove(0).into_iter().map(|it| it.2).collect();
+        read_all(&client, "orders").await.remove(0).into_iter().map(|record| record.2).collect();
     assert_eq!(values, (0..100).map(|number: u32| number.to_string()).collect::<Vec<_>>());
 }

@@ -35,7 +35,7 @@ async fn quorum_acks_fail_with_two_nodes_down_and_acknowledged_events_survive() 
     for index in others {
         nodes.stop(index).await;
     }
-    let mut refusals = Vec::new();
+    let mut rejected = Vec::new();
     for (acks, value) in [(Acks::Quorum, "quorum"), (Acks::QuorumFsync, "fsync")] {
         let refused = nodes.produce(leader, "orders", acks, value, 500).await.unwrap_err();
         let reason = refused.reason.as_str();
@@ -44,21 +44,21 @@ async fn quorum_acks_fail_with_two_nodes_down_and_acknowledged_events_survive() 
         assert_eq!(refused.may_have_been_written, reason == "OUTCOME_UNKNOWN", "{refused:?}");
         assert!(refused.retriable);
         if reason == "NOT_LEADER" {
-            refusals.push(value);
+            rejected.push(value);
         }
     }
     match nodes.produce(leader, "orders", Acks::Leader, "leader", 500).await {
         Ok(ack) => assert_eq!(ack.reached(), Acks::Leader),
         Err(refused) => {
             assert_eq!(refused.reason, "NOT_LEADER");
-            refusals.push("leader");
+            rejected.push("leader");
         }
     }
     assert_eq!(nodes.status(leader, group).high_watermark, 1, "nothing else is committed");
     until("stepping down", || async { !nodes.replica(leader, group).is_leader() }).await;
     let refused = nodes.produce(leader, "orders", Acks::Leader, "late", 500).await.unwrap_err();
     assert_eq!(refused.reason, "NOT_LEADER");
-    refusals.push("late");
+    rejected.push("late");
     nodes.run_all().await;
     let again = nodes.leader(group).await;
     let ack = nodes.produce(again, "orders", Acks::QuorumFsync, "after", 30_000).await.unwrap();
@@ -71,7 +71,7 @@ async fn quorum_acks_fail_with_two_nodes_down_and_acknowledged_events_survive() 
         let times = found.iter().filter(|found| *found == value).count();
         assert!(times <= 1, "{value} is stored {times} times: {found:?}");
         assert!(
-            times == 0 || !refusals.contains(&value),
+            times == 0 || !rejected.contains(&value),
             "{value} was rejected but is stored: {found:?}"
         );
     }

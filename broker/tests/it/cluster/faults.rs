@@ -52,11 +52,14 @@ impl Publisher {
 
     /// Returns the outcome of each event, after asserting that all were acknowledged and can be
     /// read.
-    async fn all_kept(self, client: &Client) -> BTreeMap<u32, Result<Ack, SendError>> {
+    async fn assert_all_acknowledged(
+        self,
+        client: &Client,
+    ) -> BTreeMap<u32, Result<Ack, SendError>> {
         let outcomes = self.outcomes().await;
         let failed: Vec<_> = outcomes.iter().filter(|(_, outcome)| outcome.is_err()).collect();
         assert!(failed.is_empty(), "every event is acknowledged in the end: {failed:?}");
-        assert_kept(client, &outcomes).await;
+        assert_log_matches(client, &outcomes).await;
         outcomes
     }
 }
@@ -66,7 +69,7 @@ async fn create_topic(client: &Client) {
 }
 
 /// Asserts that the topic's content matches the outcomes.
-async fn assert_kept(client: &Client, outcomes: &BTreeMap<u32, Result<Ack, SendError>>) {
+async fn assert_log_matches(client: &Client, outcomes: &BTreeMap<u32, Result<Ack, SendError>>) {
     let partitions = read_all(client, TOPIC).await;
     let mut found = BTreeMap::new();
     for (partition, records) in (0_u32..).zip(&partitions) {
@@ -117,7 +120,7 @@ async fn killing_a_leader_under_load_loses_nothing() {
         publisher.publish(300).await;
         cluster.run_all().await;
     }
-    let outcomes = publisher.all_kept(&client).await;
+    let outcomes = publisher.assert_all_acknowledged(&client).await;
     let duplicates = outcomes.values().flatten().filter(|ack| ack.duplicate).count();
     println!("{} events, {duplicates} of them deduplicated", outcomes.len());
 }
@@ -135,10 +138,10 @@ async fn stopping_node_transfers_leadership_and_exits_with_0() {
     publisher.publish(300).await;
     cluster.nodes[leader].terminate();
     publisher.publish(300).await;
-    assert_eq!(cluster.nodes[leader].ended().await.code(), Some(0));
+    assert_eq!(cluster.nodes[leader].wait_exit().await.code(), Some(0));
     publisher.publish(300).await;
-    publisher.all_kept(&client).await;
-    let logged = cluster.nodes[leader].logged();
+    publisher.assert_all_acknowledged(&client).await;
+    let logged = cluster.nodes[leader].log_output();
     assert!(!logged.contains("before all leaderships were transferred"), "{logged}");
 }
 
@@ -160,17 +163,17 @@ async fn acknowledged_events_survive_killing_and_stopping_all_nodes() {
     let outcomes = publisher.outcomes().await;
     let acknowledged = outcomes.values().filter(|outcome| outcome.is_ok()).count();
     assert!(acknowledged >= 600);
-    assert_kept(&client, &outcomes).await;
+    assert_log_matches(&client, &outcomes).await;
     let before = read_all(&client, TOPIC).await;
     for node in &cluster.nodes {
         node.terminate();
     }
     for node in &mut cluster.nodes {
-        assert_eq!(node.ended().await.code(), Some(0));
+        assert_eq!(node.wait_exit().await.code(), Some(0));
     }
     cluster.run_all().await;
     assert_eq!(read_all(&client, TOPIC).await, before, "the records are unchanged");
-    assert_kept(&client, &outcomes).await;
+    assert_log_matches(&client, &outcomes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -180,7 +183,7 @@ async fn node_joins_and_another_leaves_while_coordinator_and_leader_are_killed()
     create_topic(&client).await;
     let mut publisher = Publisher::new(&client);
     publisher.publish(500).await;
-    cluster.join_another().await;
+    cluster.join_extra_node().await;
     let leaves = cluster.leader(&client, TOPIC, 0).await;
     let id = leaves as u64 + 1;
     client.admin().remove_node(id).await.unwrap();
@@ -206,11 +209,11 @@ async fn node_joins_and_another_leaves_while_coordinator_and_leader_are_killed()
         info.is_ok_and(|info| info.removed_nodes == [id])
     })
     .await;
-    let status = cluster.nodes[leaves].ended().await;
+    let status = cluster.nodes[leaves].wait_exit().await;
     assert_eq!(status.code(), Some(2));
-    assert!(cluster.nodes[leaves].logged().contains("was removed from the cluster"));
+    assert!(cluster.nodes[leaves].log_output().contains("was removed from the cluster"));
     publisher.publish(300).await;
-    publisher.all_kept(&client).await;
+    publisher.assert_all_acknowledged(&client).await;
     let topic = client.admin().get_topic(TOPIC).await.unwrap();
     for partition in topic.partitions {
         assert!(partition.replicas.len() == 3 && !partition.replicas.contains(&id));
@@ -222,7 +225,7 @@ async fn node_joins_and_another_leaves_while_coordinator_and_leader_are_killed()
     };
     let before = epochs().await;
     cluster.nodes[leaves].run();
-    assert_eq!(cluster.nodes[leaves].ended().await.code(), Some(2));
+    assert_eq!(cluster.nodes[leaves].wait_exit().await.code(), Some(2));
     assert_eq!(epochs().await, before, "the removed node must not cause an election");
 }
 
@@ -236,11 +239,11 @@ async fn rolling_restart_under_load_causes_no_loss_or_error() {
         publisher.publish(300).await;
         cluster.nodes[index].terminate();
         publisher.publish(300).await;
-        assert_eq!(cluster.nodes[index].ended().await.code(), Some(0));
+        assert_eq!(cluster.nodes[index].wait_exit().await.code(), Some(0));
         publisher.publish(300).await;
         cluster.run_all().await;
     }
-    publisher.all_kept(&client).await;
+    publisher.assert_all_acknowledged(&client).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

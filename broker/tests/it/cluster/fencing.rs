@@ -24,7 +24,7 @@ async fn recover(clients: &Clients, topic: &str, from: u64) {
     until("the recovery", || async { try_recover(clients, topic, from).await.is_ok() }).await;
 }
 
-async fn settled(clients: &Clients) {
+async fn wait_healthy(clients: &Clients) {
     until("a healthy cluster", || async {
         let check = clients.cluster().check_health(v1::CheckHealthRequest::default()).await;
         check.is_ok_and(|check| check.get_ref().is_safe)
@@ -96,7 +96,8 @@ async fn assert_holds(clients: &Clients, topic: &str, expected: &[String]) {
 /// Waits until the `set-aside` directory holds a replica of the Raft group with `value` in its log.
 async fn assert_set_aside(data_dir: &Path, raft_group: u64, value: &str) {
     let entries = |dir: &Path| std::fs::read_dir(dir).into_iter().flatten().flatten();
-    let contains = |bytes: Vec<u8>| bytes.windows(value.len()).any(|it| it == value.as_bytes());
+    let contains =
+        |bytes: Vec<u8>| bytes.windows(value.len()).any(|window| window == value.as_bytes());
     until(&format!("{value} being set aside in {}", data_dir.display()), || async {
         entries(&data_dir.join("set-aside"))
             .filter(|dir| dir.file_name().to_string_lossy().starts_with(&format!("{raft_group}-")))
@@ -111,9 +112,9 @@ async fn restarted_old_majority_loses_no_write_acknowledged_after_recovery() {
     let mut nodes = Nodes::start(|_| {}).await;
     let orders = create_on(&nodes, "orders", &[1, 2, 3]).await;
     create_on(&nodes, "untouched", &[1, 2, 3]).await;
-    settled(&nodes.clients(0)).await;
+    wait_healthy(&nodes.clients(0)).await;
     nodes.stop(2).await;
-    let given_up =
+    let abandoned =
         publish_one(&nodes.clients(0), "orders", "given-up", v1::Acks::QuorumFsync).await;
     let kept = publish_one(&nodes.clients(0), "untouched", "kept", v1::Acks::QuorumFsync).await;
     nodes.stop_all().await;
@@ -132,15 +133,15 @@ async fn restarted_old_majority_loses_no_write_acknowledged_after_recovery() {
     });
     let acknowledged = futures::future::join_all(publishers).await;
     nodes.all_ready().await;
-    settled(&nodes.clients(0)).await;
+    wait_healthy(&nodes.clients(0)).await;
     assert_holds(&nodes.clients(2), "orders", &acknowledged).await;
     assert_holds(&nodes.clients(2), "untouched", &[kept]).await;
     for index in [0, 1] {
-        assert_set_aside(&nodes.config(index).node.data_dir, orders, &given_up).await;
+        assert_set_aside(&nodes.config(index).node.data_dir, orders, &abandoned).await;
     }
     nodes.stop_all().await;
     nodes.run_all().await;
-    settled(&nodes.clients(1)).await;
+    wait_healthy(&nodes.clients(1)).await;
     assert_holds(&nodes.clients(1), "orders", &acknowledged).await;
     nodes.stop_all().await;
 }
@@ -148,10 +149,11 @@ async fn restarted_old_majority_loses_no_write_acknowledged_after_recovery() {
 #[tokio::test(flavor = "multi_thread")]
 async fn old_majority_that_was_cut_off_is_fenced_without_a_restart() {
     let cluster = Processes::start(&[]).await;
-    let clients = |index: usize| Clients::of(cluster.nodes[index].client_address.parse().unwrap());
+    let clients =
+        |index: usize| Clients::connect(cluster.nodes[index].client_address.parse().unwrap());
     clients(0).create_topic("orders", 1).await;
     let before = publish_one(&clients(0), "orders", "before", v1::Acks::QuorumFsync).await;
-    settled(&clients(0)).await;
+    wait_healthy(&clients(0)).await;
     cluster.nodes[..2].iter().for_each(|node| node.pause());
     recover(&clients(2), METADATA, 3).await;
     recover(&clients(2), "orders", 3).await;
@@ -162,20 +164,20 @@ async fn old_majority_that_was_cut_off_is_fenced_without_a_restart() {
         assert_set_aside(&node.data_dir, 1, &before).await;
     }
     let after = publish_one(&clients(0), "orders", "after", v1::Acks::QuorumFsync).await;
-    settled(&clients(0)).await;
+    wait_healthy(&clients(0)).await;
     assert_holds(&clients(1), "orders", &[during, after]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partition_recovered_without_the_metadata_fences_its_old_replicas() {
     let mut nodes = Nodes::start(|_| {}).await;
-    nodes.join_another().await;
-    nodes.join_another().await;
+    nodes.join_extra_node().await;
+    nodes.join_extra_node().await;
     let orders = create_on(&nodes, "orders", &[3, 4, 5]).await;
     let before = publish_one(&nodes.clients(0), "orders", "before", v1::Acks::QuorumFsync).await;
-    let has_it = |index| nodes.replica(index, orders).high_watermark() > 0;
-    until("all replicas having the event", || async { (2..5).all(has_it) }).await;
-    settled(&nodes.clients(0)).await;
+    let has_record = |index| nodes.replica(index, orders).high_watermark() > 0;
+    until("all replicas having the event", || async { (2..5).all(has_record) }).await;
+    wait_healthy(&nodes.clients(0)).await;
     nodes.stop(3).await;
     nodes.stop(4).await;
     let is_alive = |node| nodes.broker(0).node().is_alive(node);
@@ -200,14 +202,14 @@ async fn partition_recovered_without_the_metadata_fences_its_old_replicas() {
 async fn recovery_from_older_metadata_reuses_no_id() {
     let mut nodes = Nodes::start(|_| {}).await;
     let moved = create_on(&nodes, "moved", &[1]).await;
-    settled(&nodes.clients(0)).await;
+    wait_healthy(&nodes.clients(0)).await;
     nodes.stop(2).await;
     until("node 3 being marked dead", || async { !nodes.broker(0).node().is_alive(3) }).await;
     let salaries = create_on(&nodes, "salaries", &[1]).await;
     let salary = publish_one(&nodes.clients(0), "salaries", "salary", v1::Acks::QuorumFsync).await;
     move_to(&nodes, "moved", &[2]).await;
     until("the old replica being deleted", || async { !nodes.group_dir(0, moved).exists() }).await;
-    let unknown = nodes.join_another().await;
+    let unknown = nodes.join_extra_node().await;
     let producer_id = nodes.broker(0).node().allocate_producer_id().await.unwrap();
     let lost = nodes.broker(0).node().view();
     nodes.stop_all().await;
@@ -228,7 +230,7 @@ async fn recovery_from_older_metadata_reuses_no_id() {
     assert!(news > salaries && view.metadata_index > lost.metadata_index);
     assert!(replica_id(&view, "news") > replica_id(&lost, "moved"));
     assert!(nodes.broker(2).node().allocate_producer_id().await.unwrap() > producer_id);
-    let joining = nodes.prepare_another();
+    let joining = nodes.prepare_extra_node();
     nodes.run(joining).await;
     nodes.all_ready().await;
     assert!(nodes.broker(joining).node().id() > unknown as u64 + 1);
@@ -257,14 +259,14 @@ async fn metadata_of_an_older_release_is_recovered_once_the_running_nodes_are_up
     recover(&nodes.clients(0), METADATA, 1).await;
     assert!(nodes.broker(0).node().feature_level() >= 6);
     nodes.run_all().await;
-    settled(&nodes.clients(1)).await;
+    wait_healthy(&nodes.clients(1)).await;
     nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_starts_while_a_node_does_not_respond() {
     let mut cluster = Processes::start(&[]).await;
-    let clients = Clients::of(cluster.nodes[0].client_address.parse().unwrap());
+    let clients = Clients::connect(cluster.nodes[0].client_address.parse().unwrap());
     clients.create_topic("orders", 1).await;
     cluster.nodes[2].pause();
     for node in &mut cluster.nodes[..2] {

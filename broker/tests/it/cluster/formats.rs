@@ -12,7 +12,7 @@ use highwater_proto::v1;
 use highwater_storage::{RealDisk, write_small_file};
 use tempfile::TempDir;
 
-use super::nodes::{Stamp, stamped};
+use super::nodes::{ProducerSequence, idempotent_batch};
 use crate::harness::*;
 
 const TOPIC: &str = "orders";
@@ -20,7 +20,7 @@ const GROUP: &str = "billing";
 /// The number of single-record batches, all from one producer.
 const BATCHES: i32 = 9;
 /// The group's committed offset.
-const PROGRESS: i64 = 4;
+const COMMITTED_OFFSET: i64 = 4;
 
 fn fixture() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/v1")
@@ -42,12 +42,12 @@ async fn start_on(data_dir: &Path) -> Broker {
 
 /// Sends the producer's batch with this sequence; the first producer of a cluster has the id 1.
 async fn send(clients: &Clients, sequence: i32) -> v1::ProduceAck {
-    let stamp = Stamp { id: 1, epoch: 0, sequence };
+    let stamp = ProducerSequence { id: 1, epoch: 0, sequence };
     let init = v1::ProduceInit { producer_id: stamp.id, idempotent: true, ..Default::default() };
     let mut stream = clients.produce_stream(init).await;
     stream.initialized().await;
     let value = format!("value-{sequence}");
-    let batch = stamped(stamp, value.as_bytes());
+    let batch = idempotent_batch(stamp, value.as_bytes());
     stream.send_batch(v1::ProduceBatch { topic: TOPIC.into(), batch, ..Default::default() }).await;
     stream.outcome().await.unwrap()
 }
@@ -69,7 +69,7 @@ fn checkpoints(dir: &Path) -> Vec<PathBuf> {
 async fn write_the_fixture() {
     let dir = fixture();
     let broker = start_on(&dir).await;
-    let clients = Clients::of(broker.client_addr());
+    let clients = Clients::connect(broker.client_addr());
     let create = v1::TopicServiceCreateRequest {
         name: TOPIC.into(),
         partitions: 1,
@@ -80,16 +80,17 @@ async fn write_the_fixture() {
     let init = v1::ProduceInit { idempotent: true, ..Default::default() };
     assert_eq!(clients.produce_stream(init).await.initialized().await.producer_id, 1);
     for sequence in 0..BATCHES {
-        let had = checkpoints(&dir).len();
+        let checkpoints_before = checkpoints(&dir).len();
         assert_eq!(send(&clients, sequence).await.base_offset, i64::from(sequence));
         if sequence == BATCHES / 2 {
             // Sealing a segment writes a checkpoint of the producer state.
-            until("a sealed segment", || async { checkpoints(&dir).len() > had }).await;
+            until("a sealed segment", || async { checkpoints(&dir).len() > checkpoints_before })
+                .await;
         }
     }
     let mut member = clients.join(GROUP, "m", TOPIC).await;
     let assigned = member.assigned(1, 0).await;
-    let committed = member.commit(&assigned[0], PROGRESS).await;
+    let committed = member.commit(&assigned[0], COMMITTED_OFFSET).await;
     assert!(committed.fenced.is_empty() && committed.error.is_none(), "{committed:?}");
     drop(member);
     soon("stopping", broker.stop()).await;
@@ -119,7 +120,7 @@ async fn data_directory_of_the_first_release_opens_with_its_state() {
     let dir = copy();
     for batches in [BATCHES, BATCHES + 1] {
         let broker = start_on(dir.path()).await;
-        let clients = Clients::of(broker.client_addr());
+        let clients = Clients::connect(broker.client_addr());
         let get = v1::TopicServiceGetRequest { name: TOPIC.into() };
         let topic = clients.topics().get(get).await.unwrap().into_inner().topic.unwrap();
         assert_eq!((topic.partitions.len(), &*topic.config["segment.ms"]), (1, "1000"));
@@ -139,7 +140,7 @@ async fn data_directory_of_the_first_release_opens_with_its_state() {
         let next = send(&clients, batches).await;
         assert_eq!((next.base_offset, next.duplicate), (i64::from(batches), false));
         let mut member = clients.join(GROUP, "m", TOPIC).await;
-        assert_eq!(member.assigned(1, 0).await[0].committed_offset, Some(PROGRESS));
+        assert_eq!(member.assigned(1, 0).await[0].committed_offset, Some(COMMITTED_OFFSET));
         drop(member);
         soon("stopping", broker.stop()).await;
     }
@@ -152,7 +153,7 @@ fn make_newer(path: &Path) {
     write_small_file(&RealDisk::new(), path, magic, 2, &bytes[20..]).unwrap();
 }
 
-fn refusal(path: &Path) -> String {
+fn newer_format_message(path: &Path) -> String {
     format!("{} has format version 2; this release reads up to 1", path.display())
 }
 
@@ -161,7 +162,7 @@ async fn file_of_a_newer_release_prevents_startup_and_is_named() {
     let dir = copy();
     let is_refused = async |path: &Path| {
         let error = TestBroker::start_error(config(dir.path())).await.to_string();
-        assert!(error.contains(&refusal(path)), "{error}");
+        assert!(error.contains(&newer_format_message(path)), "{error}");
     };
     let names = ["identity", "founding", "groups/0/replica"].map(|name| dir.path().join(name));
     for path in names.into_iter().chain(checkpoints(&dir.path().join("groups/0"))) {
@@ -187,16 +188,16 @@ async fn partition_with_a_file_of_a_newer_release_stays_offline_and_unmodified()
         make_newer(&path);
         let newer = fs::read(&path).unwrap();
         let broker = start_on(dir.path()).await;
-        let clients = Clients::of(broker.client_addr());
+        let clients = Clients::connect(broker.client_addr());
         let health = clients.cluster().get_health(v1::GetHealthRequest {}).await.unwrap();
         let problems = health.into_inner().problems.join("\n");
-        assert!(problems.contains(&refusal(&path)), "{problems}");
+        assert!(problems.contains(&newer_format_message(&path)), "{problems}");
         soon("stopping", broker.stop()).await;
         assert!(fs::read(&path).unwrap() == newer && !dir.path().join("set-aside").exists());
         fs::write(&path, whole).unwrap();
     }
     let broker = start_on(dir.path()).await;
-    let clients = Clients::of(broker.client_addr());
+    let clients = Clients::connect(broker.client_addr());
     until("the partition being in service", || async {
         let page = clients.fetch(TOPIC, 0, start()).await;
         page.is_ok_and(|page| page.high_watermark == i64::from(BATCHES))

@@ -106,7 +106,7 @@ async fn full_disk_rejects_only_writes_until_space_is_freed() {
     let mut process = Process::prepare(disk.path().join("data"), &free_address(), &flags);
     process.run();
     process.ready().await;
-    let clients = Clients::of(process.client_address.parse().unwrap());
+    let clients = Clients::connect(process.client_address.parse().unwrap());
     clients.create_topic("kept", 1).await;
     clients.create_topic("bulk", 1).await;
     let value = |number: i64| format!("{number:08}").repeat(16 << 10);
@@ -117,7 +117,7 @@ async fn full_disk_rejects_only_writes_until_space_is_freed() {
         publish(&clients, "bulk", &value(0)).await.unwrap();
     }
     let ballast = disk.fill(512 << 10);
-    let mut refusal = None;
+    let mut rejection = None;
     for _ in 0..200 {
         match publish(&clients, "kept", &value(acknowledged)).await {
             Ok(offset) => {
@@ -125,12 +125,12 @@ async fn full_disk_rejects_only_writes_until_space_is_freed() {
                 acknowledged += 1;
             }
             Err(reason) => {
-                refusal = Some(reason);
+                rejection = Some(reason);
                 break;
             }
         }
     }
-    assert_eq!(refusal.as_deref(), Some("DISK_FULL"));
+    assert_eq!(rejection.as_deref(), Some("DISK_FULL"));
     // Writes keep failing, while the stored records remain readable.
     assert_eq!(publish(&clients, "kept", &value(0)).await, Err("DISK_FULL".to_owned()));
     let high_watermark = async || {
@@ -196,7 +196,7 @@ async fn three_nodes_on_full_disks_hold_elections_lose_nothing_and_resume() {
         node.ready().await;
     }
     let clients: Vec<Clients> =
-        nodes.iter().map(|node| Clients::of(node.client_address.parse().unwrap())).collect();
+        nodes.iter().map(|node| Clients::connect(node.client_address.parse().unwrap())).collect();
     let create = v1::TopicServiceCreateRequest {
         name: "kept".into(),
         partitions: 1,
@@ -274,7 +274,7 @@ async fn three_nodes_on_full_disks_hold_elections_lose_nothing_and_resume() {
     for (number, offset) in kept.iter().enumerate() {
         assert_eq!(seen[usize::try_from(*offset).unwrap()], format!("{number:08}"));
     }
-    let quarantined = nodes.iter().any(|node| node.logged().contains("replica quarantined"));
+    let quarantined = nodes.iter().any(|node| node.log_output().contains("replica quarantined"));
     assert!(!quarantined, "a full disk must not quarantine a replica");
     for node in &mut nodes {
         node.kill();

@@ -99,7 +99,7 @@ fn handled(log: &Path) -> Vec<(u32, u32, i64)> {
     whole.lines().map(line).collect()
 }
 
-fn ends(handled: &[(u32, u32, i64)]) -> BTreeMap<u32, i64> {
+fn end_offsets(handled: &[(u32, u32, i64)]) -> BTreeMap<u32, i64> {
     let mut ends = BTreeMap::new();
     for (_, partition, offset) in handled {
         let end = ends.entry(*partition).or_insert(0);
@@ -109,10 +109,10 @@ fn ends(handled: &[(u32, u32, i64)]) -> BTreeMap<u32, i64> {
 }
 
 /// Waits until the group has advanced in every partition.
-async fn until_all_flow(log: &Path) {
-    let before = ends(&handled(log));
+async fn until_all_partitions_advance(log: &Path) {
+    let before = end_offsets(&handled(log));
     until("all partitions advancing", || async {
-        let now = ends(&handled(log));
+        let now = end_offsets(&handled(log));
         (0..PARTITIONS).all(|partition| now.get(&partition) > before.get(&partition))
     })
     .await;
@@ -161,7 +161,7 @@ async fn killing_members_and_coordinators_skips_and_reorders_nothing() {
     let publishing = tokio::runtime::Handle::current().spawn(publish(producer, stop.clone()));
     let mut members: Vec<MemberProcess> =
         (0..3).map(|_| MemberProcess::start(&cluster, &log)).collect();
-    until_all_flow(&log).await;
+    until_all_partitions_advance(&log).await;
     for round in 0..4 {
         // Kill a member, then the coordinator, then both together.
         if round != 1 {
@@ -171,17 +171,17 @@ async fn killing_members_and_coordinators_skips_and_reorders_nothing() {
             let index = coordinator(&client).await;
             cluster.nodes[index].kill();
         }
-        until_all_flow(&log).await;
+        until_all_partitions_advance(&log).await;
         cluster.run_all().await;
         while members.len() < 3 {
             members.push(MemberProcess::start(&cluster, &log));
         }
-        until_all_flow(&log).await;
+        until_all_partitions_advance(&log).await;
     }
     stop.store(true, Ordering::Release);
     let published = soon("the end of publishing", publishing).await.unwrap();
     until("everything being handled", || async {
-        let handled = ends(&handled(&log));
+        let handled = end_offsets(&handled(&log));
         published.iter().all(|(partition, end)| handled.get(partition) >= Some(end))
     })
     .await;

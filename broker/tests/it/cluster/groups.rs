@@ -52,14 +52,14 @@ async fn group_keeps_its_state_when_its_coordinator_stops() {
     until("the coordinator hint", || async {
         let status = three.clients(other).try_join(init("b")).await.map(drop).unwrap_err();
         reason(&status) == "NOT_COORDINATOR"
-            && fact(&status, "leader_address")
+            && error_metadata(&status, "leader_address")
                 == Some(three.brokers[index].client_addr().to_string())
     })
     .await;
     soon("stopping", three.brokers[index].stop()).await;
-    let status = a.ended().await.unwrap();
+    let status = a.wait_closed().await.unwrap();
     assert_eq!(reason(&status), "NOT_COORDINATOR");
-    let indexes: Vec<usize> = (0..3).filter(|it| *it != index).collect();
+    let indexes: Vec<usize> = (0..3).filter(|node| *node != index).collect();
     let (_, mut a) = join(|index| three.clients(index), &indexes, "a").await;
     let after = a.assignment().await;
     assert_eq!(after[0].committed_offset, Some(3));
@@ -114,18 +114,18 @@ async fn coordinator_without_a_majority_rejects_heartbeats() {
     nodes.clients(0).create_topic("orders", 1).await;
     let (index, mut a) = join(|index| nodes.clients(index), &[0, 1, 2], "a").await;
     a.assigned(1, 0).await;
-    let beat = |sequence| {
-        let beat = v1::MemberHeartbeat { sequence, ..Default::default() };
-        v1::join_request::Message::Heartbeat(beat)
+    let heartbeat = |sequence| {
+        let heartbeat = v1::MemberHeartbeat { sequence, ..Default::default() };
+        v1::join_request::Message::Heartbeat(heartbeat)
     };
-    a.send(beat(1)).await;
+    a.send(heartbeat(1)).await;
     assert!(matches!(a.next().await, Some(Ok(v1::join_response::Message::Heartbeat(_)))));
-    for other in (0..3).filter(|it| *it != index) {
+    for other in (0..3).filter(|node| *node != index) {
         nodes.stop(other).await;
     }
     // Wait until the last confirmation by a majority has expired.
     tokio::time::sleep(std::time::Duration::from_millis(2_500)).await;
-    a.send(beat(2)).await;
+    a.send(heartbeat(2)).await;
     match a.next().await {
         Some(Err(status)) => assert_eq!(reason(&status), "NOT_COORDINATOR"),
         other => panic!("{other:?}"),

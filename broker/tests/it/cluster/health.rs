@@ -23,13 +23,13 @@ async fn until_safe(clients: &Clients) {
 #[tokio::test(flavor = "multi_thread")]
 async fn node_that_has_just_died_or_frozen_is_reported_by_the_next_check() {
     let mut cluster = Processes::start(&[]).await;
-    let clients = Clients::of(cluster.nodes[0].client_address.parse().unwrap());
+    let clients = Clients::connect(cluster.nodes[0].client_address.parse().unwrap());
     clients.create_topic("orders", 1).await;
 
     until_safe(&clients).await;
     cluster.nodes[2].kill();
     let (whole, without) = tokio::join!(check(&clients, 0), check(&clients, 2));
-    assert!(whole.problems.iter().any(|it| it.text.starts_with("node 3 ")), "{whole:?}");
+    assert!(whole.problems.iter().any(|problem| problem.text.starts_with("node 3 ")), "{whole:?}");
     assert!(!whole.is_safe && !without.is_safe, "{without:?}");
 
     cluster.run_all().await;
@@ -47,7 +47,7 @@ async fn disk_full_error_makes_the_cluster_unhealthy_until_space_is_freed() {
     let options = BrokerOptions { disk: Arc::new(disk.clone()), ..BrokerOptions::default() };
     let broker = Broker::start_with(config, options).await.unwrap();
     soon("readiness", broker.wait_ready()).await;
-    let clients = Clients::of(broker.client_addr());
+    let clients = Clients::connect(broker.client_addr());
     clients.create_topic("orders", 1).await;
     until_safe(&clients).await;
 
@@ -61,7 +61,10 @@ async fn disk_full_error_makes_the_cluster_unhealthy_until_space_is_freed() {
     until("the reserve being refilled", || async { disk.exists(&dir.path().join("reserve")) })
         .await;
     let full = check(&clients, 0).await;
-    assert!(full.problems.iter().any(|it| it.text.contains("its disk is full")), "{full:?}");
+    assert!(
+        full.problems.iter().any(|problem| problem.text.contains("its disk is full")),
+        "{full:?}"
+    );
 
     disk.set_capacity(None);
     until_safe(&clients).await;

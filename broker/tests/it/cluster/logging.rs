@@ -11,8 +11,8 @@ async fn logged_with(directives: &str) -> String {
     process.run();
     process.ready().await;
     process.terminate();
-    process.ended().await;
-    process.logged()
+    process.wait_exit().await;
+    process.log_output()
 }
 
 #[tokio::test(flavor = "multi_thread")]

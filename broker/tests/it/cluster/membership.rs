@@ -28,7 +28,7 @@ async fn add(nodes: &Nodes, index: usize, node_id: u64) -> Result<(), tonic::Sta
 }
 
 /// Waits until a node's metadata lists `node_id` as removed.
-async fn gone(nodes: &Nodes, index: usize, node_id: u64) {
+async fn wait_removed(nodes: &Nodes, index: usize, node_id: u64) {
     until("the node having left", || async {
         let view = nodes.broker(index).node().view();
         view.removed_nodes.contains(&node_id) && !view.nodes.contains_key(&node_id)
@@ -48,7 +48,7 @@ async fn healthy(nodes: &Nodes, index: usize) {
     .await;
 }
 
-fn holders(nodes: &Nodes, index: usize) -> Vec<Vec<u64>> {
+fn replica_nodes(nodes: &Nodes, index: usize) -> Vec<Vec<u64>> {
     let view = nodes.broker(index).node().view();
     let partitions = view.topics["orders"].partitions.iter();
     partitions.map(|p| p.replicas.iter().map(|(_, node)| *node).collect()).collect()
@@ -86,7 +86,7 @@ pub(super) async fn publish_until(
 async fn new_node_joins_through_its_seeds_as_a_full_member() {
     let mut nodes = Nodes::start(|_| {}).await;
     create(&nodes, 2, 3).await;
-    let fourth = nodes.join_another().await;
+    let fourth = nodes.join_extra_node().await;
     assert_eq!(nodes.cluster_id(fourth), nodes.cluster_id(0));
     let metadata = |index: usize| nodes.replica(index, 0).members();
     until("four voters of the metadata group", || async {
@@ -102,7 +102,8 @@ async fn new_node_joins_through_its_seeds_as_a_full_member() {
         replace_node_ids: Vec::new(),
     };
     nodes.clients(fourth).cluster().reassign_partition(request).await.unwrap();
-    until("the move being finished", || async { holders(&nodes, fourth)[0] == [4, 1, 2] }).await;
+    until("the move being finished", || async { replica_nodes(&nodes, fourth)[0] == [4, 1, 2] })
+        .await;
     let group = nodes.groups("orders")[0];
     until("the preferred leader leading", || async { nodes.leader(group).await == fourth }).await;
     nodes.produce(fourth, "orders", v1::Acks::QuorumFsync, "hello", 10_000).await.unwrap();
@@ -126,7 +127,7 @@ async fn new_node_joins_through_its_seeds_as_a_full_member() {
 async fn node_is_removed_under_load_across_leader_changes_and_cannot_return() {
     let mut nodes = Nodes::start(|_| {}).await;
     create(&nodes, 3, 3).await;
-    nodes.join_another().await;
+    nodes.join_extra_node().await;
     let leaves = nodes.leader(nodes.groups("orders")[0]).await;
     let id = leaves as u64 + 1;
     let stays: Vec<usize> = (0..4).filter(|index| *index != leaves).collect();
@@ -139,12 +140,12 @@ async fn node_is_removed_under_load_across_leader_changes_and_cannot_return() {
             let coordinator = nodes.leader(0).await;
             let _ = nodes.replica(coordinator, 0).transfer_leadership(0).await;
         }
-        gone(&nodes, stays[0], id).await;
+        wait_removed(&nodes, stays[0], id).await;
         done.store(true, Ordering::Release);
     };
     let (acknowledged, ()) = tokio::join!(publish_until(&nodes, &all, &done), leaving);
     assert!(!acknowledged.is_empty());
-    for nodes in holders(&nodes, stays[1]) {
+    for nodes in replica_nodes(&nodes, stays[1]) {
         assert!(nodes.len() == 3 && !nodes.contains(&id), "{nodes:?}");
     }
     let why = soon("the node exiting", nodes.broker(leaves).wait_fatal()).await;
@@ -168,7 +169,9 @@ async fn node_is_removed_under_load_across_leader_changes_and_cannot_return() {
     nodes.wipe(leaves);
     nodes.config(leaves).node.id = Some(id);
     nodes.run(leaves).await;
-    nodes.waits_for(leaves, &["was removed from the cluster", "never used again"]).await;
+    nodes
+        .wait_until_blocked_by(leaves, &["was removed from the cluster", "never used again"])
+        .await;
     let page = values(&nodes.fetch_all(stays[0], "orders").await);
     let found: Vec<&String> = page.iter().filter(|value| acknowledged.contains(value)).collect();
     assert_eq!(found, acknowledged.iter().collect::<Vec<_>>(), "once each, in order");
@@ -184,11 +187,11 @@ async fn dead_node_is_replaced_by_a_fresh_one() {
     let refused = remove(&nodes, 0, 3).await.unwrap_err();
     assert_eq!(reason(&refused), "INVALID_ARGUMENT");
     assert!(refused.message().contains("let another node join first"), "{refused}");
-    let fourth = nodes.join_another().await;
+    let fourth = nodes.join_extra_node().await;
     remove(&nodes, fourth, 3).await.unwrap();
-    gone(&nodes, fourth, 3).await;
+    wait_removed(&nodes, fourth, 3).await;
     healthy(&nodes, fourth).await;
-    for mut holders in holders(&nodes, fourth) {
+    for mut holders in replica_nodes(&nodes, fourth) {
         holders.sort_unstable();
         assert_eq!(holders, [1, 2, 4]);
     }
@@ -207,7 +210,7 @@ async fn wiped_node_is_rejected_until_add_node() {
     nodes.stop(2).await;
     nodes.wipe(2);
     nodes.run(2).await;
-    nodes.waits_for(2, &["broker-cli cluster add-node 3"]).await;
+    nodes.wait_until_blocked_by(2, &["broker-cli cluster add-node 3"]).await;
     add(&nodes, 0, 3).await.unwrap();
     soon("being a member again", nodes.broker(2).wait_ready()).await;
     healthy(&nodes, 2).await;
@@ -259,8 +262,8 @@ async fn partition_count_can_increase_but_not_decrease() {
 async fn rebalance_executes_its_plan_and_preferred_leaders_return() {
     let mut nodes = Nodes::start(|config| config.cluster.leader_balance_ms = 200).await;
     create(&nodes, 8, 2).await;
-    let fourth = nodes.join_another().await;
-    let before = holders(&nodes, fourth);
+    let fourth = nodes.join_extra_node().await;
+    let before = replica_nodes(&nodes, fourth);
     let rebalance = |execute| {
         let mut cluster = nodes.clients(fourth).cluster();
         async move {
@@ -270,12 +273,12 @@ async fn rebalance_executes_its_plan_and_preferred_leaders_return() {
     };
     let plan = rebalance(false).await;
     assert!(!plan.moves.is_empty() && plan.started == 0, "{plan:?}");
-    assert_eq!(holders(&nodes, fourth), before, "planning moves nothing");
+    assert_eq!(replica_nodes(&nodes, fourth), before, "planning moves nothing");
     let executed = rebalance(true).await;
     assert_eq!(executed.moves, plan.moves);
     assert_eq!(executed.started as usize, plan.moves.len());
     healthy(&nodes, fourth).await;
-    let after = holders(&nodes, fourth);
+    let after = replica_nodes(&nodes, fourth);
     for planned in &plan.moves {
         assert_eq!(after[planned.partition as usize], planned.to_node_ids);
     }

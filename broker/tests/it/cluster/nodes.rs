@@ -50,7 +50,7 @@ impl Nodes {
 
     /// Configures an empty node that is not a seed, so that it joins when started. Returns its
     /// index.
-    pub(crate) fn prepare_another(&mut self) -> usize {
+    pub(crate) fn prepare_extra_node(&mut self) -> usize {
         let dir = tempfile::tempdir().unwrap();
         let mut config = self.configs[0].clone();
         config.node.data_dir = dir.path().to_owned();
@@ -64,8 +64,8 @@ impl Nodes {
     }
 
     /// Adds a node with the next id and waits until it is ready. Returns its index.
-    pub(crate) async fn join_another(&mut self) -> usize {
-        let index = self.prepare_another();
+    pub(crate) async fn join_extra_node(&mut self) -> usize {
+        let index = self.prepare_extra_node();
         self.run(index).await;
         soon("joining", self.broker(index).wait_ready()).await;
         assert_eq!(self.broker(index).node().id(), index as u64 + 1);
@@ -140,7 +140,7 @@ impl Nodes {
     }
 
     pub(crate) fn clients(&self, index: usize) -> Clients {
-        Clients::of(self.broker(index).client_addr())
+        Clients::connect(self.broker(index).client_addr())
     }
 
     /// Fetches all records of a topic's first partition through one node.
@@ -171,7 +171,7 @@ impl Nodes {
 
     /// Waits until a node's readiness checks contain all of `reasons`, and asserts that it is not
     /// ready.
-    pub(crate) async fn waits_for(&self, index: usize, reasons: &[&str]) {
+    pub(crate) async fn wait_until_blocked_by(&self, index: usize, reasons: &[&str]) {
         until(&format!("node {} reporting {reasons:?}", index + 1), || async {
             let checks = self.checks(index);
             reasons.iter().all(|reason| checks.contains(reason))
@@ -204,7 +204,7 @@ impl Nodes {
 
     /// Waits until a Raft group has one leader that all running nodes agree on. Returns its index.
     pub(crate) async fn leader(&self, group: u64) -> usize {
-        let led = || {
+        let agreed_leader = || {
             let running = (0..self.brokers.len()).filter(|index| self.brokers[*index].is_some());
             let mut leaders = running.clone().filter(|index| {
                 let replica = self.broker(*index).node().replica(group);
@@ -219,7 +219,7 @@ impl Nodes {
         };
         let mut found = None;
         until("one leader, known to all", || {
-            found = led();
+            found = agreed_leader();
             let is_found = found.is_some();
             async move { is_found }
         })
@@ -275,14 +275,14 @@ impl Nodes {
 
 /// The producer id, epoch and sequence number of a batch.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Stamp {
+pub(crate) struct ProducerSequence {
     pub(crate) id: i64,
     pub(crate) epoch: i16,
     pub(crate) sequence: i32,
 }
 
 /// Builds a batch of one record from an idempotent producer.
-pub(crate) fn stamped(stamp: Stamp, value: &[u8]) -> bytes::Bytes {
+pub(crate) fn idempotent_batch(stamp: ProducerSequence, value: &[u8]) -> bytes::Bytes {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.set_producer(stamp.id, stamp.epoch, stamp.sequence);
     builder.push(1_000, None, Some(value), &[]).unwrap();

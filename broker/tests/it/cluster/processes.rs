@@ -48,7 +48,7 @@ pub(crate) struct Process {
 
 impl Process {
     /// Configures a node without starting it. Its log file is next to the data directory.
-    pub(crate) fn prepare(data_dir: PathBuf, internal: &str, more: &[String]) -> Self {
+    pub(crate) fn prepare(data_dir: PathBuf, internal: &str, extra_flags: &[String]) -> Self {
         let (client_address, http_address) = (free_address(), free_address());
         let log = data_dir.with_extension("log");
         let flags = [
@@ -57,7 +57,7 @@ impl Process {
             format!("--internal-listen={internal}"),
             format!("--http-listen={http_address}"),
         ];
-        let flags = flags.into_iter().chain(more.iter().cloned()).collect();
+        let flags = flags.into_iter().chain(extra_flags.iter().cloned()).collect();
         let binary = PathBuf::from(BROKER);
         let variables = Vec::new();
         Self { child: None, binary, data_dir, log, flags, variables, client_address, http_address }
@@ -105,14 +105,14 @@ impl Process {
 
     /// Returns the value of a metric.
     pub(crate) async fn metric(&self, name: &str) -> Option<f64> {
-        let page = http_try(&self.http_address, "/metrics").await?;
+        let page = try_http_get(&self.http_address, "/metrics").await?;
         let line = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         line?.trim().parse().ok()
     }
 
     /// Returns the raw response to a GET on the HTTP port, or an empty string if there is none.
     pub(crate) async fn http_response(&self, path: &str) -> String {
-        http_try(&self.http_address, path).await.unwrap_or_default()
+        try_http_get(&self.http_address, path).await.unwrap_or_default()
     }
 
     /// Returns the resident set size.
@@ -124,13 +124,13 @@ impl Process {
     }
 
     /// Waits for the process to exit.
-    pub(crate) async fn ended(&mut self) -> ExitStatus {
+    pub(crate) async fn wait_exit(&mut self) -> ExitStatus {
         let child = self.child.as_mut().expect("the node is running");
         let mut status = None;
         until("the process exiting", || {
             status = child.try_wait().unwrap();
-            let has_ended = status.is_some();
-            async move { has_ended }
+            let has_exited = status.is_some();
+            async move { has_exited }
         })
         .await;
         self.child = None;
@@ -139,14 +139,14 @@ impl Process {
 
     pub(crate) async fn ready(&self) {
         until("a process being ready", || async {
-            let response = http_try(&self.http_address, "/readyz").await;
+            let response = try_http_get(&self.http_address, "/readyz").await;
             response.is_some_and(|response| response.starts_with("HTTP/1.1 200"))
         })
         .await;
     }
 
     /// Returns the log output so far.
-    pub(crate) fn logged(&self) -> String {
+    pub(crate) fn log_output(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 }
@@ -158,7 +158,7 @@ impl Drop for Process {
             let _ = child.wait();
         }
         if std::thread::panicking() {
-            let log = self.logged();
+            let log = self.log_output();
             let lines: Vec<&str> = log.lines().collect();
             eprintln!("--- the end of {}", self.log.display());
             eprintln!("{}", lines[lines.len().saturating_sub(40)..].join("\n"));
@@ -166,7 +166,7 @@ impl Drop for Process {
     }
 }
 
-async fn http_try(address: &str, path: &str) -> Option<String> {
+async fn try_http_get(address: &str, path: &str) -> Option<String> {
     let mut stream = TcpStream::connect(address).await.ok()?;
     let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.ok()?;
@@ -184,18 +184,21 @@ pub(crate) struct Processes {
 
 impl Processes {
     /// Starts three nodes with the extra flags `more`, and waits until they are ready.
-    pub(crate) async fn start(more: &[&str]) -> Self {
-        Self::start_each(more, |_| Vec::new()).await
+    pub(crate) async fn start(extra_flags: &[&str]) -> Self {
+        Self::start_each(extra_flags, |_| Vec::new()).await
     }
 
     /// Like `start`, with per-node flags that `own` returns for each index.
-    pub(crate) async fn start_each(more: &[&str], own: impl Fn(usize) -> Vec<String>) -> Self {
+    pub(crate) async fn start_each(
+        extra_flags: &[&str],
+        node_flags: impl Fn(usize) -> Vec<String>,
+    ) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let seeds: Vec<String> = (0..3).map(|_| free_address()).collect();
         let mut flags = vec![format!("--seeds={}", seeds.join(","))];
-        flags.extend(more.iter().map(|flag| (*flag).to_owned()));
+        flags.extend(extra_flags.iter().map(|flag| (*flag).to_owned()));
         let node = |(index, seed): (usize, &String)| {
-            let flags: Vec<String> = flags.iter().cloned().chain(own(index)).collect();
+            let flags: Vec<String> = flags.iter().cloned().chain(node_flags(index)).collect();
             Process::prepare(dir.path().join(format!("node-{}", index + 1)), seed, &flags)
         };
         let nodes = seeds.iter().enumerate().map(node).collect();
@@ -205,7 +208,7 @@ impl Processes {
     }
 
     /// Starts another node, which joins through the seeds and gets the next id.
-    pub(crate) async fn join_another(&mut self) {
+    pub(crate) async fn join_extra_node(&mut self) {
         let dir = self.dir.path().join(format!("node-{}", self.nodes.len() + 1));
         let mut node = Process::prepare(dir, &free_address(), &self.flags);
         node.run();
@@ -247,7 +250,7 @@ impl Processes {
     }
 
     /// Makes a node lead the topic's first partition.
-    pub(crate) async fn lead(&self, client: &Client, topic: &str, index: usize) {
+    pub(crate) async fn make_leader(&self, client: &Client, topic: &str, index: usize) {
         until("the leadership moving", || async {
             let to = index as u64 + 1;
             // A transfer to a replica that has only just caught up may be rejected.
@@ -322,11 +325,14 @@ pub(crate) async fn read_all(client: &Client, topic: &str) -> Vec<Vec<(i64, Stri
 }
 
 /// Runs the broker until it exits. Returns its exit code and output.
-pub(crate) async fn run_to_end(data_dir: &Path, more: &[String]) -> (Option<i32>, String) {
-    let mut process = Process::prepare(data_dir.to_owned(), &free_address(), more);
+pub(crate) async fn run_until_exit(
+    data_dir: &Path,
+    extra_flags: &[String],
+) -> (Option<i32>, String) {
+    let mut process = Process::prepare(data_dir.to_owned(), &free_address(), extra_flags);
     let log = tempfile::NamedTempFile::new().unwrap();
     process.log = log.path().to_owned();
     process.run();
-    let status = process.ended().await;
-    (status.code(), process.logged())
+    let status = process.wait_exit().await;
+    (status.code(), process.log_output())
 }

@@ -8,7 +8,7 @@ use crate::harness::*;
 const TOPIC: &str = "quiet";
 const PARTITIONS: u32 = 6;
 
-async fn all_asleep(nodes: &[Process]) {
+async fn until_all_quiesced(nodes: &[Process]) {
     until("all replicas quiescing", || async {
         for node in nodes.iter().filter(|node| node.is_running()) {
             // The count excludes the metadata group, which never quiesces.
@@ -38,25 +38,25 @@ async fn quiesced_groups_wake_on_publish_and_on_leader_failure() {
         Processes::start(&["--set=raft.tick_ms=60", "--set=raft.election_ticks=20"]).await;
     let client = cluster.client().await;
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(PARTITIONS)).await.unwrap();
-    all_asleep(&cluster.nodes).await;
+    until_all_quiesced(&cluster.nodes).await;
     publish(&client, 50).await;
-    all_asleep(&cluster.nodes).await;
+    until_all_quiesced(&cluster.nodes).await;
 
     // The paused leader's connections stay open, but it sends nothing.
     let paused = cluster.leader(&client, TOPIC, 0).await;
     cluster.nodes[paused].pause();
     publish(&client, 50).await;
     cluster.nodes[paused].resume();
-    all_asleep(&cluster.nodes).await;
+    until_all_quiesced(&cluster.nodes).await;
 
     // The remaining replicas quiesce without the dead node, which catches up when it returns.
     let killed = cluster.leader(&client, TOPIC, 1).await;
     cluster.nodes[killed].kill();
     publish(&client, 50).await;
-    all_asleep(&cluster.nodes).await;
+    until_all_quiesced(&cluster.nodes).await;
     cluster.run_all().await;
     publish(&client, 50).await;
-    all_asleep(&cluster.nodes).await;
+    until_all_quiesced(&cluster.nodes).await;
 
     let found = read_all(&client, TOPIC).await;
     assert_eq!(found.iter().map(Vec::len).sum::<usize>(), 200);
@@ -68,7 +68,7 @@ async fn describing_a_topic_wakes_its_partitions_but_a_health_check_does_not() {
     let client = cluster.client().await;
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(PARTITIONS)).await.unwrap();
     publish(&client, 50).await;
-    all_asleep(&cluster.nodes).await;
+    until_all_quiesced(&cluster.nodes).await;
     for _ in 0..20 {
         assert!(client.admin().health().await.unwrap().healthy);
         for node in &cluster.nodes {
@@ -77,6 +77,6 @@ async fn describing_a_topic_wakes_its_partitions_but_a_health_check_does_not() {
         }
     }
     let topic = client.admin().get_topic(TOPIC).await.unwrap();
-    assert_eq!(topic.partitions.iter().map(|it| it.high_watermark).sum::<i64>(), 50);
-    all_asleep(&cluster.nodes).await;
+    assert_eq!(topic.partitions.iter().map(|partition| partition.high_watermark).sum::<i64>(), 50);
+    until_all_quiesced(&cluster.nodes).await;
 }

@@ -67,8 +67,8 @@ async fn corruption_found_at_startup_is_repaired_without_loss() {
     nodes.all_ready().await;
     until("the repair", || async {
         let repaired = was_repaired(&dir) && was_repaired(&nodes.group_dir(victim, 0));
-        let back = nodes.broker(victim).node().replica(group);
-        repaired && back.is_some_and(|replica| replica.status().high_watermark == 12)
+        let reopened = nodes.broker(victim).node().replica(group);
+        repaired && reopened.is_some_and(|replica| replica.status().high_watermark == 12)
     })
     .await;
     nodes.transfer("orders", 0, victim).await;
@@ -136,8 +136,8 @@ async fn damaged_replica_does_not_lead_though_its_log_is_the_longest() {
     let found = nodes.leader(group).await;
     assert_eq!(nodes.fetch_all(found, "orders").await, before);
     until("the repair", || async {
-        let back = nodes.broker(victim).node().replica(group);
-        was_repaired(&dir) && back.is_some_and(|replica| replica.status().high_watermark == 12)
+        let reopened = nodes.broker(victim).node().replica(group);
+        was_repaired(&dir) && reopened.is_some_and(|replica| replica.status().high_watermark == 12)
     })
     .await;
     nodes.transfer("orders", 0, victim).await;
@@ -268,10 +268,10 @@ async fn replica_of_the_metadata_group_that_cannot_be_repaired_is_replaced_and_v
     let dir = cluster.nodes[victim].data_dir.clone();
     corrupt(&dir.join("groups/0/replica"), 40);
     cluster.run_all().await;
-    let aside = std::fs::read_dir(dir.join("set-aside")).unwrap();
-    let aside: Vec<String> =
-        aside.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-    assert_eq!(aside, ["0-unknown"], "the old replica is set aside");
+    let set_aside = std::fs::read_dir(dir.join("set-aside")).unwrap();
+    let set_aside: Vec<String> =
+        set_aside.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+    assert_eq!(set_aside, ["0-unknown"], "the old replica is set aside");
     healthy(&client).await;
     // With another node down, a majority needs the new replica's vote.
     cluster.nodes[0].kill();
@@ -299,7 +299,9 @@ async fn damaged_metadata_replica_waits_if_automatic_replacement_is_off() {
     nodes.stop(1).await;
     corrupt(&nodes.group_dir(1, 0).join("replica"), 40);
     nodes.run(1).await;
-    nodes.waits_for(1, &["not possible", "cluster.replace_damaged is off", "add-node"]).await;
+    nodes
+        .wait_until_blocked_by(1, &["not possible", "cluster.replace_damaged is off", "add-node"])
+        .await;
     // With the setting on, the replica is replaced automatically.
     nodes.stop(1).await;
     nodes.config(1).cluster.replace_damaged = true;

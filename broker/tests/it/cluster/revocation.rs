@@ -2,7 +2,7 @@
 //! a change.
 
 mod model;
-mod rig;
+mod test_cluster;
 
 use futures::StreamExt;
 use futures::future::join_all;
@@ -13,11 +13,11 @@ use tonic::Code;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
-use self::rig::*;
+use self::test_cluster::*;
 use crate::harness::*;
 
 /// Creates "orders" with one replica, and returns the index of its node.
-async fn create_unreplicated(rig: &mut Rig) -> usize {
+async fn create_unreplicated(rig: &mut TestCluster) -> usize {
     let topic = NewTopic::new("orders").partitions(1).replication_factor(1);
     rig.socket(0).await.create_topic(topic).await.unwrap();
     let index = rig.nodes.leader(rig.nodes.groups("orders")[0]).await;
@@ -30,9 +30,9 @@ async fn create_unreplicated(rig: &mut Rig) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_that_is_cut_off_stops_serving_until_it_rejoins() {
-    let mut rig = Rig::start(|_| {}).await;
+    let mut rig = TestCluster::start(|_| {}).await;
     let index = create_unreplicated(&mut rig).await;
-    let ada = rig.enforce("ada").await;
+    let ada = rig.enable_auth("ada").await;
     rig.until(index, &ada, Outcome::Accepted).await;
     let broker = rig.nodes.broker(index);
     let (http, kafka) = (broker.http_addr(), broker.kafka_addr().unwrap());
@@ -68,14 +68,18 @@ async fn node_that_is_cut_off_stops_serving_until_it_rejoins() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_that_missed_enabling_auth_rejects_anonymous_clients() {
-    let mut rig = Rig::start(|_| {}).await;
-    let anonymous = async |rig: &Rig| {
-        rig.access(2).get_auth(v1::GetAuthRequest {}).await.map(drop).map_err(|it| it.code())
+    let mut rig = TestCluster::start(|_| {}).await;
+    let anonymous = async |rig: &TestCluster| {
+        rig.access(2)
+            .get_auth(v1::GetAuthRequest {})
+            .await
+            .map(drop)
+            .map_err(|status| status.code())
     };
     // Case 1: the node goes down before the first user exists.
     rig.nodes.stop(2).await;
     rig.set_reachable(2, false);
-    rig.enforce("ada").await;
+    rig.enable_auth("ada").await;
     rig.nodes.run(2).await;
     assert_eq!(anonymous(&rig).await, Err(Code::Unavailable));
     rig.set_reachable(2, true);
@@ -94,7 +98,7 @@ async fn node_that_missed_enabling_auth_rejects_anonymous_clients() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_without_users_serves_without_a_metadata_majority() {
-    let mut rig = Rig::start(|_| {}).await;
+    let mut rig = TestCluster::start(|_| {}).await;
     let index = create_unreplicated(&mut rig).await;
     for other in (0..3).filter(|other| *other != index) {
         rig.nodes.stop(other).await;
@@ -107,7 +111,7 @@ async fn cluster_without_users_serves_without_a_metadata_majority() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn limits_hold_under_concurrent_changes_through_all_nodes() {
-    let mut rig = Rig::start(|config| {
+    let mut rig = TestCluster::start(|config| {
         config.limits.topics = 4;
         config.auth_metadata_age_ms_max = 60_000;
     })
@@ -119,7 +123,7 @@ async fn limits_hold_under_concurrent_changes_through_all_nodes() {
         let mut client = rig.nodes.clients(number % 3).topics();
         async move { client.create(request).await.is_ok() }
     };
-    assert_eq!(join_all((0..12).map(create)).await.into_iter().filter(|it| *it).count(), 4);
+    assert_eq!(join_all((0..12).map(create)).await.into_iter().filter(|is_ok| *is_ok).count(), 4);
 
     admin.add_user("shop", None, &[]).await.unwrap();
     let add_key = |number: usize| {
@@ -127,7 +131,7 @@ async fn limits_hold_under_concurrent_changes_through_all_nodes() {
         let mut client = rig.access(number % 3);
         async move { client.create_key(request).await.is_ok() }
     };
-    assert_eq!(join_all((0..15).map(add_key)).await.into_iter().filter(|it| *it).count(), 8);
+    assert_eq!(join_all((0..15).map(add_key)).await.into_iter().filter(|is_ok| *is_ok).count(), 8);
 
     let set_limit = |(index, name): (usize, &str)| {
         let quota = v1::Quota {
@@ -156,16 +160,16 @@ async fn limits_hold_under_concurrent_changes_through_all_nodes() {
     admin.set_auth(Auth::On).await.unwrap();
     let sockets = [admin, rig.socket(1).await, rig.socket(2).await];
     let removed = join_all(sockets.iter().zip(names).map(|(it, name)| it.remove_user(name))).await;
-    assert_eq!(removed.iter().filter(|it| it.is_ok()).count(), 2, "{removed:?}");
+    assert_eq!(removed.iter().filter(|result| result.is_ok()).count(), 2, "{removed:?}");
     rig.nodes.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn users_are_managed_during_a_rolling_upgrade() {
-    let mut rig = Rig::prepare(|_| {}).await;
+    let mut rig = TestCluster::prepare(|_| {}).await;
     rig.nodes.set_level(2, 5);
     rig.nodes.run_all().await;
-    let ada = rig.enforce("ada").await;
+    let ada = rig.enable_auth("ada").await;
     let admin = rig.socket(1).await;
     assert_eq!(rig.nodes.broker(1).node().feature_level(), 5);
     let keys = join_all((0..3).map(|_| admin.create_key("ada", None))).await;

@@ -103,12 +103,12 @@ async fn any_node_serves_the_registry_and_a_watch_reports_changes() {
     let since = SystemClock::new();
     register(&other, instance("b", LEASE)).await.unwrap();
     assert_eq!(next().await.instances[0].id, "b");
-    let mut turn = 0;
+    let mut attempt = 0;
     let gone = loop {
-        renew(&nodes.clients(turn % 3), "a").await.unwrap();
-        turn += 1;
+        renew(&nodes.clients(attempt % 3), "a").await.unwrap();
+        attempt += 1;
         match tokio::time::timeout(Duration::from_millis(200), next()).await {
-            Ok(news) => break news,
+            Ok(update) => break update,
             Err(_nothing_yet) => assert!(since.monotonic() < Duration::from_secs(60)),
         }
     };
@@ -140,9 +140,9 @@ async fn new_metadata_leader_restarts_every_lease() {
         let since_move = SystemClock::new();
         move_metadata_leader(&nodes).await;
         let leader = nodes.leader(METADATA_GROUP).await;
-        let is_there = listed(&nodes.clients(leader), SERVICE).await == ["a"];
-        assert!(is_there || since_move.monotonic() >= LEASE, "it expired too early");
-        if !is_there {
+        let is_listed = listed(&nodes.clients(leader), SERVICE).await == ["a"];
+        assert!(is_listed || since_move.monotonic() >= LEASE, "it expired too early");
+        if !is_listed {
             // The test machine stalled for a whole lease.
             register(&nodes.clients(0), instance("a", LEASE)).await.unwrap();
         }
@@ -191,7 +191,7 @@ async fn start_instance(
     let wrap = |message| v1::ServeRequest { message: Some(message) };
     let init = v1::ServeInit { instance: Some(instance(name, LEASE)), ..Default::default() };
     sender.send(wrap(ClientMessage::Init(init))).await.unwrap();
-    let mut service = clients.questions();
+    let mut service = clients.ask_service();
     let inbound = soon("a stream", service.serve(ReceiverStream::new(receiver))).await;
     let mut inbound = inbound.unwrap().into_inner();
     let first = soon("the registration", inbound.message()).await.unwrap().unwrap();
@@ -214,7 +214,7 @@ async fn start_instance(
 async fn call_service(clients: &Clients) -> Result<String, Status> {
     let service = SERVICE.to_owned();
     let request = v1::AskRequest { service, value: "tea".into(), ..Default::default() };
-    let answer = soon("a response", async { clients.questions().ask(request).await }).await?;
+    let answer = soon("a response", async { clients.ask_service().ask(request).await }).await?;
     match answer.into_inner().answer.unwrap().outcome {
         Some(Outcome::Reply(reply)) => Ok(String::from_utf8(reply.value.to_vec()).unwrap()),
         other => panic!("{other:?}"),

@@ -15,34 +15,34 @@ use tonic::Streaming;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 
 use super::nodes::*;
-use crate::certs::{self, Authority, Issued};
+use crate::certs::{self, CertificateFiles, TestCa};
 use crate::harness::*;
 
 /// A CA and a directory for the certificates that it issues.
 pub(super) struct TestPki {
-    authority: Authority,
+    authority: TestCa,
     dir: TempDir,
 }
 
 impl TestPki {
     pub(super) fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        Self { authority: Authority::new(dir.path(), "authority"), dir }
+        Self { authority: TestCa::new(dir.path(), "authority"), dir }
     }
 
     /// Issues the certificate of a node.
-    pub(super) fn node(&self, id: u64) -> Issued {
+    pub(super) fn node(&self, id: u64) -> CertificateFiles {
         self.authority.issue(self.dir.path(), &format!("node-{id}"), &certs::node(id))
     }
 
-    pub(super) fn configure(&self, config: &mut Config, issued: &Issued) {
+    pub(super) fn configure(&self, config: &mut Config, issued: &CertificateFiles) {
         config.internal_tls.cert_file = Some(issued.certificate.clone());
         config.internal_tls.key_file = Some(issued.key.clone());
         config.internal_tls.ca_file = Some(self.authority.file.clone());
     }
 
     /// Starts three nodes with certificates from this CA.
-    pub(super) async fn three(&self) -> Nodes {
+    pub(super) async fn start_three_nodes(&self) -> Nodes {
         let mut nodes = Nodes::prepare(|_| {});
         for index in 0..3 {
             let issued = self.node(index as u64 + 1);
@@ -56,7 +56,7 @@ impl TestPki {
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_forms_and_grows_with_mutual_tls() {
     let pki = TestPki::new();
-    let mut nodes = pki.three().await;
+    let mut nodes = pki.start_three_nodes().await;
     nodes.clients(0).create_topic("orders", 3).await;
     for index in 0..3 {
         // Every node forwards the request to the leader.
@@ -69,7 +69,7 @@ async fn cluster_forms_and_grows_with_mutual_tls() {
         nodes.clients(0).publish("orders", partition, &["y"]).await;
     }
     nodes.run_all().await;
-    let fourth = nodes.prepare_another();
+    let fourth = nodes.prepare_extra_node();
     let issued = pki.node(4);
     pki.configure(nodes.config(fourth), &issued);
     nodes.run(fourth).await;
@@ -82,11 +82,11 @@ async fn cluster_forms_and_grows_with_mutual_tls() {
 #[tokio::test(flavor = "multi_thread")]
 async fn node_without_a_certificate_cannot_join() {
     let pki = TestPki::new();
-    let mut nodes = pki.three().await;
-    let fourth = nodes.prepare_another();
+    let mut nodes = pki.start_three_nodes().await;
+    let fourth = nodes.prepare_extra_node();
     nodes.config(fourth).internal_tls = Default::default();
     nodes.run(fourth).await;
-    nodes.waits_for(fourth, &["waiting cluster"]).await;
+    nodes.wait_until_blocked_by(fourth, &["waiting cluster"]).await;
     until("rejected handshakes", || async {
         let text = http_get(nodes.broker(0).http_addr(), "/metrics").await.1;
         let failed = text.lines().find_map(|line| {
@@ -109,7 +109,7 @@ struct Intruder {
 }
 
 impl Intruder {
-    fn new(address: &str, authority: &Authority, issued: Option<&Issued>) -> Self {
+    fn new(address: &str, authority: &TestCa, issued: Option<&CertificateFiles>) -> Self {
         let read = |path| std::fs::read(path).unwrap();
         let ca = Certificate::from_pem(read(&authority.file));
         let mut tls = ClientTlsConfig::new().ca_certificate(ca);
@@ -172,7 +172,7 @@ fn vote(nodes: &Nodes, from: u64, to: u64, term: u64) -> internal::PeerBatch {
 async fn raft_messages_that_impersonate_a_node_are_rejected() {
     let pki = TestPki::new();
     let foreign = TestPki::new();
-    let mut nodes = pki.three().await;
+    let mut nodes = pki.start_three_nodes().await;
     let dir = nodes.config(2).node.data_dir.clone();
     let second_dir = nodes.config(1).node.data_dir.clone();
     let address = nodes.config(0).listen.internal.clone();
@@ -189,7 +189,8 @@ async fn raft_messages_that_impersonate_a_node_are_rejected() {
         to_node_id: 1,
         fences: Vec::new(),
     };
-    let intruder = |issued: Option<&Issued>| Intruder::new(&address, &pki.authority, issued);
+    let intruder =
+        |issued: Option<&CertificateFiles>| Intruder::new(&address, &pki.authority, issued);
     let evil = || vote(&nodes, 3, 1, 2_000);
 
     let plain = Intruder { address: address.clone(), tls: None };
@@ -257,7 +258,7 @@ async fn invalid_node_certificate_is_reported_at_startup() {
     let foreign = TestPki::new();
     let issued = pki.node(1);
     let nameless = pki.authority.issue(pki.dir.path(), "nameless", &certs::local());
-    let start_error = async |issued: &Issued, change: &dyn Fn(&mut Config)| {
+    let start_error = async |issued: &CertificateFiles, change: &dyn Fn(&mut Config)| {
         let dir = tempfile::tempdir().unwrap();
         let mut config = quick_config(&dir);
         pki.configure(&mut config, issued);
@@ -267,10 +268,10 @@ async fn invalid_node_certificate_is_reported_at_startup() {
             error => panic!("expected a configuration error: {error}"),
         }
     };
-    let as_it_is = |_: &mut Config| {};
+    let unchanged = |_: &mut Config| {};
     let cases = [
-        (start_error(&nameless, &as_it_is).await, "URI:highwater://node/ID"),
-        (start_error(&foreign.node(1), &as_it_is).await, "would be refused by other nodes"),
+        (start_error(&nameless, &unchanged).await, "URI:highwater://node/ID"),
+        (start_error(&foreign.node(1), &unchanged).await, "would be rejected by other nodes"),
         (start_error(&issued, &|config| config.node.id = Some(2)).await, "is node 1's"),
         (
             start_error(&issued, &|config| config.internal_tls.ca_file = None).await,
@@ -299,7 +300,7 @@ async fn cluster_ca_is_rotated_without_downtime() {
     let address = nodes.config(0).listen.internal.clone();
     let third = successor.node(3);
     // Once the node has reloaded the CA file, it accepts certificates from both CAs.
-    let is_accepted = async |authority: &Authority, issued: &Issued| {
+    let is_accepted = async |authority: &TestCa, issued: &CertificateFiles| {
         let Ok(channel) = Intruder::new(&address, authority, Some(issued)).connect().await else {
             return false;
         };
@@ -308,10 +309,10 @@ async fn cluster_ca_is_rotated_without_downtime() {
     };
     until("the second CA being trusted", || is_accepted(&pki.authority, &third)).await;
     // A certificate for another node id is not loaded.
-    let stranger = successor.node(7);
+    let other_node = successor.node(7);
     let own = pki.dir.path().join("node-1-cert.pem");
-    std::fs::copy(&stranger.certificate, &own).unwrap();
-    std::fs::copy(&stranger.key, pki.dir.path().join("node-1-key.pem")).unwrap();
+    std::fs::copy(&other_node.certificate, &own).unwrap();
+    std::fs::copy(&other_node.key, pki.dir.path().join("node-1-key.pem")).unwrap();
     until("the invalid TLS files being rejected", || async {
         let (_, text) = http_get(nodes.broker(0).http_addr(), "/metrics").await;
         text.contains("\nhighwater_tls_files_refused 1\n")

@@ -10,7 +10,7 @@ use super::nodes::*;
 use crate::harness::*;
 
 /// The feature level of a future release.
-const NEXT: u32 = FEATURE_LEVEL + 1;
+const NEXT_LEVEL: u32 = FEATURE_LEVEL + 1;
 
 fn levels(nodes: &Nodes, indexes: &[usize]) -> Vec<u32> {
     indexes.iter().map(|index| nodes.broker(*index).node().feature_level()).collect()
@@ -30,7 +30,7 @@ async fn feature_level_rises_after_the_last_node_is_upgraded() {
     let mut acknowledged = Vec::new();
     for index in 0..3 {
         assert_eq!(levels(&nodes, &[0, 1, 2]), [FEATURE_LEVEL; 3]);
-        restart(&mut nodes, index, NEXT).await;
+        restart(&mut nodes, index, NEXT_LEVEL).await;
         // Old and new nodes lead, follow and change metadata side by side.
         let name = format!("made-with-{index}-upgraded");
         nodes.clients((index + 1) % 3).create_topic(&name, 3).await;
@@ -44,8 +44,10 @@ async fn feature_level_rises_after_the_last_node_is_upgraded() {
         };
         acknowledged.extend(tokio::join!(publishing, moving).0);
     }
-    until("the higher level everywhere", || async { levels(&nodes, &[0, 1, 2]) == [NEXT; 3] })
-        .await;
+    until("the higher level everywhere", || async {
+        levels(&nodes, &[0, 1, 2]) == [NEXT_LEVEL; 3]
+    })
+    .await;
     assert!(!acknowledged.is_empty());
     let found = values(&nodes.fetch_all(0, "orders").await);
     let mut rest = found.iter();
@@ -56,7 +58,7 @@ async fn feature_level_rises_after_the_last_node_is_upgraded() {
     // The level is persisted and survives a full restart.
     nodes.stop_all().await;
     nodes.run_all().await;
-    assert_eq!(levels(&nodes, &[0, 1, 2]), [NEXT; 3]);
+    assert_eq!(levels(&nodes, &[0, 1, 2]), [NEXT_LEVEL; 3]);
     nodes.stop_all().await;
 }
 
@@ -64,12 +66,12 @@ async fn feature_level_rises_after_the_last_node_is_upgraded() {
 async fn node_below_the_cluster_feature_level_is_rejected() {
     let mut nodes = Nodes::prepare(|_| {});
     for index in 0..3 {
-        nodes.set_level(index, NEXT);
+        nodes.set_level(index, NEXT_LEVEL);
     }
     nodes.run_all().await;
     assert_eq!(
         levels(&nodes, &[0, 1, 2]),
-        [NEXT; 3],
+        [NEXT_LEVEL; 3],
         "a new cluster starts at its nodes' lowest level"
     );
     create(&nodes, 1, 3).await;
@@ -78,18 +80,18 @@ async fn node_below_the_cluster_feature_level_is_rejected() {
     nodes.set_level(2, FEATURE_LEVEL);
     nodes.run(2).await;
     let why = soon("the node exiting", nodes.broker(2).wait_fatal()).await;
-    let expected = format!("the cluster is at {NEXT}");
+    let expected = format!("the cluster is at {NEXT_LEVEL}");
     assert!(why.contains("node 3") && why.contains(&expected), "{why}");
     assert!(nodes.broker(2).node().is_misconfigured());
     // An empty node of the old version cannot join either.
     nodes.stop(2).await;
-    let fourth = nodes.prepare_another();
+    let fourth = nodes.prepare_extra_node();
     nodes.set_level(fourth, FEATURE_LEVEL);
     nodes.run(fourth).await;
-    nodes.waits_for(fourth, &[expected.as_str()]).await;
+    nodes.wait_until_blocked_by(fourth, &[expected.as_str()]).await;
     nodes.clients(0).publish("orders", 0, &["x"]).await;
     nodes.stop(fourth).await;
-    nodes.set_level(fourth, NEXT);
+    nodes.set_level(fourth, NEXT_LEVEL);
     nodes.run(fourth).await;
     soon("joining", nodes.broker(fourth).wait_ready()).await;
     nodes.stop_all().await;

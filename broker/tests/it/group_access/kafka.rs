@@ -91,7 +91,11 @@ impl User {
     pub(super) async fn kafka_delete_groups(&mut self, groups: &[&str]) -> Vec<i16> {
         let request = DeleteGroupsRequest::default()
             .with_groups_names(groups.iter().map(|group| group_id(group)).collect());
-        call!(self, DeleteGroups, 2, request).results.iter().map(|it| it.error_code).collect()
+        call!(self, DeleteGroups, 2, request)
+            .results
+            .iter()
+            .map(|result| result.error_code)
+            .collect()
     }
 
     /// Commits from outside the group, and returns each topic's error code.
@@ -168,7 +172,7 @@ impl User {
             .with_topics(topics.iter().map(topic).collect());
         let response = call!(self, OffsetDelete, 0, request);
         match response.error_code {
-            0 => Ok(response.topics.iter().map(|it| it.partitions[0].error_code).collect()),
+            0 => Ok(response.topics.iter().map(|topic| topic.partitions[0].error_code).collect()),
             code => Err(code),
         }
     }

@@ -23,7 +23,7 @@ impl User {
         secured.user(name, rules).await;
         let key = secured.local.admin().create_key(name, None).await.unwrap().key;
         let client = Client::builder().servers(secured.servers()).api_key(&key).connect();
-        let mut kafka = KafkaConnection::to(&secured.broker).await;
+        let mut kafka = KafkaConnection::connect_to(&secured.broker).await;
         assert_eq!(kafka.log_in(name, PASSWORD).await, 0);
         Self {
             client: client.await.unwrap(),

@@ -50,7 +50,7 @@ pub(crate) fn alter_scram_request(
 }
 
 async fn as_admin(secured: &SecuredBroker) -> KafkaConnection {
-    let mut conn = KafkaConnection::to(&secured.broker).await;
+    let mut conn = KafkaConnection::connect_to(&secured.broker).await;
     assert_eq!(conn.log_in("ada", PASSWORD).await, 0);
     conn
 }
@@ -78,7 +78,7 @@ async fn sessions(secured: &SecuredBroker, password: &str) -> [Option<KafkaConne
     sessions
 }
 
-async fn works(secured: &SecuredBroker, password: &str) -> [bool; 3] {
+async fn accepted_by_mechanism(secured: &SecuredBroker, password: &str) -> [bool; 3] {
     sessions(secured, password).await.map(|session| session.is_some())
 }
 
@@ -95,12 +95,12 @@ async fn password_change_for_one_mechanism_revokes_the_old_password_for_all() {
     let old_sessions = sessions(&secured, PASSWORD).await;
 
     assert_eq!(alter_scram(&mut admin, &[(SHA_512, "second")], &[]).await, 0);
-    assert_eq!(works(&secured, PASSWORD).await, [false; 3]);
-    assert_eq!(works(&secured, "second").await, [true, false, true]);
+    assert_eq!(accepted_by_mechanism(&secured, PASSWORD).await, [false; 3]);
+    assert_eq!(accepted_by_mechanism(&secured, "second").await, [true, false, true]);
     futures::future::join_all(old_sessions.map(assert_ends)).await;
 
     assert_eq!(alter_scram(&mut admin, &[(SHA_256, "second")], &[]).await, 0);
-    assert_eq!(works(&secured, "second").await, [true; 3]);
+    assert_eq!(accepted_by_mechanism(&secured, "second").await, [true; 3]);
 }
 
 #[tokio::test]
@@ -114,7 +114,7 @@ async fn both_mechanisms_are_set_together_and_deleted_separately() {
     assert_eq!(alter_scram(&mut admin, &[], &[SHA_256]).await, 91);
     assert_ends(by_256).await;
     assert_eq!(by_512.unwrap().produce("orders", 1, batch(&["still here"])).await.0, 29);
-    assert_eq!(works(&secured, "both").await, [true, false, true]);
+    assert_eq!(accepted_by_mechanism(&secured, "both").await, [true, false, true]);
 }
 
 #[tokio::test]
@@ -144,7 +144,7 @@ async fn invalid_acls_fail_individually_and_deletion_returns_the_removed_acls() 
     else {
         unreachable!()
     };
-    let codes: Vec<i16> = created.results.iter().map(|it| it.error_code).collect();
+    let codes: Vec<i16> = created.results.iter().map(|result| result.error_code).collect();
     assert_eq!(codes, [0, 42, 42, 42, 42, 42, 42]);
 
     let filter = DeleteAclsFilter::default()
@@ -163,7 +163,7 @@ async fn invalid_acls_fail_individually_and_deletion_returns_the_removed_acls() 
         unreachable!()
     };
     let results = deleted.filter_results.iter().map(|result| {
-        (result.error_code, result.matching_acls.iter().map(|it| it.operation).collect())
+        (result.error_code, result.matching_acls.iter().map(|acl| acl.operation).collect())
     });
     assert_eq!(results.collect::<Vec<(i16, Vec<i8>)>>(), [(42, vec![]), (0, vec![4])]);
 }

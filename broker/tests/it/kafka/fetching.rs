@@ -56,7 +56,7 @@ async fn offset_out_of_range_is_reported_while_another_partition_has_data() {
     let to = position(v1::position::At::Offset(1));
     let trim = v1::TopicServiceTrimRequest { name: "orders".into(), partition: 2, to };
     clients.topics().trim(trim).await.unwrap();
-    let mut conn = KafkaConnection::to(&broker).await;
+    let mut conn = KafkaConnection::connect_to(&broker).await;
     // The first partition alone fills a response of one byte.
     for max_bytes in [1, 1 << 20] {
         let found = conn.fetch_with(1, max_bytes, vec![at(0, 0), at(1, 3), at(2, 0)]).await;
@@ -74,7 +74,7 @@ async fn backlog_is_returned_immediately_even_if_whole_batches_fall_short_of_min
     for _ in 0..4 {
         clients.publish("orders", 0, &[&value]).await;
     }
-    let mut conn = KafkaConnection::to(&broker).await;
+    let mut conn = KafkaConnection::connect_to(&broker).await;
     let limited = at(0, 0).with_partition_max_bytes(2_500);
     let found = conn.fetch_with(2_500, 1 << 20, vec![limited, at(1, 0)]).await;
     assert_eq!(base_offsets(&found[0]), [0, 1], "the partition's limit");
@@ -89,7 +89,7 @@ async fn fetch_waits_for_min_bytes_across_all_partitions() {
     clients.create_topic("orders", 2).await;
     let value = "v".repeat(1_000);
     clients.publish("orders", 0, &[&value]).await;
-    let mut conn = KafkaConnection::to(&broker).await;
+    let mut conn = KafkaConnection::connect_to(&broker).await;
     let publish = async {
         for partition in [1, 0, 1, 0] {
             clients.publish("orders", partition, &[&value]).await;

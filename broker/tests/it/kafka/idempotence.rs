@@ -30,11 +30,11 @@ async fn delete_orders(broker: &TestBroker) {
 #[tokio::test(flavor = "multi_thread")]
 async fn new_producer_must_start_at_sequence_zero() {
     let broker = start().await;
-    let mut conn = KafkaConnection::to(&broker).await;
+    let mut conn = KafkaConnection::connect_to(&broker).await;
     let older_than_the_topic = conn.producer_id().await;
     broker.clients().create_topic("orders", 1).await;
-    let younger = conn.producer_id().await;
-    for (producer, offset) in [(older_than_the_topic, 0), (younger, 2)] {
+    let newer_producer = conn.producer_id().await;
+    for (producer, offset) in [(older_than_the_topic, 0), (newer_producer, 2)] {
         assert_eq!(conn.produce_as(producer, 1).await.0, OUT_OF_ORDER);
         assert_eq!(conn.produce_as(producer, 0).await, (0, offset));
         assert_eq!(conn.produce_as(producer, 1).await, (0, offset + 1));
@@ -45,7 +45,7 @@ async fn new_producer_must_start_at_sequence_zero() {
 async fn only_producers_from_before_a_deletion_continue_in_the_new_topic() {
     let broker = start().await;
     broker.clients().create_topic("orders", 1).await;
-    let mut conn = KafkaConnection::to(&broker).await;
+    let mut conn = KafkaConnection::connect_to(&broker).await;
     let old = conn.producer_id().await;
     assert_eq!(conn.produce_as(old, 0).await, (0, 0));
     delete_orders(&broker).await;
@@ -59,7 +59,7 @@ async fn only_producers_from_before_a_deletion_continue_in_the_new_topic() {
 async fn forgotten_producer_cannot_skip_a_batch_that_was_rejected() {
     let broker = start().await;
     broker.clients().create_topic("orders", 1).await;
-    let mut conn = KafkaConnection::to(&broker).await;
+    let mut conn = KafkaConnection::connect_to(&broker).await;
     let producer = conn.producer_id().await;
     assert_eq!(conn.produce_as(producer, 0).await, (0, 0));
     delete_orders(&broker).await;

@@ -61,7 +61,7 @@ impl KafkaConnection {
         let response =
             self.send_request(ApiKey::CreateTopics, 7, RequestKind::CreateTopics(request)).await;
         let ResponseKind::CreateTopics(response) = response else { unreachable!() };
-        response.topics.iter().map(|it| (it.error_code, it.num_partitions)).collect()
+        response.topics.iter().map(|topic| (topic.error_code, topic.num_partitions)).collect()
     }
 
     /// Returns the value, type and source of a topic's setting.
@@ -104,7 +104,7 @@ fn topic(name: &str, partitions: i32, replicas: i16) -> CreatableTopic {
         .with_replication_factor(replicas)
 }
 
-fn with(topic: CreatableTopic, key: &str, value: &str) -> CreatableTopic {
+fn with_config(topic: CreatableTopic, key: &str, value: &str) -> CreatableTopic {
     let config = CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)));
     topic.with_configs(vec![config])
 }
@@ -113,7 +113,7 @@ fn with(topic: CreatableTopic, key: &str, value: &str) -> CreatableTopic {
 async fn deleted_records_are_not_found_by_timestamp_and_deletion_is_idempotent() {
     let broker = start().await;
     broker.clients().create_topic("orders", 1).await;
-    let mut conn = KafkaConnection::to(&broker).await;
+    let mut conn = KafkaConnection::connect_to(&broker).await;
     // One batch, which stays on disk until its last record is deleted.
     conn.produce("orders", -1, batch(&["a", "b", "c"])).await;
     assert_eq!((conn.offset(7, 1_000).await, conn.delete_before(2).await), (Ok(0), Ok(2)));
@@ -127,8 +127,8 @@ async fn deleted_records_are_not_found_by_timestamp_and_deletion_is_idempotent()
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_record_is_not_retriable_and_is_identified() {
     let broker = start().await;
-    let mut conn = KafkaConnection::to(&broker).await;
-    let compacted = with(topic("keyed", 1, 1), "cleanup.policy", "compact");
+    let mut conn = KafkaConnection::connect_to(&broker).await;
+    let compacted = with_config(topic("keyed", 1, 1), "cleanup.policy", "compact");
     assert_eq!(conn.create(vec![compacted], false).await, [(0, 1)]);
     // These get INVALID_RECORD (87), because clients would retry CORRUPT_MESSAGE (2).
     assert_eq!(conn.produce("keyed", -1, Bytes::new()).await.0, 87);
@@ -144,7 +144,7 @@ async fn invalid_record_is_not_retriable_and_is_identified() {
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_topics_get_the_same_error_codes_as_in_kafka() {
     let broker = start().await;
-    let mut conn = KafkaConnection::to(&broker).await;
+    let mut conn = KafkaConnection::connect_to(&broker).await;
     let placed = |name: &str, replicas: &[(i32, i32)]| {
         let entry = |(index, node): &(i32, i32)| {
             CreatableReplicaAssignment::default()
@@ -161,8 +161,8 @@ async fn invalid_topics_get_the_same_error_codes_as_in_kafka() {
         placed("gap", &[(0, 1), (2, 1)]),
         placed("nobody", &[(0, 77)]),
     ];
-    let would_be = conn.create(wanted, true).await;
-    assert_eq!(would_be, [(37, -1), (38, -1), (0, 1), (0, 2), (39, -1), (39, -1)]);
+    let dry_run = conn.create(wanted, true).await;
+    assert_eq!(dry_run, [(37, -1), (38, -1), (0, 1), (0, 2), (39, -1), (39, -1)]);
     let twice = vec![topic("twice", 1, 1), topic("once", 1, 1), topic("twice", 2, 1)];
     assert_eq!(
         conn.create(twice, false).await,
@@ -190,8 +190,8 @@ async fn invalid_topics_get_the_same_error_codes_as_in_kafka() {
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka_only_settings_are_stored_and_lists_support_append_and_subtract() {
     let broker = start().await;
-    let mut conn = KafkaConnection::to(&broker).await;
-    let windowed = with(topic("windowed", 1, 1), "cleanup.policy", "compact,delete");
+    let mut conn = KafkaConnection::connect_to(&broker).await;
+    let windowed = with_config(topic("windowed", 1, 1), "cleanup.policy", "compact,delete");
     assert_eq!(conn.create(vec![windowed], false).await, [(0, 1)], "as Kafka Streams does");
     let ratio = "min.cleanable.dirty.ratio";
     assert_eq!(conn.setting("windowed", ratio).await, ("0.5".into(), 6, 5));
@@ -214,7 +214,7 @@ async fn kafka_only_settings_are_stored_and_lists_support_append_and_subtract() 
 async fn oversized_commit_metadata_and_deleting_subscribed_offsets_are_rejected() {
     let broker = start().await;
     broker.clients().create_topic("orders", 2).await;
-    let mut conn = KafkaConnection::to(&broker).await;
+    let mut conn = KafkaConnection::connect_to(&broker).await;
     let member = conn.join("billing", "").await.member_id;
     let generation = conn.join("billing", &member).await.generation_id;
     let sync = SyncGroupRequest::default()
@@ -239,7 +239,8 @@ async fn oversized_commit_metadata_and_deleting_subscribed_offsets_are_rejected(
     let response =
         conn.send_request(ApiKey::OffsetCommit, 7, RequestKind::OffsetCommit(request)).await;
     let ResponseKind::OffsetCommit(response) = response else { unreachable!() };
-    let codes: Vec<i16> = response.topics[0].partitions.iter().map(|it| it.error_code).collect();
+    let codes: Vec<i16> =
+        response.topics[0].partitions.iter().map(|partition| partition.error_code).collect();
     assert_eq!(codes, [0, 12]);
     // The member's subscription cannot be decoded, so it might include this topic.
     let topic = OffsetDeleteRequestTopic::default()

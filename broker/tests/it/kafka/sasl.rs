@@ -43,7 +43,7 @@ impl Sasl {
         mechanism: &'static str,
         handshake_version: i16,
     ) -> Self {
-        let mut conn = KafkaConnection::to(broker).await;
+        let mut conn = KafkaConnection::connect_to(broker).await;
         let response =
             conn.send_request(ApiKey::SaslHandshake, handshake_version, handshake(mechanism));
         assert!(matches!(response.await, ResponseKind::SaslHandshake(it) if it.error_code == 0));
@@ -110,7 +110,7 @@ impl Sasl {
         let header = if authzid.is_empty() { "n,,".into() } else { format!("n,a={authzid},") };
         let first = format!("n={user},r=nonce");
         let challenge = self.exchange(&format!("{header}{first}")).await?;
-        let field = |name| challenge.split(',').find_map(|it| it.strip_prefix(name)).unwrap();
+        let field = |name| challenge.split(',').find_map(|part| part.strip_prefix(name)).unwrap();
         let salt = BASE64_STANDARD.decode(field("s=")).unwrap();
         let iterations: NonZeroU32 = field("i=").parse().unwrap();
         let mut salted = vec![0; mac.digest_algorithm().output_len()];
@@ -130,7 +130,7 @@ impl Sasl {
     }
 }
 
-async fn shop() -> SecuredBroker {
+async fn broker_with_shop_user() -> SecuredBroker {
     let secured = SecuredBroker::start().await;
     secured.user("shop", &["publish topic orders", "consume topic orders"]).await;
     secured.local.admin().create_topic(NewTopic::new("orders")).await.unwrap();
@@ -139,7 +139,7 @@ async fn shop() -> SecuredBroker {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_password_mechanism_works_after_both_handshake_versions() {
-    let secured = shop().await;
+    let secured = broker_with_shop_user().await;
     for mechanism in PASSWORD_MECHANISMS {
         for version in [0, 1] {
             let mut sasl = Sasl::start(&secured.broker, mechanism, version).await;
@@ -156,7 +156,7 @@ async fn every_password_mechanism_works_after_both_handshake_versions() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn authorization_id_must_name_the_user_itself() {
-    let secured = shop().await;
+    let secured = broker_with_shop_user().await;
     for mechanism in PASSWORD_MECHANISMS {
         let mut sasl = Sasl::start(&secured.broker, mechanism, 1).await;
         assert_eq!(sasl.log_in_as("shop", "shop", PASSWORD).await, Ok(()), "{mechanism}");
@@ -170,9 +170,9 @@ async fn authorization_id_must_name_the_user_itself() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn login_responses_follow_those_of_earlier_requests() {
-    let secured = shop().await;
+    let secured = broker_with_shop_user().await;
     for (password, error_code) in [(PASSWORD, 0), ("another password", 58)] {
-        let mut conn = KafkaConnection::to(&secured.broker).await;
+        let mut conn = KafkaConnection::connect_to(&secured.broker).await;
         assert_eq!(conn.log_in("shop", PASSWORD).await, 0);
         let topic = FetchTopic::default()
             .with_topic(topic_name("orders"))
@@ -192,8 +192,8 @@ async fn login_responses_follow_those_of_earlier_requests() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn request_that_is_pipelined_after_a_login_runs_as_its_user() {
-    let secured = shop().await;
-    let mut conn = KafkaConnection::to(&secured.broker).await;
+    let secured = broker_with_shop_user().await;
+    let mut conn = KafkaConnection::connect_to(&secured.broker).await;
     conn.send(ApiKey::SaslHandshake, 1, &handshake("PLAIN")).await;
     conn.send(ApiKey::SaslAuthenticate, 1, &authenticate(&format!("\0shop\0{PASSWORD}"))).await;
     conn.send(ApiKey::Produce, 9, &produce("orders", -1, batch(&["one"]))).await;
@@ -207,7 +207,7 @@ async fn request_that_is_pipelined_after_a_login_runs_as_its_user() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn scram_challenge_does_not_outlive_a_password_change() {
-    let secured = shop().await;
+    let secured = broker_with_shop_user().await;
     let mut sasl = Sasl::start(&secured.broker, "SCRAM-SHA-512", 1).await;
     let (proof, _) = sasl.scram_proof("", "shop", PASSWORD).await.unwrap();
     secured.local.admin().set_password("shop", "the new password").await.unwrap();
@@ -216,7 +216,7 @@ async fn scram_challenge_does_not_outlive_a_password_change() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_raw_token_closes_the_connection() {
-    let secured = shop().await;
+    let secured = broker_with_shop_user().await;
     for bytes in [&[0, 0, 0, 0][..], &[0xff; 4], &[0, 8, 0, 1], &[0, 0, 0, 1, 0xff]] {
         let Sasl { mut conn, .. } = Sasl::start(&secured.broker, "PLAIN", 0).await;
         conn.stream.write_all(bytes).await.unwrap();
@@ -226,7 +226,7 @@ async fn invalid_raw_token_closes_the_connection() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_that_retry_an_old_password_do_not_lock_out_the_new_one() {
-    let secured = shop().await;
+    let secured = broker_with_shop_user().await;
     secured.local.admin().set_password("shop", "the new password").await.unwrap();
     let log_in = async |mechanism, password| {
         Sasl::start(&secured.broker, mechanism, 1).await.log_in("shop", password).await

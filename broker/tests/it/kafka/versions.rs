@@ -38,11 +38,11 @@ use super::*;
 const SALT: &[u8] = b"sixteen bytes of";
 
 /// Salts a password as Kafka's tools do before sending it.
-fn salted(password: &str) -> [u8; 32] {
+fn salted_password(password: &str) -> [u8; 32] {
     let mut out = [0; 32];
     let iterations = std::num::NonZeroU32::new(4_096).unwrap();
-    let how = ring::pbkdf2::PBKDF2_HMAC_SHA256;
-    ring::pbkdf2::derive(how, iterations, SALT, password.as_bytes(), &mut out);
+    let algorithm = ring::pbkdf2::PBKDF2_HMAC_SHA256;
+    ring::pbkdf2::derive(algorithm, iterations, SALT, password.as_bytes(), &mut out);
     out
 }
 
@@ -71,8 +71,8 @@ pub(crate) fn request(key: ApiKey, version: i16, id: Uuid) -> RequestKind {
             RequestKind::Fetch(FetchRequest::default().with_topics(vec![topic]))
         }
         ApiKey::ListOffsets => {
-            let partitions =
-                [-1, -2, 0].map(|it| ListOffsetsPartition::default().with_timestamp(it));
+            let partitions = [-1, -2, 0]
+                .map(|timestamp| ListOffsetsPartition::default().with_timestamp(timestamp));
             let topic =
                 ListOffsetsTopic::default().with_name(orders()).with_partitions(partitions.into());
             RequestKind::ListOffsets(ListOffsetsRequest::default().with_topics(vec![topic]))
@@ -146,9 +146,9 @@ pub(crate) fn request(key: ApiKey, version: i16, id: Uuid) -> RequestKind {
             RequestKind::LeaveGroup(request.with_members(vec![member]))
         }
         ApiKey::SyncGroup => {
-            let given = SyncGroupRequestAssignment::default().with_member_id(text("m"));
+            let assignment = SyncGroupRequestAssignment::default().with_member_id(text("m"));
             let request = SyncGroupRequest::default().with_group_id(group());
-            RequestKind::SyncGroup(request.with_assignments(vec![given]))
+            RequestKind::SyncGroup(request.with_assignments(vec![assignment]))
         }
         ApiKey::DescribeGroups => {
             let groups = vec![GroupId(text("join0")), GroupId(text("g2")), GroupId(text("none"))];
@@ -296,7 +296,7 @@ pub(crate) fn request(key: ApiKey, version: i16, id: Uuid) -> RequestKind {
                 .with_mechanism(1)
                 .with_iterations(4_096)
                 .with_salt(Bytes::from_static(SALT))
-                .with_salted_password(Bytes::copy_from_slice(&salted("pencil sharpener")));
+                .with_salted_password(Bytes::copy_from_slice(&salted_password("pencil sharpener")));
             let request =
                 AlterUserScramCredentialsRequest::default().with_upsertions(vec![credential]);
             RequestKind::AlterUserScramCredentials(request)
@@ -317,78 +317,85 @@ pub(crate) fn request(key: ApiKey, version: i16, id: Uuid) -> RequestKind {
 /// Asserts that the response to a request built by `request` reports success.
 fn check(version: i16, response: &ResponseKind) {
     let code = match response {
-        ResponseKind::Produce(it) => it.responses[0].partition_responses[0].error_code,
-        ResponseKind::Fetch(it) => it.responses[0].partitions[0].error_code,
-        ResponseKind::ListOffsets(it) => {
-            let offsets: Vec<i64> = it.topics[0].partitions.iter().map(|it| it.offset).collect();
+        ResponseKind::Produce(body) => body.responses[0].partition_responses[0].error_code,
+        ResponseKind::Fetch(body) => body.responses[0].partitions[0].error_code,
+        ResponseKind::ListOffsets(body) => {
+            let offsets: Vec<i64> =
+                body.topics[0].partitions.iter().map(|partition| partition.offset).collect();
             assert!(offsets[0] > 0 && offsets[1..] == [0, 0], "{offsets:?}");
-            it.topics[0].partitions[0].error_code
+            body.topics[0].partitions[0].error_code
         }
-        ResponseKind::Metadata(it) => {
-            assert_eq!((it.brokers.len(), it.topics[0].partitions[0].leader_id), (1, BrokerId(1)));
-            it.topics[0].error_code
+        ResponseKind::Metadata(body) => {
+            assert_eq!(
+                (body.brokers.len(), body.topics[0].partitions[0].leader_id),
+                (1, BrokerId(1))
+            );
+            body.topics[0].error_code
         }
-        ResponseKind::OffsetForLeaderEpoch(it) => it.topics[0].partitions[0].error_code,
-        ResponseKind::OffsetCommit(it) => it.topics[0].partitions[0].error_code,
-        ResponseKind::OffsetFetch(it) => {
+        ResponseKind::OffsetForLeaderEpoch(body) => body.topics[0].partitions[0].error_code,
+        ResponseKind::OffsetCommit(body) => body.topics[0].partitions[0].error_code,
+        ResponseKind::OffsetFetch(body) => {
             let offset = match version {
-                ..8 => it.topics[0].partitions[0].committed_offset,
-                _ => it.groups[0].topics[0].partitions[0].committed_offset,
+                ..8 => body.topics[0].partitions[0].committed_offset,
+                _ => body.groups[0].topics[0].partitions[0].committed_offset,
             };
             assert_eq!(offset, 1);
-            it.error_code
+            body.error_code
         }
-        ResponseKind::FindCoordinator(it) => match version {
-            ..4 => it.error_code,
-            _ => it.coordinators[1].error_code,
+        ResponseKind::FindCoordinator(body) => match version {
+            ..4 => body.error_code,
+            _ => body.coordinators[1].error_code,
         },
         // From version 4, a new member first gets MEMBER_ID_REQUIRED.
-        ResponseKind::JoinGroup(it) => it.error_code - if version < 4 { 0 } else { 79 },
-        ResponseKind::DescribeGroups(it) => {
-            assert_eq!((&*it.groups[1].group_state, &*it.groups[2].group_state), ("Empty", "Dead"));
-            it.groups[0].error_code
+        ResponseKind::JoinGroup(body) => body.error_code - if version < 4 { 0 } else { 79 },
+        ResponseKind::DescribeGroups(body) => {
+            assert_eq!(
+                (&*body.groups[1].group_state, &*body.groups[2].group_state),
+                ("Empty", "Dead")
+            );
+            body.groups[0].error_code
         }
-        ResponseKind::ListGroups(it) => it.error_code,
-        ResponseKind::ApiVersions(it) => it.error_code,
-        ResponseKind::CreateTopics(it) => it.topics[0].error_code,
-        ResponseKind::DeleteTopics(it) => {
-            assert!(version < 6 || it.responses[1].error_code == 100, "no topic has that id");
-            it.responses[0].error_code
+        ResponseKind::ListGroups(body) => body.error_code,
+        ResponseKind::ApiVersions(body) => body.error_code,
+        ResponseKind::CreateTopics(body) => body.topics[0].error_code,
+        ResponseKind::DeleteTopics(body) => {
+            assert!(version < 6 || body.responses[1].error_code == 100, "no topic has that id");
+            body.responses[0].error_code
         }
-        ResponseKind::DeleteRecords(it) => {
-            assert_eq!(it.topics[0].partitions[0].low_watermark, 1);
-            it.topics[0].partitions[0].error_code
+        ResponseKind::DeleteRecords(body) => {
+            assert_eq!(body.topics[0].partitions[0].low_watermark, 1);
+            body.topics[0].partitions[0].error_code
         }
-        ResponseKind::InitProducerId(it) => it.error_code,
-        ResponseKind::DescribeConfigs(it) => {
-            assert!(it.results[0].configs.iter().any(|it| &*it.name == "retention.ms"));
-            it.results[0].error_code
+        ResponseKind::InitProducerId(body) => body.error_code,
+        ResponseKind::DescribeConfigs(body) => {
+            assert!(body.results[0].configs.iter().any(|config| &*config.name == "retention.ms"));
+            body.results[0].error_code
         }
-        ResponseKind::AlterConfigs(it) => it.responses[0].error_code,
-        ResponseKind::IncrementalAlterConfigs(it) => it.responses[0].error_code,
-        ResponseKind::DescribeLogDirs(it) => it.results[0].error_code,
-        ResponseKind::CreatePartitions(it) => it.results[0].error_code,
-        ResponseKind::ElectLeaders(it) => {
-            let codes: Vec<i16> = it.replica_election_results[0]
+        ResponseKind::AlterConfigs(body) => body.responses[0].error_code,
+        ResponseKind::IncrementalAlterConfigs(body) => body.responses[0].error_code,
+        ResponseKind::DescribeLogDirs(body) => body.results[0].error_code,
+        ResponseKind::CreatePartitions(body) => body.results[0].error_code,
+        ResponseKind::ElectLeaders(body) => {
+            let codes: Vec<i16> = body.replica_election_results[0]
                 .partition_result
                 .iter()
-                .map(|it| it.error_code)
+                .map(|result| result.error_code)
                 .collect();
             assert_eq!(
                 codes,
                 [84, 3],
                 "the preferred leader already leads, and the other partition does not exist"
             );
-            it.error_code
+            body.error_code
         }
-        ResponseKind::OffsetDelete(it) => it.error_code,
-        ResponseKind::DescribeClientQuotas(it) => it.error_code,
-        ResponseKind::AlterClientQuotas(it) => it.entries[0].error_code,
-        ResponseKind::DescribeUserScramCredentials(it) => it.error_code,
-        ResponseKind::AlterUserScramCredentials(it) => it.results[0].error_code,
-        ResponseKind::DescribeCluster(it) => it.error_code,
-        ResponseKind::SaslHandshake(it) => it.error_code,
-        ResponseKind::SaslAuthenticate(it) => it.error_code,
+        ResponseKind::OffsetDelete(body) => body.error_code,
+        ResponseKind::DescribeClientQuotas(body) => body.error_code,
+        ResponseKind::AlterClientQuotas(body) => body.entries[0].error_code,
+        ResponseKind::DescribeUserScramCredentials(body) => body.error_code,
+        ResponseKind::AlterUserScramCredentials(body) => body.results[0].error_code,
+        ResponseKind::DescribeCluster(body) => body.error_code,
+        ResponseKind::SaslHandshake(body) => body.error_code,
+        ResponseKind::SaslAuthenticate(body) => body.error_code,
         // The other requests may fail: they refer to unknown members, groups or ACLs.
         _ => 0,
     };
@@ -402,7 +409,7 @@ pub(crate) async fn offered(conn: &mut KafkaConnection) -> Vec<(ApiKey, i16)> {
     let response = conn.send_request(ApiKey::ApiVersions, 0, query).await;
     let ResponseKind::ApiVersions(offered) = response else { unreachable!() };
     let (late, early): (Vec<_>, Vec<_>) =
-        offered.api_keys.iter().partition(|it| [15, 16, 20, 21, 42, 47].contains(&it.api_key));
+        offered.api_keys.iter().partition(|api| [15, 16, 20, 21, 42, 47].contains(&api.api_key));
     let versions = early.into_iter().chain(late).flat_map(|api| {
         let key = ApiKey::try_from(api.api_key).unwrap();
         // Produce is advertised from version 0 only because some clients would otherwise disable
@@ -428,7 +435,7 @@ async fn every_advertised_version_gets_a_valid_response() {
     let broker = start().await;
     let topic = broker.clients().create_topic("orders", 1).await;
     let id = Uuid::parse_str(&topic.id).unwrap();
-    let mut conn = KafkaConnection::to(&broker).await;
+    let mut conn = KafkaConnection::connect_to(&broker).await;
     assert_eq!(conn.produce("orders", -1, batch(&["first"])).await, (0, 0));
     let offered = offered(&mut conn).await;
     assert!(offered.len() > 130, "{}", offered.len());
@@ -441,7 +448,7 @@ async fn every_advertised_version_gets_a_valid_response() {
 #[tokio::test(flavor = "multi_thread")]
 async fn credentials_and_quotas_set_over_kafka_are_shared_with_grpc() {
     let broker = start().await;
-    let mut conn = KafkaConnection::to(&broker).await;
+    let mut conn = KafkaConnection::connect_to(&broker).await;
     for key in [ApiKey::AlterUserScramCredentials, ApiKey::AlterClientQuotas] {
         let response = conn.send_request(key, 0, request(key, 0, Uuid::nil())).await;
         check(0, &response);
@@ -458,6 +465,6 @@ async fn credentials_and_quotas_set_over_kafka_are_shared_with_grpc() {
     assert_eq!((users[0].name.as_str(), users[0].has_password), ("billing", true));
     admin.add_user("ada", None, &["admin cluster".parse().unwrap()]).await.unwrap();
     admin.set_auth(highwater_client::Auth::On).await.unwrap();
-    let mut conn = KafkaConnection::to(&broker).await;
+    let mut conn = KafkaConnection::connect_to(&broker).await;
     assert_eq!(conn.log_in("billing", "pencil sharpener").await, 0);
 }

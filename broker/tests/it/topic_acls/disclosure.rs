@@ -64,7 +64,7 @@ async fn create_on_the_cluster_creates_any_topic_without_showing_its_configurati
     admin.add_rule("shop", Topic(DescribeConfigs)).await;
     let created = &kafka!(shop.kafka, CreateTopics, 7, create("shop.b")).topics[0];
     assert_eq!((created.topic_config_error_code, created.num_partitions), (0, 1));
-    assert!(created.configs.iter().flatten().any(|it| &*it.name == "retention.ms"));
+    assert!(created.configs.iter().flatten().any(|config| &*config.name == "retention.ms"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,7 +83,7 @@ async fn neither_a_name_nor_an_id_reveals_a_hidden_topic() {
         (None, unknown, (UNKNOWN_TOPIC_ID, None)),
     ] {
         let result = &kafka!(shop.kafka, DeleteTopics, 6, delete(name, id)).responses[0];
-        assert_eq!((result.error_code, result.name.as_ref().map(|it| it.as_str())), expected);
+        assert_eq!((result.error_code, result.name.as_ref().map(|name| name.as_str())), expected);
         assert_eq!(result.topic_id, id);
         assert!(id != hidden || !format!("{result:?}").contains("salaries"), "{result:?}");
     }

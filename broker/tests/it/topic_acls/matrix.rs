@@ -179,7 +179,7 @@ async fn deny_rule_stops_a_publisher_from_creating_a_topic() {
         let over_http = shop.http("POST", &format!("/v1/topics/{topic}.http/events"), "one").await;
         let request = shop.request(v1::ProduceRequest { topic, records, ..Default::default() });
         let over_grpc = unless_denied(shop.grpc.producer().produce(request).await);
-        (over_grpc.is_some(), is(over_http.code, 201, 403))
+        (over_grpc.is_some(), matches_allowed(over_http.code, 201, 403))
     };
     assert_eq!(publish("shop.a").await, (true, true));
     admin.add_rule("shop", Deny(Create)).await;
@@ -197,7 +197,7 @@ async fn check(rule_sets: &[Vec<Rule>]) {
         for row in TABLE {
             let expected = match rules[..] {
                 [Topic(All), Deny(denied)] => {
-                    row.blocked_by.is_some_and(|it| !it.contains(&denied))
+                    row.blocked_by.is_some_and(|operations| !operations.contains(&denied))
                 }
                 [rule] => row.allowed_by.contains(&rule),
                 _ => unreachable!(),
@@ -277,13 +277,13 @@ fn unless_denied<T>(outcome: Result<tonic::Response<T>, Status>) -> Option<T> {
 
 /// Returns whether a call passed authorization. Used for calls that cannot succeed on a single
 /// node.
-fn was_considered<T>(outcome: Result<T, Status>) -> bool {
+fn was_authorized<T>(outcome: Result<T, Status>) -> bool {
     !outcome.is_err_and(|status| status.code() == Code::PermissionDenied)
 }
 
 /// Returns whether `found` equals `allowed`. Panics if it is neither `allowed` nor `denied`.
 #[track_caller]
-fn is<T: PartialEq + std::fmt::Debug + Copy>(found: T, allowed: T, denied: T) -> bool {
+fn matches_allowed<T: PartialEq + std::fmt::Debug + Copy>(found: T, allowed: T, denied: T) -> bool {
     assert!(found == allowed || found == denied, "{found:?}");
     found == allowed
 }
@@ -316,13 +316,16 @@ impl Call {
         Some(match self {
             Self::Get | Self::GetConfig => {
                 let request = user.request(v1::TopicServiceGetRequest { name });
-                let found = unless_denied(topics.get(request).await).and_then(|it| it.topic);
-                found.is_some_and(|it| matches!(self, Self::Get) || !it.config.is_empty())
+                let found =
+                    unless_denied(topics.get(request).await).and_then(|response| response.topic);
+                found.is_some_and(|described| {
+                    matches!(self, Self::Get) || !described.config.is_empty()
+                })
             }
             Self::List => {
                 let request = user.request(v1::TopicServiceListRequest::default());
                 let listed = topics.list(request).await.unwrap().into_inner();
-                listed.topics.iter().any(|it| it.name == topic)
+                listed.topics.iter().any(|entry| entry.name == topic)
             }
             Self::Create => unless_denied(topics.create(user.request(create)).await).is_some(),
             Self::PlanCreate => {
@@ -391,21 +394,21 @@ impl Call {
             }
             Self::TransferLeadership => {
                 let request = v1::TransferLeadershipRequest { topic, partition: 0, to_node_id: 9 };
-                was_considered(cluster.transfer_leadership(user.request(request)).await)
+                was_authorized(cluster.transfer_leadership(user.request(request)).await)
             }
             Self::Reassign => {
                 let node_ids = vec![9];
                 let request =
                     v1::ReassignPartitionRequest { topic, node_ids, ..Default::default() };
-                was_considered(cluster.reassign_partition(user.request(request)).await)
+                was_authorized(cluster.reassign_partition(user.request(request)).await)
             }
             Self::AddNode => {
                 let request = user.request(v1::AddNodeRequest { node_id: 9 });
-                was_considered(cluster.add_node(request).await)
+                was_authorized(cluster.add_node(request).await)
             }
             Self::RemoveNode => {
                 let request = user.request(v1::RemoveNodeRequest { node_id: 8 });
-                was_considered(cluster.remove_node(request).await)
+                was_authorized(cluster.remove_node(request).await)
             }
             Self::Rebalance => {
                 let request = user.request(v1::RebalanceRequest { execute: false });
@@ -413,10 +416,10 @@ impl Call {
             }
             Self::RecoverPartition => {
                 let request = user.request(v1::RecoverRequest { topic, ..Default::default() });
-                was_considered(cluster.recover(request).await)
+                was_authorized(cluster.recover(request).await)
             }
             Self::RecoverMetadata => {
-                was_considered(cluster.recover(user.request(v1::RecoverRequest::default())).await)
+                was_authorized(cluster.recover(user.request(v1::RecoverRequest::default())).await)
             }
             other => unreachable!("{other:?}"),
         }
@@ -431,8 +434,8 @@ impl Call {
     ) -> Option<bool> {
         let resource = |kind| text(if kind == TOPIC { topic } else { "1" });
         let altered = |kind, code| match kind {
-            TOPIC => is(code, 0, TOPIC_DENIED),
-            _ => is(code, INVALID_REQUEST, CLUSTER_DENIED),
+            TOPIC => matches_allowed(code, 0, TOPIC_DENIED),
+            _ => matches_allowed(code, INVALID_REQUEST, CLUSTER_DENIED),
         };
         let code = match self {
             Self::KafkaMetadataByName => {
@@ -445,7 +448,7 @@ impl Call {
             }
             Self::KafkaMetadataOfAll => {
                 let all = kafka!(conn, Metadata, 12, MetadataRequest::default().with_topics(None));
-                return Some(all.topics.iter().any(|it| it.topic_id == id));
+                return Some(all.topics.iter().any(|entry| entry.topic_id == id));
             }
             Self::KafkaAutoCreate => {
                 kafka!(conn, Metadata, 12, metadata(by_name(new), true)).topics[0].error_code
@@ -457,7 +460,7 @@ impl Call {
                     .with_resource_name(resource(kind));
                 let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
                 let code = kafka!(conn, DescribeConfigs, 4, request).results[0].error_code;
-                return Some(is(
+                return Some(matches_allowed(
                     code,
                     0,
                     if kind == TOPIC { TOPIC_DENIED } else { CLUSTER_DENIED },
@@ -503,17 +506,17 @@ impl Call {
                 let request = DescribeLogDirsRequest::default().with_topics(None);
                 let response = kafka!(conn, DescribeLogDirs, 4, request);
                 assert_eq!(response.results.is_empty(), response.error_code != 0);
-                return Some(is(response.error_code, 0, CLUSTER_DENIED));
+                return Some(matches_allowed(response.error_code, 0, CLUSTER_DENIED));
             }
             Self::KafkaElectLeaders => {
                 let request = ElectLeadersRequest::default().with_topic_partitions(None);
                 let response = kafka!(conn, ElectLeaders, 2, request);
                 assert_eq!(response.replica_election_results.is_empty(), response.error_code != 0);
-                return Some(is(response.error_code, 0, CLUSTER_DENIED));
+                return Some(matches_allowed(response.error_code, 0, CLUSTER_DENIED));
             }
             _ => return None,
         };
-        Some(is(code, 0, TOPIC_DENIED))
+        Some(matches_allowed(code, 0, TOPIC_DENIED))
     }
 
     async fn by_console(self, user: &Session, topic: &str, new: &str) -> Option<bool> {
@@ -527,17 +530,17 @@ impl Call {
             Self::ConsoleNodes => ("/nodes".to_owned(), "(this one)"),
             Self::ConsoleCreate => {
                 let response = user.http("POST", "/topics", &format!("name={new}")).await;
-                return Some(is(response.code, 303, 403));
+                return Some(matches_allowed(response.code, 303, 403));
             }
             Self::ConsoleSetRetention => {
                 let form = "retention=2d&confirmed=delete";
                 let response = user.http("POST", &format!("{page}/retention"), form).await;
-                return Some(is(response.code, 303, 403));
+                return Some(matches_allowed(response.code, 303, 403));
             }
             _ => return None,
         };
         let response = user.http("GET", &path, "").await;
-        Some(is(response.code, 200, 403) && response.body.contains(wanted))
+        Some(matches_allowed(response.code, 200, 403) && response.body.contains(wanted))
     }
 }
 

@@ -7,7 +7,7 @@ use super::*;
 const RESERVED: &str = "highwater_fetch_reserved_bytes";
 const DECOMPRESSED: &str = "highwater_fetch_decompressed_bytes_total";
 
-impl Site {
+impl WebBroker {
     /// Publishes one compressed batch. Record `n` has the timestamp `n`.
     async fn publish_compressed(&self, topic: &str, partition: u32, records: i64, value: &[u8]) {
         let mut builder = BatchBuilder::new(Compression::Zstd);
@@ -39,7 +39,7 @@ fn subscription_to(topic: &str) -> v1::SubscribeInit {
 #[tokio::test(flavor = "multi_thread")]
 async fn large_batch_is_decompressed_once_for_all_kinds_of_readers() {
     const RECORDS: i64 = 3_500;
-    let site = Site::start().await;
+    let site = WebBroker::start().await;
     let clients = site.broker.clients();
     clients.create_topic("orders", 2).await;
     for partition in 0..2 {
@@ -67,7 +67,7 @@ async fn large_batch_is_decompressed_once_for_all_kinds_of_readers() {
     while next != [RECORDS; 2] {
         let page = site.page_of(&format!("{EVENTS}?from={from}&max=1000")).await;
         assert_ne!(page["events"], json!([]));
-        page["events"].as_array().unwrap().iter().for_each(|it| expect_next(&mut next, it));
+        page["events"].as_array().unwrap().iter().for_each(|event| expect_next(&mut next, event));
         from = page["next"].as_str().unwrap().to_owned();
     }
 
@@ -92,7 +92,7 @@ async fn large_batch_is_decompressed_once_for_all_kinds_of_readers() {
 async fn stalled_readers_of_large_records_stay_within_their_topics_share() {
     /// A quarter of the budget for decoded records.
     const SHARE_BYTES: usize = 64 << 20;
-    let site = Site::start().await;
+    let site = WebBroker::start().await;
     let clients = site.broker.clients();
     let large = vec![b'x'; 1_000_000];
     for topic in ["stalled", "orders"] {

@@ -3,12 +3,12 @@
 use highwater_client::{Client, NewTopic, Record};
 use highwater_proto::v1;
 
-use super::{Site, send_request};
+use super::{WebBroker, send_request};
 use crate::harness::*;
 
 const PAGES: [&str; 4] = ["/", "/topics", "/groups", "/nodes"];
 
-impl Site {
+impl WebBroker {
     async fn page(&self, path: &str) -> String {
         let response = self.send_request("GET", path, "", "").await;
         assert_eq!(response.code, 200, "{path}: {response:?}");
@@ -37,7 +37,7 @@ async fn publish(client: &Client, topic: &str, record: Record) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn retention_needs_a_unit_and_a_change_that_deletes_needs_confirmation() {
-    let site = Site::start().await;
+    let site = WebBroker::start().await;
     let post = async |path: &str, form: &str| site.send_request("POST", path, "", form).await;
     let bare = post("/topics", "name=orders&retention=30").await;
     assert!(bare.code == 400 && bare.body.contains("needs a unit"), "{bare:?}");
@@ -63,7 +63,7 @@ async fn retention_needs_a_unit_and_a_change_that_deletes_needs_confirmation() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn console_creates_a_topic_and_publishes_and_republishes_an_event() {
-    let site = Site::start().await;
+    let site = WebBroker::start().await;
     assert!(text(&site.page("/").await).contains("The cluster is healthy"));
     let topic =
         site.submit("/topics", "name=orders&partitions=2&policy=delete&retention=12h").await;
@@ -97,7 +97,7 @@ async fn console_creates_a_topic_and_publishes_and_republishes_an_event() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn events_are_found_by_offset_and_content() {
-    let site = Site::start().await;
+    let site = WebBroker::start().await;
     let clients = site.broker.clients();
     clients.create_topic("orders", 1).await;
     let values: Vec<String> = (0..120).map(|number| format!("order-{number};")).collect();
@@ -131,7 +131,7 @@ async fn events_are_found_by_offset_and_content() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn live_view_streams_events_and_drops_the_excess() {
-    let site = Site::start().await;
+    let site = WebBroker::start().await;
     let clients = site.broker.clients();
     clients.create_topic("orders", 1).await;
     let mut live = site.follow("/topics/orders/live", "").await;
@@ -160,7 +160,7 @@ async fn live_view_streams_events_and_drops_the_excess() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn group_page_explains_lag_and_resets_offsets_after_a_preview() {
-    let site = Site::start().await;
+    let site = WebBroker::start().await;
     let clients = site.broker.clients();
     clients.create_topic("orders", 1).await;
     assert!(text(&site.page("/groups").await).contains("0 groups"));
@@ -202,7 +202,7 @@ const HOSTILE: &str = "<script>alert(1)</script>\"'><img src=x onerror=alert(1)>
 
 #[tokio::test(flavor = "multi_thread")]
 async fn console_manages_users_permissions_and_keys() {
-    let site = Site::start().await;
+    let site = WebBroker::start().await;
     let user =
         site.submit("/users", "user=billing&password=&word=consume&kind=topic&name=orders").await;
     assert_eq!(user, "/users/billing");
@@ -214,13 +214,17 @@ async fn console_manages_users_permissions_and_keys() {
     );
     site.submit(&user, "do=take&word=consume&kind=topic&name=orders").await;
     site.submit(&user, "do=password&password=correct-horse").await;
-    let made = site.send_request("POST", &user, "", "do=new-key&expires=90d").await;
-    assert_eq!(made.code, 200, "{made:?}");
-    let key = made.body.split("data-copy=\"").nth(1).unwrap().split('"').next().unwrap().to_owned();
+    let created = site.send_request("POST", &user, "", "do=new-key&expires=90d").await;
+    assert_eq!(created.code, 200, "{created:?}");
+    let key =
+        created.body.split("data-copy=\"").nth(1).unwrap().split('"').next().unwrap().to_owned();
     let client = site.rust_client().await;
     let known = client.admin().users().await.unwrap();
-    let rights: Vec<String> = known[0].rights.iter().map(ToString::to_string).collect();
-    assert_eq!((rights, known[0].has_password), (vec!["publish topic bills.*".to_owned()], true));
+    let permissions: Vec<String> = known[0].rights.iter().map(ToString::to_string).collect();
+    assert_eq!(
+        (permissions, known[0].has_password),
+        (vec!["publish topic bills.*".to_owned()], true)
+    );
     assert!(key.contains(&known[0].keys[0].id), "{key}");
     let content = site.page(&user).await;
     assert!(
@@ -241,17 +245,17 @@ async fn console_manages_users_permissions_and_keys() {
     assert_eq!(site.send_request("GET", &user, "", "").await.code, 404);
 
     // A user that has only permissions, as with client certificate authentication.
-    let right = "word=publish&kind=topic&name=orders";
+    let permission = "word=publish&kind=topic&name=orders";
     let granted = "publish topic orders".parse().unwrap();
     client.admin().grant("sensor", &granted).await.unwrap();
-    assert_eq!(site.submit("/users/sensor", &format!("do=take&{right}")).await, "/users");
+    assert_eq!(site.submit("/users/sensor", &format!("do=take&{permission}")).await, "/users");
     client.admin().grant("sensor", &granted).await.unwrap();
     assert_eq!(site.submit("/users/sensor", "do=remove").await, "/users");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dead_letters_are_returned_once() {
-    let site = Site::start().await;
+    let site = WebBroker::start().await;
     let client = site.rust_client().await;
     for topic in ["orders", "billing.dead-letter"] {
         site.broker.clients().create_topic(topic, 2).await;
@@ -271,8 +275,9 @@ async fn dead_letters_are_returned_once() {
     let done = site.submit("/topics/billing.dead-letter/return", "").await;
     let page = text(&site.page(&done).await);
     assert!(page.contains("120 events requeued. 2 events could not be requeued"), "{done}: {page}");
-    let back = site.page_of("/v1/topics/orders/events?max=1000").await;
-    let values = back["events"].as_array().unwrap().iter().map(|it| it["value"].as_str().unwrap());
+    let returned = site.page_of("/v1/topics/orders/events?max=1000").await;
+    let values =
+        returned["events"].as_array().unwrap().iter().map(|event| event["value"].as_str().unwrap());
     let expected: Vec<String> = (0..120).map(|number| format!("event {number}")).collect();
     assert_eq!(values.collect::<Vec<_>>(), expected, "the events keep their order");
     let small = NewTopic::new("small").config("max.message.bytes", "200");
@@ -293,7 +298,7 @@ async fn dead_letters_are_returned_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn user_input_is_escaped_on_every_page() {
-    let site = Site::start().await;
+    let site = WebBroker::start().await;
     let clients = site.broker.clients();
     clients.create_topic("orders", 1).await;
     clients.create_topic("billing.dead-letter", 1).await;
@@ -349,8 +354,10 @@ async fn user_input_is_escaped_on_every_page() {
             [200, 400, 404].contains(&response.code) && page.contains("</html>"),
             "{path}: {response:?}"
         );
-        for acting in ["<script>", "<img src=x", "</textarea> ", " onerror=alert(1)>", " style="] {
-            assert!(!page.contains(acting), "{path} has {acting}: {page}");
+        for executable in
+            ["<script>", "<img src=x", "</textarea> ", " onerror=alert(1)>", " style="]
+        {
+            assert!(!page.contains(executable), "{path} has {executable}: {page}");
         }
     }
     let content = site.page("/topics/orders/0/0").await;
@@ -359,7 +366,7 @@ async fn user_input_is_escaped_on_every_page() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_response_has_security_headers() {
-    let site = Site::start().await;
+    let site = WebBroker::start().await;
     let css = site.page("/").await;
     let css = css
         .split("rel=\"stylesheet\" href=\"")
@@ -400,7 +407,7 @@ async fn publicly_reachable_console_is_read_only() {
     })
     .await;
     let port = broker.broker.web_addr().unwrap().port();
-    let site = Site { broker, address: ([127, 0, 0, 1], port).into() };
+    let site = WebBroker { broker, address: ([127, 0, 0, 1], port).into() };
     let page = site.page("/topics").await;
     assert!(text(&page).contains("This console is read-only") && !page.contains("method=\"post\""));
     assert_eq!(site.send_request("POST", "/topics", "", "name=orders").await.code, 403);

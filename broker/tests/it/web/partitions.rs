@@ -2,14 +2,14 @@
 
 use super::*;
 
-async fn grow(site: &Site, partitions: u32) {
+async fn grow(site: &WebBroker, partitions: u32) {
     let name = "orders".to_owned();
     let update = v1::TopicServiceUpdateRequest { name, partitions, ..Default::default() };
     site.broker.clients().topics().update(update).await.unwrap();
 }
 
-async fn site_with_one_partition() -> Site {
-    let site = Site::start().await;
+async fn site_with_one_partition() -> WebBroker {
+    let site = WebBroker::start().await;
     site.broker.clients().create_topic("orders", 1).await;
     site
 }

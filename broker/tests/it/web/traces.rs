@@ -78,7 +78,7 @@ async fn broker_continues_a_sampled_trace() {
     .await;
     broker.clients().create_topic("orders", 1).await;
     let address = broker.broker.web_addr().unwrap();
-    let site = Site { broker, address };
+    let site = WebBroker { broker, address };
     let publish = async |topic: &str, flags: &str| {
         let head = format!(
             "traceparent: 00-{TRACE}-{PARENT}-{flags}\r\ntracestate: a=1\r\ncontent-type: text/plain\r\n"

@@ -14,13 +14,13 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use highwater_client::{Admin, CommittedOffset, TopicListing, reason};
 use serde::Serialize;
 
-use self::partition::Copied;
+use self::partition::CopyResult;
 use self::source::{Bounds, Source};
 use super::inspect::RunSummary;
 use super::{CONCURRENT_PARTITIONS, CONCURRENT_REQUESTS, Session};
 use super::{check_patterns, enforces_permissions, is_selected, lacks_permission, report, warn};
 use crate::args::OutputArgs;
-use crate::backup::folder::{Access, Folder};
+use crate::backup::directory::{Access, BackupDir};
 use crate::backup::manifest::{Run, SavedOffset, TopicCopy};
 use crate::env;
 use crate::failure::{Exit, Failure};
@@ -29,7 +29,7 @@ use crate::failure::{Exit, Failure};
 const CONCURRENT_BOUNDS_REQUESTS: usize = 256;
 
 #[derive(Serialize)]
-struct Created {
+struct CreateReport {
     #[serde(flatten)]
     run: RunSummary,
     new_records: u64,
@@ -51,13 +51,13 @@ pub(super) async fn run(
     let topics = list_topics(session, &admin, &run.selection).await?;
     check_visibility(session, &admin, &run.selection, &topics).await?;
 
-    let mut folder = Folder::open(path, Access::Create)?;
-    if let Some(damage) = folder.index_damage().filter(|_| folder.runs().next().is_some()) {
+    let mut backup_dir = BackupDir::open(path, Access::Create)?;
+    if let Some(damage) = backup_dir.index_damage().filter(|_| backup_dir.runs().next().is_some()) {
         warn(format!("{damage}; this run rebuilds it from the other manifests"));
     }
-    let staging = folder.begin()?;
+    let staging = backup_dir.begin()?;
     run.number = staging.run();
-    let previous = previous_copies(&folder, &topics);
+    let previous = previous_copies(&backup_dir, &topics);
     let groups = committed_offsets(session, &admin).await?;
     let sources: Vec<Source<'_>> = topics
         .iter()
@@ -68,9 +68,11 @@ pub(super) async fn run(
 
     let copy = async |(source, bounds): (&Source<'_>, Option<Bounds>)| {
         let previous = previous.get(&source.topic.id);
-        let previous = previous.and_then(|it| it.partitions.get(source.partition as usize));
+        let previous = previous.and_then(|topic| topic.partitions.get(source.partition as usize));
         let copied = match bounds {
-            Some(bounds) => unless_deleted(source.copy(path, &staging, previous, bounds).await)?,
+            Some(bounds) => {
+                none_if_topic_deleted(source.copy(path, &staging, previous, bounds).await)?
+            }
             None => None,
         };
         Ok::<_, Failure>(((source.topic.name.clone(), source.partition), copied))
@@ -85,20 +87,20 @@ pub(super) async fn run(
     let (mut new_records, mut new_bytes) = (0, 0);
     for TopicListing { name, id, partitions, replication_factor, config } in topics {
         let copied = (0..partitions).map(|number| copies.remove(&(name.clone(), number)).flatten());
-        let Some(copied) = copied.collect::<Option<Vec<Copied>>>() else {
+        let Some(copied) = copied.collect::<Option<Vec<CopyResult>>>() else {
             run.missing.push(format!("topic '{name}'"));
             continue;
         };
-        new_records += copied.iter().map(|it| it.new_records).sum::<u64>();
-        new_bytes += copied.iter().map(|it| it.new_bytes).sum::<u64>();
-        run.missing.extend(copied.iter().filter_map(|it| it.missing.clone()));
-        let partitions = copied.into_iter().map(|it| it.copy).collect();
+        new_records += copied.iter().map(|result| result.new_records).sum::<u64>();
+        new_bytes += copied.iter().map(|result| result.new_bytes).sum::<u64>();
+        run.missing.extend(copied.iter().filter_map(|result| result.missing.clone()));
+        let partitions = copied.into_iter().map(|result| result.copy).collect();
         run.topics.insert(name, TopicCopy { id, replication_factor, config, partitions });
     }
     add_offsets(&mut run, groups);
-    folder.commit(staging, &run)?;
+    backup_dir.commit(staging, &run)?;
 
-    let created = Created { run: RunSummary::of(&run), new_records, new_bytes };
+    let created = CreateReport { run: RunSummary::from_run(&run), new_records, new_bytes };
     let summary = format!("run {}: {new_records} new; {}", run.number, created.run.contents());
     report(session, out, &created, &summary)?;
     if run.missing.is_empty() {
@@ -149,15 +151,15 @@ async fn check_visibility(
 }
 
 /// Returns the newest saved copy of each of these topics, by topic ID.
-fn previous_copies(folder: &Folder, topics: &[TopicListing]) -> BTreeMap<String, TopicCopy> {
+fn previous_copies(backup_dir: &BackupDir, topics: &[TopicListing]) -> BTreeMap<String, TopicCopy> {
     let mut wanted: BTreeMap<&str, &str> =
         topics.iter().map(|topic| (topic.name.as_str(), topic.id.as_str())).collect();
     let mut previous = BTreeMap::new();
-    for number in folder.runs().rev() {
+    for number in backup_dir.runs().rev() {
         if wanted.is_empty() {
             break;
         }
-        let Ok(run) = folder.load(number).inspect_err(|damage| warn(damage)) else { continue };
+        let Ok(run) = backup_dir.load(number).inspect_err(|damage| warn(damage)) else { continue };
         for (name, copy) in run.topics {
             match wanted.remove(name.as_str()) {
                 Some(id) if id == copy.id => _ = previous.insert(copy.id.clone(), copy),
@@ -182,15 +184,19 @@ async fn committed_offsets(
         let offsets = session.with_timeout(&context, admin.committed_offsets(&group)).await?;
         Ok((group, offsets))
     };
-    stream::iter(groups).map(|it| fetch(it.group)).buffered(CONCURRENT_REQUESTS).try_collect().await
+    stream::iter(groups)
+        .map(|listing| fetch(listing.group))
+        .buffered(CONCURRENT_REQUESTS)
+        .try_collect()
+        .await
 }
 
 /// Adds the offsets that belong to the run's partitions.
 fn add_offsets(run: &mut Run, groups: Vec<(String, Vec<CommittedOffset>)>) {
     for (group, offsets) in groups {
-        let is_saved = |it: &CommittedOffset| {
-            run.topics.get(&it.topic).is_some_and(|topic| {
-                topic.id == it.topic_id && (it.partition as usize) < topic.partitions.len()
+        let is_saved = |offset: &CommittedOffset| {
+            run.topics.get(&offset.topic).is_some_and(|topic| {
+                topic.id == offset.topic_id && (offset.partition as usize) < topic.partitions.len()
             })
         };
         let save = |CommittedOffset { topic, partition, offset, metadata, .. }| SavedOffset {
@@ -213,7 +219,7 @@ async fn all_bounds(sources: &[Source<'_>]) -> Result<Vec<Option<Bounds>>, Failu
         let mut failed = Vec::new();
         let mut first_failure = None;
         for (source, bounds) in round.iter().zip(join_all(round.iter().map(Source::bounds)).await) {
-            match unless_deleted(bounds) {
+            match none_if_topic_deleted(bounds) {
                 Ok(bounds) => all.push(bounds),
                 Err(failure) => {
                     failed.push(source.to_string());
@@ -230,9 +236,14 @@ async fn all_bounds(sources: &[Source<'_>]) -> Result<Vec<Option<Bounds>>, Failu
 }
 
 /// Maps the error for a deleted topic to `None`.
-fn unless_deleted<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
+fn none_if_topic_deleted<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
     match result {
-        Err(it) if it.is(reason::UNKNOWN_TOPIC) || it.is(reason::TOPIC_ID_MISMATCH) => Ok(None),
+        Err(failure)
+            if failure.has_reason(reason::UNKNOWN_TOPIC)
+                || failure.has_reason(reason::TOPIC_ID_MISMATCH) =>
+        {
+            Ok(None)
+        }
         result => result.map(Some),
     }
 }

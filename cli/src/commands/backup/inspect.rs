@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::{Session, count, report, warn};
 use crate::args::{OutputArgs, RunChoice};
-use crate::backup::folder::{Access, Folder};
+use crate::backup::directory::{Access, BackupDir};
 use crate::backup::manifest::{DataFile, Run};
 use crate::backup::{Damage, data};
 use crate::failure::Failure;
@@ -29,7 +29,7 @@ pub(super) struct RunSummary {
 }
 
 impl RunSummary {
-    pub(super) fn of(run: &Run) -> Self {
+    pub(super) fn from_run(run: &Run) -> Self {
         Self {
             run: run.number,
             created_at_ms: run.created_at_ms,
@@ -69,12 +69,12 @@ struct Listing {
 }
 
 pub(super) fn list(session: &Session, path: &Path, out: OutputArgs) -> Result<(), Failure> {
-    let folder = Folder::open(path, Access::Read)?;
-    let damaged = folder.index_damage().cloned().into_iter().collect();
+    let backup_dir = BackupDir::open(path, Access::Read)?;
+    let damaged = backup_dir.index_damage().cloned().into_iter().collect();
     let mut listing = Listing { runs: Vec::new(), damaged };
-    for number in folder.runs() {
-        match folder.load(number) {
-            Ok(run) => listing.runs.push(RunSummary::of(&run)),
+    for number in backup_dir.runs() {
+        match backup_dir.load(number) {
+            Ok(run) => listing.runs.push(RunSummary::from_run(&run)),
             Err(damage) => listing.damaged.push(damage),
         }
     }
@@ -91,7 +91,7 @@ pub(super) fn list(session: &Session, path: &Path, out: OutputArgs) -> Result<()
 }
 
 #[derive(Serialize)]
-struct Verified {
+struct VerifyReport {
     intact: bool,
     runs: Vec<u64>,
     files: usize,
@@ -114,23 +114,23 @@ pub(super) async fn verify(
     choice: Option<RunChoice>,
     out: OutputArgs,
 ) -> Result<(), Failure> {
-    let folder = Folder::open(path, Access::Read)?;
+    let backup_dir = BackupDir::open(path, Access::Read)?;
     let runs = match choice {
-        Some(choice) => vec![folder.resolve(choice)?],
-        None => folder.runs().collect(),
+        Some(choice) => vec![backup_dir.resolve(choice)?],
+        None => backup_dir.runs().collect(),
     };
     let mut damaged = Vec::new();
-    if let Some(damage) = folder.index_damage().cloned() {
+    if let Some(damage) = backup_dir.index_damage().cloned() {
         damaged.push(DamagedFile { damage, topic: None, runs: BTreeSet::new() });
     }
     // Each file is read once. A damaged one maps to its position in `damaged`.
     let mut checked: BTreeMap<DataFile, Option<usize>> = BTreeMap::new();
     let mut newest = String::new();
     for &number in &runs {
-        if let Err(damage) = folder.check_manifest(number) {
+        if let Err(damage) = backup_dir.check_manifest(number) {
             damaged.push(DamagedFile { damage, topic: None, runs: [number].into() });
         }
-        let Ok(run) = folder.load(number) else { continue };
+        let Ok(run) = backup_dir.load(number) else { continue };
         for (name, topic) in &run.topics {
             for file in topic.files() {
                 if !checked.contains_key(file) {
@@ -149,12 +149,12 @@ pub(super) async fn verify(
         if !run.missing.is_empty() {
             warn(format!("run {number} is incomplete; it lacks {}", run.missing.join("; ")));
         }
-        newest = format!("run {number} has {}", RunSummary::of(&run).contents());
+        newest = format!("run {number} has {}", RunSummary::from_run(&run).contents());
     }
-    if folder.is_format_1() {
+    if backup_dir.is_format_1() {
         warn("this backup has format 1, which has no checksums for its manifest and offsets");
     }
-    let verified = Verified { intact: damaged.is_empty(), runs, files: checked.len(), damaged };
+    let verified = VerifyReport { intact: damaged.is_empty(), runs, files: checked.len(), damaged };
     if verified.intact {
         let summary = format!("intact: {}; {newest}", count(verified.runs.len(), "run"));
         return report(session, out, &verified, &summary);

@@ -6,14 +6,14 @@ use serde::Serialize;
 
 use super::{Session, count, report};
 use crate::args::{Prune, RunChoice};
-use crate::backup::folder::{Access, Folder};
+use crate::backup::directory::{Access, BackupDir};
 use crate::backup::manifest::Run;
 use crate::env;
 use crate::failure::Failure;
 use crate::output::{self, human_bytes};
 
 #[derive(Default, Serialize)]
-struct Pruned {
+struct PruneReport {
     dry_run: bool,
     kept_runs: Vec<u64>,
     deleted_runs: Vec<u64>,
@@ -42,9 +42,9 @@ impl Policy {
 }
 
 pub(super) fn run(session: &Session, arguments: &Prune) -> Result<(), Failure> {
-    let mut folder = Folder::open(&arguments.folder, Access::Prune)?;
+    let mut backup_dir = BackupDir::open(&arguments.backup_dir, Access::Prune)?;
     for number in &arguments.runs {
-        folder.resolve(RunChoice::Number(*number))?;
+        backup_dir.resolve(RunChoice::Number(*number))?;
     }
     let keep_from_ms = arguments.keep_within.map_or(i64::MAX, |age| {
         env::wall_ms().saturating_sub(i64::try_from(age.as_millis()).unwrap_or(i64::MAX))
@@ -52,12 +52,12 @@ pub(super) fn run(session: &Session, arguments: &Prune) -> Result<(), Failure> {
     let keep_last = arguments.keep_last.unwrap_or(1);
     let mut policy = Policy { keep_last, keep_from_ms, complete_runs: BTreeMap::new() };
 
-    let mut pruned = Pruned { dry_run: arguments.dry_run, ..Pruned::default() };
+    let mut pruned = PruneReport { dry_run: arguments.dry_run, ..PruneReport::default() };
     let mut used_files = BTreeSet::new();
     let (mut kept_topics, mut pruned_topics) = (BTreeSet::new(), BTreeSet::new());
-    for number in folder.runs().rev() {
+    for number in backup_dir.runs().rev() {
         let is_named = arguments.runs.contains(&number);
-        let run = match folder.load(number) {
+        let run = match backup_dir.load(number) {
             Ok(run) => run,
             Err(_) if is_named => Run::default(),
             // The files that this run uses are unknown, so no file can be deleted safely.
@@ -81,8 +81,9 @@ pub(super) fn run(session: &Session, arguments: &Prune) -> Result<(), Failure> {
         return Err(Failure::usage("nothing was deleted: no run would remain")
             .hint("to delete the whole backup, delete its directory"));
     }
-    let files = folder.unused_files(&used_files)?;
-    pruned.deleted_topics = pruned_topics.difference(&kept_topics).map(|it| it.0.clone()).collect();
+    let files = backup_dir.unused_files(&used_files)?;
+    pruned.deleted_topics =
+        pruned_topics.difference(&kept_topics).map(|topic| topic.0.clone()).collect();
     pruned.deleted_files = files.len();
     pruned.deleted_bytes = files.iter().map(|(_, bytes)| bytes).sum();
 
@@ -91,14 +92,14 @@ pub(super) fn run(session: &Session, arguments: &Prune) -> Result<(), Failure> {
         if !pruned.deleted_runs.is_empty() || !files.is_empty() {
             output::confirm(session.yes, &format!("deletes {loss}"))?;
         }
-        folder.prune(&pruned.deleted_runs, &files)?;
+        backup_dir.prune(&pruned.deleted_runs, &files)?;
     }
     let verb = if arguments.dry_run { "would delete" } else { "deleted" };
     let summary = format!("{verb} {loss}; {} left", count(pruned.kept_runs.len(), "run"));
     report(session, arguments.out, &pruned, &summary)
 }
 
-impl Pruned {
+impl PruneReport {
     fn loss(&self) -> String {
         let runs = match self.deleted_runs.as_slice() {
             [] => "no run".to_owned(),

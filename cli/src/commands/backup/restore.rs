@@ -17,7 +17,7 @@ use self::plan::{Job, Plan, Progress};
 use self::settings::Config;
 use super::{CONCURRENT_PARTITIONS, Session, count, report, warn};
 use crate::args::Restore;
-use crate::backup::folder::{Access, Folder};
+use crate::backup::directory::{Access, BackupDir};
 use crate::failure::Failure;
 
 /// Offsets in one commit request; each may carry 4 KiB of metadata.
@@ -31,7 +31,7 @@ struct Restorer<'a> {
 }
 
 #[derive(Serialize)]
-struct Restored<'a> {
+struct RestoreReport<'a> {
     dry_run: bool,
     topics: Vec<RestoredTopic<'a>>,
     groups: Vec<&'a str>,
@@ -50,8 +50,8 @@ struct RestoredTopic<'a> {
 }
 
 pub(super) async fn run(session: &Session, arguments: &Restore) -> Result<(), Failure> {
-    let folder = Folder::open(&arguments.folder, Access::Read)?;
-    let topics = select::select(&folder, arguments)?;
+    let backup_dir = BackupDir::open(&arguments.backup_dir, Access::Read)?;
+    let topics = select::select(&backup_dir, arguments)?;
     let restorer = Restorer { session, admin: session.connect().await?.admin(), arguments };
     let planned = restorer.plan(topics).await;
     let mut plan = planned.map_err(|failure| failure.context("nothing was restored"))?;
@@ -174,7 +174,7 @@ fn show(session: &Session, arguments: &Restore, plan: &Plan) -> Result<(), Failu
         resumed: job.progress != Progress::New,
         held_back: &job.held_back,
     });
-    let restored = Restored {
+    let restored = RestoreReport {
         dry_run: arguments.dry_run,
         topics: topics.collect(),
         groups: plan::groups(plan.jobs.iter()).into_iter().collect(),

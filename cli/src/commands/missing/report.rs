@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_client::{Acl, AclCheck, AclDecision, AclOperation, AclResourceType};
 use serde::Serialize;
 
-use super::tally::{Seen, Tally, Unauthenticated};
+use super::tally::{Occurrences, Tally, UnauthenticatedClient};
 use crate::acl::{self, AclEntry, WILDCARD, is_plain_user_name, user_of};
 use crate::output::{or_dash, table};
 use crate::position::Timestamp;
@@ -33,7 +33,7 @@ struct Permission {
     name: String,
     addresses: Vec<String>,
     #[serde(flatten)]
-    seen: Seen,
+    occurrences: Occurrences,
     denied_by: Vec<AclEntry>,
     /// Empty if no rule can grant exactly this permission.
     commands: Vec<String>,
@@ -46,9 +46,9 @@ struct Permission {
 #[derive(Debug, Serialize)]
 struct Client {
     #[serde(flatten)]
-    client: Unauthenticated,
+    client: UnauthenticatedClient,
     #[serde(flatten)]
-    seen: Seen,
+    occurrences: Occurrences,
 }
 
 impl Report {
@@ -61,9 +61,11 @@ impl Report {
         let missing = still_missing(&tally.denied, decisions);
         let granted = granted_by(&missing);
         let mut hidden = still_missing(&tally.filtered, decisions);
-        hidden.retain(|it| !it.denied_by.is_empty() || !granted.contains(&it.check));
+        hidden.retain(|permission| {
+            !permission.denied_by.is_empty() || !granted.contains(&permission.check)
+        });
         let clients = tally.unauthenticated().into_iter();
-        let clients = clients.map(|(client, seen)| Client { client, seen });
+        let clients = clients.map(|(client, occurrences)| Client { client, occurrences });
         Self {
             commands: commands(&missing),
             missing,
@@ -80,9 +82,10 @@ impl Report {
             false => section("Missing permissions", &self.missing),
         };
         if !self.unauthenticated.is_empty() {
-            let row = |Client { client, seen }: &Client| {
+            let row = |Client { client, occurrences }: &Client| {
                 let user = or_dash(client.user.as_deref().map(printable));
-                let (count, last) = (seen.count.to_string(), Timestamp(seen.last_ms).to_string());
+                let (count, last) =
+                    (occurrences.count.to_string(), Timestamp(occurrences.last_ms).to_string());
                 [client.address.clone(), client.credentials.clone(), user, count, last]
             };
             let headings = ["address", "credentials", "user", "count", "last"];
@@ -99,14 +102,14 @@ impl Report {
 }
 
 fn section(title: &str, permissions: &[Permission]) -> String {
-    let row = |it: &Permission| {
+    let row = |permission: &Permission| {
         [
-            printable(user_of(&it.principal)).into_owned(),
-            it.operation.to_owned(),
-            acl::resource(it.check.resource_type, &it.name),
-            it.seen.count.to_string(),
-            Timestamp(it.seen.last_ms).to_string(),
-            match (it.commands.is_empty(), it.denied_by.is_empty()) {
+            printable(user_of(&permission.principal)).into_owned(),
+            permission.operation.to_owned(),
+            acl::resource(permission.check.resource_type, &permission.name),
+            permission.occurrences.count.to_string(),
+            Timestamp(permission.occurrences.last_ms).to_string(),
+            match (permission.commands.is_empty(), permission.denied_by.is_empty()) {
                 (true, _) => "no rule can match only this name",
                 (false, true) => "no allow rule",
                 (false, false) => "deny rule",
@@ -119,7 +122,7 @@ fn section(title: &str, permissions: &[Permission]) -> String {
     let commands = commands(permissions);
     if !commands.is_empty() {
         text += "\nReview these commands, and run those that grant what is intended.";
-        if permissions.iter().any(|it| !it.denied_by.is_empty()) {
+        if permissions.iter().any(|permission| !permission.denied_by.is_empty()) {
             text += "\nRemoving a deny rule affects every user and name that it matches.";
         }
         text += &format!("\n\n{}\n", commands.join("\n"));
@@ -129,21 +132,22 @@ fn section(title: &str, permissions: &[Permission]) -> String {
 
 /// Returns the permissions that are still denied, merging the client addresses of each.
 fn still_missing(
-    seen: &BTreeMap<AclCheck, Seen>,
+    occurrences: &BTreeMap<AclCheck, Occurrences>,
     decisions: &BTreeMap<AclCheck, AclDecision>,
 ) -> Vec<Permission> {
     let mut by_permission: BTreeMap<AclCheck, Vec<&AclCheck>> = BTreeMap::new();
-    for check in seen.keys().filter(|check| !decisions[check].is_allowed()) {
+    for check in occurrences.keys().filter(|check| !decisions[check].is_allowed()) {
         let mut permission = check.clone();
         permission.host = None;
         by_permission.entry(permission).or_default().push(check);
     }
     let permission = |(check, by_host): (AclCheck, Vec<&AclCheck>)| {
-        let mut total = Seen::default();
-        by_host.iter().for_each(|it| total.merge(seen[it]));
+        let mut total = Occurrences::default();
+        by_host.iter().for_each(|host_check| total.merge(occurrences[host_check]));
         let denials: BTreeSet<&Acl> =
-            by_host.iter().flat_map(|it| &decisions[it].denied_by).collect();
-        let lacks_allow_rule = by_host.iter().any(|it| decisions[it].allowed_by.is_none());
+            by_host.iter().flat_map(|host_check| &decisions[host_check].denied_by).collect();
+        let lacks_allow_rule =
+            by_host.iter().any(|host_check| decisions[host_check].allowed_by.is_none());
         let grant = grant_command(&check).filter(|_| lacks_allow_rule);
         let removals = denials.iter().map(|acl| acl::command("remove", acl));
         Permission {
@@ -151,8 +155,8 @@ fn still_missing(
             operation: check.operation.as_str(),
             resource: check.resource_type.as_str(),
             name: check.name.clone(),
-            addresses: by_host.iter().filter_map(|it| it.host.clone()).collect(),
-            seen: total,
+            addresses: by_host.iter().filter_map(|host_check| host_check.host.clone()).collect(),
+            occurrences: total,
             commands: match lacks_allow_rule && grant.is_none() {
                 true => Vec::new(),
                 false => grant.iter().cloned().chain(removals).collect(),
@@ -170,10 +174,10 @@ fn still_missing(
 fn grant_command(check: &AclCheck) -> Option<String> {
     let AclCheck { principal, resource_type, name, operation, .. } = check;
     let user = user_of(principal);
-    if [user, name].iter().any(|it| it.is_empty() || *it == WILDCARD || it.contains('\0')) {
+    if [user, name].iter().any(|text| text.is_empty() || *text == WILDCARD || text.contains('\0')) {
         return None;
     }
-    let word = match (operation, resource_type) {
+    let action = match (operation, resource_type) {
         (AclOperation::Write, AclResourceType::Topic) => Some("publish"),
         (AclOperation::Read, AclResourceType::Topic | AclResourceType::Group) => Some("consume"),
         _ => None,
@@ -183,8 +187,10 @@ fn grant_command(check: &AclCheck) -> Option<String> {
         && quote(name) == name.as_str()
         && !user.starts_with('-')
         && !name.starts_with('-');
-    Some(match word.filter(|_| is_plain) {
-        Some(word) => format!("broker-cli user may {} {word} {resource_type} {name}", quote(user)),
+    Some(match action.filter(|_| is_plain) {
+        Some(action) => {
+            format!("broker-cli user may {} {action} {resource_type} {name}", quote(user))
+        }
         None => acl::command("add", &Acl::allow(principal, *operation, *resource_type, name)),
     })
 }
@@ -203,17 +209,23 @@ fn implied_by(check: &AclCheck) -> Option<AclCheck> {
 
 /// Returns everything that granting these permissions would allow.
 fn granted_by(permissions: &[Permission]) -> BTreeSet<AclCheck> {
-    let granted = permissions.iter().filter(|it| it.grant.is_some());
-    granted.flat_map(|it| implied_by(&it.check).into_iter().chain([it.check.clone()])).collect()
+    let granted = permissions.iter().filter(|permission| permission.grant.is_some());
+    granted
+        .flat_map(|permission| {
+            implied_by(&permission.check).into_iter().chain([permission.check.clone()])
+        })
+        .collect()
 }
 
 /// Returns the commands of all permissions, without duplicates or grants that others imply.
 fn commands(permissions: &[Permission]) -> Vec<String> {
-    let granted = permissions.iter().filter(|it| it.grant.is_some());
-    let implied: BTreeSet<AclCheck> = granted.filter_map(|it| implied_by(&it.check)).collect();
-    let redundant = permissions.iter().filter(|it| implied.contains(&it.check));
-    let mut skipped: BTreeSet<&String> = redundant.filter_map(|it| it.grant.as_ref()).collect();
-    let all = permissions.iter().flat_map(|it| &it.commands);
+    let granted = permissions.iter().filter(|permission| permission.grant.is_some());
+    let implied: BTreeSet<AclCheck> =
+        granted.filter_map(|permission| implied_by(&permission.check)).collect();
+    let redundant = permissions.iter().filter(|permission| implied.contains(&permission.check));
+    let mut skipped: BTreeSet<&String> =
+        redundant.filter_map(|permission| permission.grant.as_ref()).collect();
+    let all = permissions.iter().flat_map(|permission| &permission.commands);
     all.filter(|command| skipped.insert(command)).cloned().collect()
 }
 

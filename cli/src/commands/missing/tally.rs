@@ -32,12 +32,12 @@ struct Record {
 
 /// The number of occurrences of an event, and the time of the last one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(super) struct Seen {
+pub(super) struct Occurrences {
     pub(super) count: u64,
     pub(super) last_ms: i64,
 }
 
-impl Seen {
+impl Occurrences {
     pub(super) fn merge(&mut self, other: Self) {
         self.count = self.count.saturating_add(other.count);
         self.last_ms = self.last_ms.max(other.last_ms);
@@ -46,7 +46,7 @@ impl Seen {
 
 /// A client without valid credentials.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub(super) struct Unauthenticated {
+pub(super) struct UnauthenticatedClient {
     pub(super) address: String,
     /// `none` or `wrong`.
     pub(super) credentials: String,
@@ -58,14 +58,14 @@ pub(super) struct Unauthenticated {
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     since_ms: Option<i64>,
-    pub(super) denied: BTreeMap<AclCheck, Seen>,
+    pub(super) denied: BTreeMap<AclCheck, Occurrences>,
     /// Resources that list responses would omit.
-    pub(super) filtered: BTreeMap<AclCheck, Seen>,
+    pub(super) filtered: BTreeMap<AclCheck, Occurrences>,
     /// Requests without valid credentials, by client and by kind: true for logins, false for denied
     /// operations.
-    unauthenticated: BTreeMap<(Unauthenticated, bool), Seen>,
+    unauthenticated: BTreeMap<(UnauthenticatedClient, bool), Occurrences>,
     /// Events that brokers dropped, by category.
-    dropped: BTreeMap<String, Seen>,
+    dropped: BTreeMap<String, Occurrences>,
     unreadable: u64,
     over_limit: u64,
 }
@@ -84,16 +84,17 @@ impl Tally {
         if record.allowed || self.since_ms.is_some_and(|since_ms| record.time_ms < since_ms) {
             return;
         }
-        let seen = Seen { count: record.times, last_ms: record.time_ms };
+        let occurrences = Occurrences { count: record.times, last_ms: record.time_ms };
         let is_counted = match (record.operation.as_str(), record.proof.as_str()) {
             ("OVERFLOW", _) => {
-                record.on == "administration" || count(&mut self.dropped, record.on, seen)
+                record.on == "administration" || count(&mut self.dropped, record.on, occurrences)
             }
             (_, "none" | "wrong") => {
-                let user = Some(record.user).filter(|it| record.proof == "wrong" && !it.is_empty());
+                let user =
+                    Some(record.user).filter(|name| record.proof == "wrong" && !name.is_empty());
                 let client =
-                    Unauthenticated { address: record.from, credentials: record.proof, user };
-                count(&mut self.unauthenticated, (client, record.operation == "LOGIN"), seen)
+                    UnauthenticatedClient { address: record.from, credentials: record.proof, user };
+                count(&mut self.unauthenticated, (client, record.operation == "LOGIN"), occurrences)
             }
             _ => {
                 let Some(check) = record.check() else {
@@ -101,7 +102,7 @@ impl Tally {
                     return;
                 };
                 let list = if record.filtered { &mut self.filtered } else { &mut self.denied };
-                count(list, check, seen)
+                count(list, check, occurrences)
             }
         };
         self.over_limit += u64::from(!is_counted);
@@ -114,19 +115,19 @@ impl Tally {
 
     /// Returns the clients without valid credentials. One request can be recorded both as a login
     /// and as a denied operation, so the larger of the two counts is used.
-    pub(super) fn unauthenticated(&self) -> BTreeMap<Unauthenticated, Seen> {
-        let mut clients: BTreeMap<Unauthenticated, Seen> = BTreeMap::new();
-        for ((client, _), seen) in &self.unauthenticated {
+    pub(super) fn unauthenticated(&self) -> BTreeMap<UnauthenticatedClient, Occurrences> {
+        let mut clients: BTreeMap<UnauthenticatedClient, Occurrences> = BTreeMap::new();
+        for ((client, _), occurrences) in &self.unauthenticated {
             let total = clients.entry(client.clone()).or_default();
-            total.count = total.count.max(seen.count);
-            total.last_ms = total.last_ms.max(seen.last_ms);
+            total.count = total.count.max(occurrences.count);
+            total.last_ms = total.last_ms.max(occurrences.last_ms);
         }
         clients
     }
 
     /// Returns the reasons why denials may be missing.
     pub(super) fn gaps(&self) -> Vec<String> {
-        let dropped = self.dropped.iter().map(|(category, Seen { count, .. })| {
+        let dropped = self.dropped.iter().map(|(category, Occurrences { count, .. })| {
             format!(
                 "brokers dropped {count} audit events over their limit ({})",
                 printable(category)
@@ -152,17 +153,18 @@ impl Record {
             on if on.starts_with("topic") => (AclResourceType::Topic, name("topic '")?),
             _ => (AclResourceType::Group, name("group '")?),
         };
-        let operation = self.operation.parse().ok().filter(|it| *it != AclOperation::All)?;
+        let operation =
+            self.operation.parse().ok().filter(|operation| *operation != AclOperation::All)?;
         let check = AclCheck::new(principal_of(&self.user), operation, resource_type, name);
         Some(if self.from.is_empty() { check } else { check.host(&self.from) })
     }
 }
 
-/// Adds `seen` to the entry for `key`. Returns false if `key` is new and the list is full.
-fn count<K: Ord>(list: &mut BTreeMap<K, Seen>, key: K, seen: Seen) -> bool {
+/// Adds `occurrences` to the entry for `key`. Returns false if `key` is new and the list is full.
+fn count<K: Ord>(list: &mut BTreeMap<K, Occurrences>, key: K, occurrences: Occurrences) -> bool {
     let fits = list.len() < ENTRIES_MAX || list.contains_key(&key);
     if fits {
-        list.entry(key).or_default().merge(seen);
+        list.entry(key).or_default().merge(occurrences);
     }
     fits
 }
@@ -189,7 +191,7 @@ mod tests {
         }
         let (operation, group) = (AclOperation::DescribeConfigs, AclResourceType::Group);
         let check = AclCheck::new("User:shop", operation, group, "it's").host("::1");
-        assert_eq!(tally.denied, [(check, Seen { count: 5, last_ms: 30 })].into());
+        assert_eq!(tally.denied, [(check, Occurrences { count: 5, last_ms: 30 })].into());
         assert_eq!(tally.gaps(), [""; 0]);
     }
 

@@ -165,8 +165,8 @@ mod tests {
         let records = records(LineFormat::KeyAndValue { separator: "::".into() });
         let record = records.record(b"k::v::w".to_vec()).unwrap();
         assert_eq!(record, Record::from(("k", "v::w")));
-        let why = records.record(b"no separator".to_vec()).unwrap_err();
-        assert_eq!(why, "does not contain the key separator '::'");
+        let cause = records.record(b"no separator".to_vec()).unwrap_err();
+        assert_eq!(cause, "does not contain the key separator '::'");
         assert!(records.is_blank(b" ") && !records.is_blank(b"::"));
     }
 
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn errors_do_not_quote_the_invalid_line() {
-        for (line, why) in [
+        for (line, cause) in [
             ("secret", "not one JSON object (column 1)"),
             (r#"{"value": "secret"#, "not one JSON object"),
             (r#"["secret"]"#, "not an object"),
@@ -225,7 +225,7 @@ mod tests {
             (r#"{"value": "", "timestamp_ms": "secret"}"#, "timestamp_ms"),
         ] {
             let error = json(line).unwrap_err();
-            assert!(error.contains(why) && !error.contains("secret"), "{line}: {error}");
+            assert!(error.contains(cause) && !error.contains("secret"), "{line}: {error}");
         }
     }
 }

@@ -17,10 +17,10 @@ use crate::views::ResponseView;
 const REQUEST_MIB_MAX: u32 = 16;
 
 pub(super) async fn run(session: &Session, ask: Ask) -> Result<(), Failure> {
-    let Ask { name, question, all, idempotent, out } = ask;
+    let Ask { name, request, all, idempotent, out } = ask;
     let format = session.format(out);
-    let question = match question {
-        Some(question) => question.into_bytes(),
+    let request = match request {
+        Some(request) => request.into_bytes(),
         None => bounded::read(std::io::stdin(), REQUEST_MIB_MAX)
             .map_err(|error| Failure::usage(format!("standard input: {error}")))?,
     };
@@ -30,9 +30,9 @@ pub(super) async fn run(session: &Session, ask: Ask) -> Result<(), Failure> {
         service = service.idempotent();
     }
     if !all {
-        return print(format, &service.ask_raw(question).await.map_err(failed)?);
+        return print(format, &service.ask_raw(request).await.map_err(failed)?);
     }
-    let mut responses = service.ask_all_raw(question).await.map_err(failed)?;
+    let mut responses = service.ask_all_raw(request).await.map_err(failed)?;
     let mut last = Ok(());
     while let Some(response) = responses.next().await {
         match response {
@@ -46,8 +46,8 @@ pub(super) async fn run(session: &Session, ask: Ask) -> Result<(), Failure> {
     }
     match responses.silent() {
         [] => last,
-        silent => {
-            let message = format!("no response in time from: {}", silent.join(", "));
+        unresponsive => {
+            let message = format!("no response in time from: {}", unresponsive.join(", "));
             Err(Failure::new(Exit::TimedOut, message).context(&format!("calling service '{name}'")))
         }
     }

@@ -3,13 +3,13 @@
 use std::fs;
 
 use super::runs::copy_format_1_fixture;
-use super::{assert_exit, create, files, folder_of, publish, topic_names};
+use super::{assert_exit, backup_path, create, files, publish, topic_names};
 use crate::cluster::Cluster;
 
 #[test]
 fn verify_detects_a_change_to_any_file() {
     let cluster = Cluster::start();
-    let path = &folder_of(&cluster);
+    let path = &backup_path(&cluster);
     assert_exit(&cluster.cli(&["backup", "verify", path]), 3, "no completed backup");
     create(&cluster, "orders", "one\n");
     cluster.run_ok(&["backup", "create", path]);
@@ -19,9 +19,9 @@ fn verify_detects_a_change_to_any_file() {
     let all = files(path);
     assert_eq!(all.len(), 5);
     for (file, intact) in &all {
-        let is_named = || {
-            let named = format!("{} is damaged", file.display());
-            assert_exit(&cluster.cli(&["backup", "verify", path]), 1, &named);
+        let assert_reported = || {
+            let message = format!("{} is damaged", file.display());
+            assert_exit(&cluster.cli(&["backup", "verify", path]), 1, &message);
         };
         // Bytes 7, 11 and 15 are in a batch's base offset, length and leader epoch, which its
         // checksum does not cover.
@@ -29,14 +29,14 @@ fn verify_detects_a_change_to_any_file() {
             let mut changed = intact.clone();
             changed[at] ^= 1;
             fs::write(file, changed).unwrap();
-            is_named();
+            assert_reported();
         }
         for changed in [&intact[..intact.len() - 1], &[&intact[..], b"\n"].concat(), b""] {
             fs::write(file, changed).unwrap();
-            is_named();
+            assert_reported();
         }
         fs::remove_file(file).unwrap();
-        is_named();
+        assert_reported();
         fs::write(file, intact).unwrap();
     }
     cluster.run_ok(&["backup", "verify", path]);
@@ -52,7 +52,7 @@ fn verify_detects_a_change_to_any_file() {
 #[test]
 fn damaged_file_blocks_neither_other_topics_nor_the_next_run() {
     let cluster = Cluster::start();
-    let path = &folder_of(&cluster);
+    let path = &backup_path(&cluster);
     create(&cluster, "bad", "one\n");
     create(&cluster, "good", "two\n");
     cluster.run_ok(&["backup", "create", path]);
@@ -75,7 +75,7 @@ fn damaged_file_blocks_neither_other_topics_nor_the_next_run() {
 #[test]
 fn either_copy_of_the_newest_manifest_is_enough() {
     let cluster = Cluster::start();
-    let path = &folder_of(&cluster);
+    let path = &backup_path(&cluster);
     create(&cluster, "orders", "one\n");
     cluster.run_ok(&["backup", "create", path]);
     for (lost, name) in [("runs/000001.json", "a"), ("backup.json", "b")] {
@@ -90,7 +90,7 @@ fn either_copy_of_the_newest_manifest_is_enough() {
 #[test]
 fn unreadable_run_is_not_silently_replaced_by_an_older_one_or_pruned() {
     let cluster = Cluster::start();
-    let path = &folder_of(&cluster);
+    let path = &backup_path(&cluster);
     create(&cluster, "orders", "one\n");
     cluster.run_ok(&["backup", "create", path]);
     publish(&cluster, "orders", "two\n");
@@ -107,7 +107,7 @@ fn unreadable_run_is_not_silently_replaced_by_an_older_one_or_pruned() {
 #[test]
 fn data_without_a_manifest_is_never_overwritten() {
     let cluster = Cluster::start();
-    let path = &folder_of(&cluster);
+    let path = &backup_path(&cluster);
     copy_format_1_fixture(path);
     fs::remove_file(format!("{path}/backup.json")).unwrap();
     let before = files(path);
@@ -119,7 +119,7 @@ fn data_without_a_manifest_is_never_overwritten() {
 #[test]
 fn changed_offset_in_format_1_is_detected() {
     let cluster = Cluster::start();
-    let path = &folder_of(&cluster);
+    let path = &backup_path(&cluster);
     copy_format_1_fixture(path);
     let (file, mut bytes) = files(format!("{path}/topics")).pop_first().unwrap();
     bytes[6] ^= 4;

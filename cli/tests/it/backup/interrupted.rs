@@ -11,17 +11,17 @@ use highwater_broker::{Broker, BrokerOptions, FaultHook, FaultPoint};
 use highwater_client::{Start, StoredBatch};
 use highwater_testing::until;
 
-use super::{admin, assert_exit, contents, create, files, folder_of, publish, spawn};
+use super::{admin, assert_exit, backup_path, contents, create, files, publish, spawn};
 use crate::cluster::Cluster;
 
 /// A broker that can make requests of one kind fail with a retriable error.
-struct Gated {
+struct GatedBroker {
     cluster: Cluster,
     /// The number of requests that may still pass; negative once one was rejected.
     budget: Arc<AtomicI64>,
 }
 
-impl Gated {
+impl GatedBroker {
     fn start(gated: FaultPoint) -> Self {
         let budget = Arc::new(AtomicI64::new(i64::MAX));
         let left = Arc::clone(&budget);
@@ -30,14 +30,14 @@ impl Gated {
             _ => Err(BrokerError::NotReady { why: "paused by the test".to_owned() }),
         });
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-        let folder = tempfile::tempdir().expect("a directory");
-        let mut config = Config::in_process(folder.path().join("data"));
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut config = Config::in_process(dir.path().join("data"));
         config.topics.retention_check_ms = 10;
         let options = BrokerOptions { screen: Some(hook), ..BrokerOptions::default() };
         let broker = runtime.block_on(Broker::start_with(config, options)).expect("a broker");
         runtime.block_on(broker.wait_ready());
         let server = broker.client_addr().to_string();
-        Self { cluster: Cluster { broker: Some(broker), runtime, folder, server }, budget }
+        Self { cluster: Cluster { broker: Some(broker), runtime, dir, server }, budget }
     }
 
     /// Starts a command, and returns once it is stuck after `requests` gated requests.
@@ -45,7 +45,7 @@ impl Gated {
         let Self { cluster, budget } = self;
         budget.store(requests, SeqCst);
         let arguments = [&["--server", &cluster.server, "--timeout", "5m"], arguments].concat();
-        let child = spawn(cluster.folder.path(), &arguments);
+        let child = spawn(cluster.dir.path(), &arguments);
         cluster
             .runtime
             .block_on(until("the command is paused", || async { budget.load(SeqCst) < 0 }));
@@ -65,20 +65,20 @@ impl Gated {
 
 #[test]
 fn partition_that_does_not_respond_fails_the_run() {
-    let gated = Gated::start(FaultPoint::Read);
-    let (cluster, path) = (&gated.cluster, &folder_of(&gated.cluster));
+    let gated = GatedBroker::start(FaultPoint::Read);
+    let (cluster, path) = (&gated.cluster, &backup_path(&gated.cluster));
     cluster.run_ok(&["topic", "create", "orders", "-p", "2"]);
     gated.budget.store(0, SeqCst);
     let arguments = ["--server", &cluster.server, "--timeout", "3s", "backup", "create", path];
-    let failed = crate::cli(cluster.folder.path(), &arguments);
+    let failed = crate::cli(cluster.dir.path(), &arguments);
     assert_exit(&failed, 5, "partition 0 of 'orders', partition 1 of 'orders'");
     assert_exit(&cluster.cli(&["backup", "verify", path]), 3, "no completed backup");
 }
 
 #[test]
 fn killed_run_changes_nothing_and_the_next_one_cleans_up() {
-    let gated = Gated::start(FaultPoint::Read);
-    let (cluster, path) = (&gated.cluster, &folder_of(&gated.cluster));
+    let gated = GatedBroker::start(FaultPoint::Read);
+    let (cluster, path) = (&gated.cluster, &backup_path(&gated.cluster));
     create(cluster, "a", "one\n");
     cluster.run_ok(&["backup", "create", path]);
     let before = files(path);
@@ -96,8 +96,8 @@ fn killed_run_changes_nothing_and_the_next_one_cleans_up() {
 
 #[test]
 fn records_deleted_during_a_run_are_reported_and_the_rest_is_saved() {
-    let gated = Gated::start(FaultPoint::Read);
-    let (cluster, path) = (&gated.cluster, &folder_of(&gated.cluster));
+    let gated = GatedBroker::start(FaultPoint::Read);
+    let (cluster, path) = (&gated.cluster, &backup_path(&gated.cluster));
     create(cluster, "orders", "one\ntwo\nthree\n");
     create(cluster, "temporary", "one\n");
     let backup = gated.pause_after(2, &["backup", "create", path]);
@@ -111,8 +111,8 @@ fn records_deleted_during_a_run_are_reported_and_the_rest_is_saved() {
 
 #[test]
 fn compaction_during_a_run_neither_loses_a_key_nor_brings_one_back() {
-    let gated = Gated::start(FaultPoint::Read);
-    let (cluster, path) = (&gated.cluster, &folder_of(&gated.cluster));
+    let gated = GatedBroker::start(FaultPoint::Read);
+    let (cluster, path) = (&gated.cluster, &backup_path(&gated.cluster));
     let settings = ["cleanup.policy=compact", "segment.bytes=1048576", "delete.retention.ms=0"];
     let mut arguments = vec!["topic", "create", "table", "-c", "min.compaction.lag.ms=86400000"];
     arguments.extend(settings.iter().flat_map(|setting| ["-c", setting]));
@@ -138,13 +138,13 @@ fn compaction_during_a_run_neither_loses_a_key_nor_brings_one_back() {
     cluster.run_ok(&["topic", "alter", "table", "-c", "min.compaction.lag.ms=0", "--yes"]);
     // Subscriptions are gated too, so this reads the broker's files.
     cluster.runtime.block_on(until("the tombstone has expired", || async {
-        !has_key(&cluster.folder.path().join("data/groups"), b"deleted")
+        !has_key(&cluster.dir.path().join("data/groups"), b"deleted")
     }));
     assert_exit(&gated.resume(backup), 0, "");
 
     cluster.run_ok(&["backup", "restore", path, "--as", "copy", "-c", "cleanup.policy=delete"]);
     let restored = cluster.run_ok(&["consume", "copy", "-f", "%k=%v\\n"]);
-    let restored: Vec<&str> = restored.lines().filter(|it| !it.starts_with("filler")).collect();
+    let restored: Vec<&str> = restored.lines().filter(|line| !line.starts_with("filler")).collect();
     assert_eq!(restored, ["updated=2"]);
 }
 
@@ -155,12 +155,13 @@ fn has_key(directory: &std::path::Path, key: &[u8]) -> bool {
     entries.flatten().map(|entry| entry.path()).any(|path| match path.is_dir() {
         true => has_key(&path, key),
         false if path.extension().is_none_or(|extension| extension != "log") => false,
-        false => fs::read(path).map_or(true, |it| it.windows(key.len()).any(|it| it == key)),
+        false => fs::read(path)
+            .map_or(true, |bytes| bytes.windows(key.len()).any(|window| window == key)),
     })
 }
 
 /// Saves topics 'a' and 'b' with a committed offset, and kills a restore before its commit.
-fn interrupted_restore(gated: &Gated, path: &str) {
+fn interrupted_restore(gated: &GatedBroker, path: &str) {
     let source = Cluster::start();
     for topic in ["a", "b"] {
         source.run_ok(&["topic", "create", topic, "-c", "retention.ms=86400000"]);
@@ -174,7 +175,11 @@ fn interrupted_restore(gated: &Gated, path: &str) {
 
 fn settings_of(cluster: &Cluster, topic: &str) -> Vec<(String, String)> {
     let topics = cluster.runtime.block_on(admin(cluster).list_topics(false)).expect("topics");
-    topics.into_iter().filter(|it| it.name == topic).flat_map(|it| it.config).collect()
+    topics
+        .into_iter()
+        .filter(|listing| listing.name == topic)
+        .flat_map(|listing| listing.config)
+        .collect()
 }
 
 /// Resets 'b' to the state of a restore that has written only one batch. Returns all its batches.
@@ -193,8 +198,8 @@ fn rewind_b(cluster: &Cluster) -> Vec<StoredBatch> {
 
 #[test]
 fn killed_restore_keeps_retention_suspended_and_resumes() {
-    let gated = Gated::start(FaultPoint::Commit);
-    let (cluster, path) = (&gated.cluster, &folder_of(&gated.cluster));
+    let gated = GatedBroker::start(FaultPoint::Commit);
+    let (cluster, path) = (&gated.cluster, &backup_path(&gated.cluster));
     interrupted_restore(&gated, path);
     assert!(settings_of(cluster, "a").contains(&("retention.ms".into(), "-1".into())));
     let complete = contents(cluster, "b");
@@ -210,8 +215,8 @@ fn killed_restore_keeps_retention_suspended_and_resumes() {
 
 #[test]
 fn restore_interrupted_while_applying_settings_resumes() {
-    let gated = Gated::start(FaultPoint::Commit);
-    let (cluster, path) = (&gated.cluster, &folder_of(&gated.cluster));
+    let gated = GatedBroker::start(FaultPoint::Commit);
+    let (cluster, path) = (&gated.cluster, &backup_path(&gated.cluster));
     interrupted_restore(&gated, path);
     cluster.run_ok(&["topic", "alter", "a", "--unset", "min.compaction.lag.ms", "--yes"]);
     cluster.run_ok(&["backup", "restore", path]);
@@ -220,8 +225,8 @@ fn restore_interrupted_while_applying_settings_resumes() {
 
 #[test]
 fn restore_does_not_resume_over_another_clients_record() {
-    let gated = Gated::start(FaultPoint::Commit);
-    let (cluster, path) = (&gated.cluster, &folder_of(&gated.cluster));
+    let gated = GatedBroker::start(FaultPoint::Commit);
+    let (cluster, path) = (&gated.cluster, &backup_path(&gated.cluster));
     interrupted_restore(&gated, path);
     rewind_b(cluster);
     publish(cluster, "b", "foreign\n");

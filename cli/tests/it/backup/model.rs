@@ -44,7 +44,7 @@ impl Partition {
     }
 }
 
-struct World {
+struct Harness {
     random: SmallRng,
     cluster: Cluster,
     client: Client,
@@ -71,7 +71,7 @@ fn every_completed_run_restores_the_model() {
 async fn run_seed(seed: u64) {
     let builder = Cluster::builder().configure(|config| config.topics.retention_check_ms = 20);
     let cluster = builder.start().await;
-    let mut world = World {
+    let mut harness = Harness {
         random: SmallRng::seed_from_u64(seed),
         client: cluster.client().await,
         cluster,
@@ -81,21 +81,21 @@ async fn run_seed(seed: u64) {
         is_recovered: false,
     };
     for topic in TOPICS {
-        world.create(topic).await;
+        harness.create(topic).await;
     }
-    world.commit(TOPICS[0]).await;
+    harness.commit(TOPICS[0]).await;
     for _ in 0..25 {
-        world.step().await;
+        harness.step().await;
     }
-    world.lose_majority().await;
+    harness.lose_majority().await;
     for _ in 0..10 {
-        world.step().await;
+        harness.step().await;
     }
-    world.backup(&[]).await;
-    world.check_runs().await;
+    harness.backup(&[]).await;
+    harness.check_runs().await;
 }
 
-impl World {
+impl Harness {
     fn admin(&self) -> Admin {
         self.client.admin()
     }
@@ -178,8 +178,8 @@ impl World {
                     self.send(COMPACTED, partition, &[filler]).await;
                     self.cluster.advance(Duration::from_millis(1_100));
                     tokio::time::sleep(Duration::from_millis(40)).await;
-                    let found = read(&self.admin(), COMPACTED, partition).await;
-                    if found.records.values().all(|(_, value)| value.is_some()) {
+                    let actual = read(&self.admin(), COMPACTED, partition).await;
+                    if actual.records.values().all(|(_, value)| value.is_some()) {
                         break;
                     }
                 }
@@ -203,16 +203,15 @@ impl World {
         offset.partition = self.random.random_range(0..PARTITIONS);
         offset.metadata = self.random.random::<u32>().to_string();
         let model = self.partition(topic, offset.partition);
-        offset.offset = model.end.max(model.committed.as_ref().map_or(0, |it| it.0));
+        offset.offset = model.end.max(model.committed.as_ref().map_or(0, |committed| committed.0));
         model.committed = Some((offset.offset, offset.metadata.clone()));
         self.admin().restore_committed_offsets(GROUP, &[offset]).await.expect("a commit");
     }
 
     fn start(&self, servers: &str, subcommand: &str, more: &[&str]) -> Child {
-        let folder = self.directory.path().join("backup");
-        let folder = folder.to_str().expect("a UTF-8 path");
-        let arguments =
-            ["--server", servers, "--timeout", "30s", "-y", "backup", subcommand, folder];
+        let dir = self.directory.path().join("backup");
+        let dir = dir.to_str().expect("a UTF-8 path");
+        let arguments = ["--server", servers, "--timeout", "30s", "-y", "backup", subcommand, dir];
         spawn(self.directory.path(), &[&arguments, more].concat())
     }
 
@@ -221,7 +220,7 @@ impl World {
     }
 
     /// If a new run has completed, records the model for it and returns true.
-    fn note_new_run(&mut self, topics: &[&str]) -> bool {
+    fn record_new_run(&mut self, topics: &[&str]) -> bool {
         let listed = self.run("list", &["-o", "json"]);
         if self.runs.is_empty() && listed.status.code() == Some(3) {
             return false;
@@ -243,7 +242,7 @@ impl World {
     async fn backup(&mut self, topics: &[&str]) {
         let arguments: Vec<&str> = topics.iter().flat_map(|topic| ["--topics", topic]).collect();
         assert_exit(&self.run("create", &arguments), 0, "");
-        assert!(self.note_new_run(topics));
+        assert!(self.record_new_run(topics));
     }
 
     async fn random_delay(&mut self) {
@@ -255,7 +254,7 @@ impl World {
         self.random_delay().await;
         backup.kill().expect("a kill");
         finish(backup);
-        self.note_new_run(&[]);
+        self.record_new_run(&[]);
     }
 
     async fn backup_while_a_node_dies(&mut self) {
@@ -264,13 +263,16 @@ impl World {
         self.random_delay().await;
         self.cluster.kill(node).await;
         let succeeded = finish(backup).status.success();
-        assert_eq!(self.note_new_run(&[]), succeeded);
+        assert_eq!(self.record_new_run(&[]), succeeded);
         self.cluster.start_node(node).await;
         self.wait_healthy().await;
     }
 
     async fn wait_healthy(&self) {
-        until("health", || async { self.admin().health().await.is_ok_and(|it| it.healthy) }).await;
+        until("health", || async {
+            self.admin().health().await.is_ok_and(|health| health.healthy)
+        })
+        .await;
     }
 
     fn prune(&mut self) {
@@ -309,12 +311,12 @@ impl World {
         // The number of surviving records is unpredictable, so the model adopts the actual bounds.
         for topic in TOPICS {
             for partition in 0..PARTITIONS {
-                let found = read(&admin, topic, partition).await;
+                let actual = read(&admin, topic, partition).await;
                 let model = self.partition(topic, partition);
-                assert!(found.end < model.end, "recovery has truncated {topic}");
-                model.records.split_off(&found.end);
-                model.records.extend(found.records);
-                *model = Partition { records: std::mem::take(&mut model.records), ..found };
+                assert!(actual.end < model.end, "recovery has truncated {topic}");
+                model.records.split_off(&actual.end);
+                model.records.extend(actual.records);
+                *model = Partition { records: std::mem::take(&mut model.records), ..actual };
             }
             // Write to the lost offsets again, so that the end offset alone does not reveal the
             // truncation.
@@ -349,12 +351,12 @@ impl World {
                 let config = admin.get_topic(&name).await.expect("a restored topic").config;
                 assert_eq!(config["min.compaction.lag.ms"], "0", "{name}");
                 for (partition, mut expected) in (0..).zip(partitions) {
-                    let found = read(&admin, &name, partition).await;
+                    let actual = read(&admin, &name, partition).await;
                     if topic == COMPACTED {
-                        assert_eq!(found.table(), expected.table(), "{name} {partition}");
-                        expected.records.retain(|offset, _| found.records.contains_key(offset));
+                        assert_eq!(actual.table(), expected.table(), "{name} {partition}");
+                        expected.records.retain(|offset, _| actual.records.contains_key(offset));
                     }
-                    assert_eq!(found, expected, "{name} {partition}");
+                    assert_eq!(actual, expected, "{name} {partition}");
                 }
             }
         }
@@ -366,21 +368,24 @@ fn finish(child: Child) -> Output {
 }
 
 async fn read(admin: &Admin, topic: &str, partition: u32) -> Partition {
-    let mut found = Partition::default();
+    let mut actual = Partition::default();
     let mut options = FetchOptions::default();
     loop {
         let fetched = admin.fetch(topic, partition, options).await.expect("a fetch");
-        found.records.extend(fetched.events.into_iter().map(|it| (it.offset, (it.key, it.value))));
-        (found.start, found.end) = (fetched.log_start_offset, fetched.high_watermark);
-        if fetched.next_offset >= found.end {
+        actual.records.extend(
+            fetched.events.into_iter().map(|event| (event.offset, (event.key, event.value))),
+        );
+        (actual.start, actual.end) = (fetched.log_start_offset, fetched.high_watermark);
+        if fetched.next_offset >= actual.end {
             break;
         }
         options.start = Start::Offset(fetched.next_offset);
     }
     let offsets = admin.committed_offsets(GROUP).await.expect("committed offsets");
-    let offset = offsets.into_iter().find(|it| it.topic == topic && it.partition == partition);
+    let offset =
+        offsets.into_iter().find(|offset| offset.topic == topic && offset.partition == partition);
     // The coordinator itself adds offset 0, without metadata, for partitions newer than the group.
-    let offset = offset.filter(|it| it.offset > 0 || !it.metadata.is_empty());
-    found.committed = offset.map(|it| (it.offset, it.metadata));
-    found
+    let offset = offset.filter(|offset| offset.offset > 0 || !offset.metadata.is_empty());
+    actual.committed = offset.map(|offset| (offset.offset, offset.metadata));
+    actual
 }

@@ -6,10 +6,10 @@ use crate::{cli, stderr, stdout};
 #[test]
 fn backup_warns_or_fails_without_permissions_except_on_the_admin_socket() {
     let cluster = Cluster::start();
-    let path = |name: &str| cluster.folder.path().join(name).to_str().unwrap().to_owned();
+    let path = |name: &str| cluster.dir.path().join(name).to_str().unwrap().to_owned();
     let socket = format!("unix:{}", path("data/admin.sock"));
     let as_admin = |arguments: &[&str]| {
-        let output = cli(cluster.folder.path(), &[&["--server", &socket], arguments].concat());
+        let output = cli(cluster.dir.path(), &[&["--server", &socket], arguments].concat());
         assert!(output.status.success(), "{arguments:?}: {}", stderr(&output));
         output
     };

@@ -4,13 +4,13 @@ use highwater_client::CommittedOffset;
 use highwater_testing::until;
 use serde_json::json;
 
-use super::{admin, assert_exit, create, folder_of, spawn, topic_names};
+use super::{admin, assert_exit, backup_path, create, spawn, topic_names};
 use crate::cluster::Cluster;
 
 #[test]
 fn commit_metadata_is_restored() {
     let cluster = Cluster::start();
-    let path = &folder_of(&cluster);
+    let path = &backup_path(&cluster);
     create(&cluster, "orders", "one\ntwo\n");
     let mut offset = CommittedOffset::default();
     (offset.topic, offset.offset, offset.metadata) =
@@ -20,21 +20,21 @@ fn commit_metadata_is_restored() {
     cluster.run_ok(&["backup", "create", path]);
     cluster.run_ok(&["backup", "restore", path, "--as", "copy"]);
     let found = cluster.runtime.block_on(admin.committed_offsets("billing")).unwrap();
-    let copy = found.iter().find(|it| it.topic == "copy").unwrap();
+    let copy = found.iter().find(|offset| offset.topic == "copy").unwrap();
     assert_eq!((copy.offset, &copy.metadata), (1, &offsets[0].metadata));
 }
 
 #[test]
 fn active_group_stops_a_restore_before_it_begins() {
     let cluster = Cluster::start();
-    let path = &folder_of(&cluster);
+    let path = &backup_path(&cluster);
     create(&cluster, "orders", "one\ntwo\n");
     for group in ["billing", "shipping"] {
         cluster.run_ok(&["consume", "orders", "-g", group, "-o", "start", "-n", "1"]);
     }
     cluster.run_ok(&["backup", "create", path]);
     let consume = cluster.with_server(&["consume", "orders", "-g", "billing"]);
-    let mut member = spawn(cluster.folder.path(), &consume);
+    let mut member = spawn(cluster.dir.path(), &consume);
     let admin = admin(&cluster);
     cluster.runtime.block_on(until("the member has joined", || async {
         admin.list_groups().await.unwrap().iter().any(|group| group.members > 0)
@@ -55,7 +55,7 @@ fn active_group_stops_a_restore_before_it_begins() {
 #[test]
 fn restore_that_cannot_finish_leaves_no_topics() {
     let cluster = Cluster::start();
-    let path = &folder_of(&cluster);
+    let path = &backup_path(&cluster);
     for topic in ["a", "b", "c"] {
         create(&cluster, topic, "one\n");
     }
@@ -77,7 +77,7 @@ fn restore_that_cannot_finish_leaves_no_topics() {
 #[test]
 fn retention_that_would_delete_restored_records_is_held_back() {
     let cluster = Cluster::start();
-    let path = &folder_of(&cluster);
+    let path = &backup_path(&cluster);
     cluster.run_ok(&["topic", "create", "table", "-c", "cleanup.policy=compact,delete"]);
     let old = br#"{"key": "a", "value": "1", "timestamp_ms": 1000}"#;
     assert_exit(&cluster.produce(&["produce", "table", "--input", "json"], old), 0, "");

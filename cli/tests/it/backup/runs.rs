@@ -5,13 +5,13 @@ use std::path::Path;
 
 use serde_json::json;
 
-use super::{assert_exit, create, files, folder_of, publish, topic_names};
+use super::{assert_exit, backup_path, create, files, publish, topic_names};
 use crate::cluster::Cluster;
 
 #[test]
 fn later_runs_add_files_and_each_run_stays_restorable() {
     let cluster = Cluster::start();
-    let path = &folder_of(&cluster);
+    let path = &backup_path(&cluster);
     create(&cluster, "orders", "one\ntwo\n");
     cluster.run_ok(&["backup", "create", path]);
     let first = files(format!("{path}/topics"));
@@ -34,7 +34,7 @@ fn later_runs_add_files_and_each_run_stays_restorable() {
 #[test]
 fn re_created_topic_is_restored_beside_the_deleted_one() {
     let cluster = Cluster::start();
-    let path = &folder_of(&cluster);
+    let path = &backup_path(&cluster);
     create(&cluster, "orders", "old\n");
     cluster.run_ok(&["backup", "create", path]);
     cluster.run_ok(&["topic", "delete", "orders", "--yes"]);
@@ -52,7 +52,7 @@ fn re_created_topic_is_restored_beside_the_deleted_one() {
 #[test]
 fn runs_of_different_topics_are_restored_together_and_pruned_separately() {
     let cluster = Cluster::start();
-    let path = &folder_of(&cluster);
+    let path = &backup_path(&cluster);
     for topic in ["orders", "bills"] {
         create(&cluster, topic, "one\ntwo\n");
         cluster.run_ok(&["consume", topic, "-g", "billing", "-o", "start", "-n", "1"]);
@@ -73,7 +73,7 @@ fn runs_of_different_topics_are_restored_together_and_pruned_separately() {
 #[test]
 fn prune_needs_confirmation_and_deletes_only_unused_files() {
     let cluster = Cluster::start();
-    let path = &folder_of(&cluster);
+    let path = &backup_path(&cluster);
     create(&cluster, "kept", "one\n");
     create(&cluster, "deleted", "one\n");
     cluster.run_ok(&["backup", "create", path]);
@@ -99,7 +99,7 @@ fn prune_needs_confirmation_and_deletes_only_unused_files() {
 #[test]
 fn writers_exclude_each_other_and_readers_exclude_prune() {
     let cluster = Cluster::start();
-    let path = &folder_of(&cluster);
+    let path = &backup_path(&cluster);
     create(&cluster, "orders", "one\n");
     cluster.run_ok(&["backup", "create", path]);
     let prune = ["backup", "prune", path, "--keep-last", "1", "-y"];
@@ -120,7 +120,7 @@ fn writers_exclude_each_other_and_readers_exclude_prune() {
 #[test]
 fn pattern_that_matches_nothing_is_an_error() {
     let cluster = Cluster::start();
-    let path = &folder_of(&cluster);
+    let path = &backup_path(&cluster);
     create(&cluster, "orders", "one\n");
     let patterns = ["--topics", "orders", "--topics", "bill*"];
     assert_exit(&cluster.cli(&[&["backup", "create", path], &patterns[..]].concat()), 3, "bill*");
@@ -132,7 +132,7 @@ fn pattern_that_matches_nothing_is_an_error() {
 #[test]
 fn topic_with_the_longest_name_is_saved() {
     let cluster = Cluster::start();
-    let path = &folder_of(&cluster);
+    let path = &backup_path(&cluster);
     create(&cluster, &"n".repeat(249), "one\n");
     cluster.run_ok(&["backup", "create", path]);
     cluster.run_ok(&["backup", "restore", path, "--as", "copy"]);
@@ -150,9 +150,9 @@ pub(super) fn copy_format_1_fixture(to: &str) {
 }
 
 #[test]
-fn format_1_restores_before_and_after_a_new_run_in_its_folder() {
+fn format_1_restores_before_and_after_a_new_run_in_its_directory() {
     let cluster = Cluster::start();
-    let path = &folder_of(&cluster);
+    let path = &backup_path(&cluster);
     copy_format_1_fixture(path);
     // Simulate an interrupted run of the old release.
     let (log, bytes) = files(format!("{path}/topics")).pop_first().unwrap();
@@ -180,7 +180,7 @@ fn format_1_file_is_reused_only_if_all_of_it_matches() {
     create(&cluster, "orders", "one\n");
     publish(&cluster, "orders", "two\n");
     for (other_epoch, new_records) in [(false, 0), (true, 2)] {
-        let path = &format!("{}-{other_epoch}", folder_of(&cluster));
+        let path = &format!("{}-{other_epoch}", backup_path(&cluster));
         cluster.run_ok(&["backup", "create", path]);
         let index = format!("{path}/backup.json");
         let saved: serde_json::Value = serde_json::from_slice(&fs::read(&index).unwrap()).unwrap();

@@ -26,39 +26,40 @@ impl Driver {
         }
     }
 
-    /// Ends every partition that is not in `but`.
-    fn end_all(&mut self, refusal: &Refusal, but: &BTreeSet<u32>) {
+    /// Ends every partition that is not in `except`.
+    fn end_all(&mut self, refusal: &Refusal, except: &BTreeSet<u32>) {
         if self.is_handled_by_coordinator(refusal) {
             self.refresher.request_refresh();
             return;
         }
-        let is_alive = |(number, cursor): &(&u32, &Cursor)| !cursor.ended && !but.contains(number);
+        let is_alive =
+            |(number, cursor): &(&u32, &Cursor)| !cursor.has_ended && !except.contains(number);
         let alive = self.cursors.iter().filter(is_alive);
         let alive: Vec<u32> = alive.map(|(number, _)| *number).collect();
         for number in alive {
-            self.end(number, refusal.clone());
+            self.end_partition(number, refusal.clone());
         }
     }
 
     /// Applies the topic's current partitions and leaders.
     pub(super) fn apply_metadata(&mut self, view: &TopicView) {
         self.refresher.mark_seen(view);
-        let revived = std::mem::take(&mut self.revived);
+        let restarted = std::mem::take(&mut self.restarted);
         if view.id != self.topic_id {
             let topic = &self.settings.topic;
             let text =
                 format!("topic '{topic}' was deleted and created again; seek to read the new one");
             let refusal = Refusal::local(reason::TOPIC_ID_MISMATCH, Code::FailedPrecondition, text);
-            self.end_all(&refusal, &revived);
-            if revived.is_empty() {
+            self.end_all(&refusal, &restarted);
+            if restarted.is_empty() {
                 return;
             }
             self.topic_id.clone_from(&view.id);
-            for number in revived.into_iter().filter(|number| *number >= view.partitions()) {
+            for number in restarted.into_iter().filter(|number| *number >= view.partitions()) {
                 let text =
                     format!("the new topic '{}' has no partition {number}", self.settings.topic);
                 let refusal = Refusal::local(reason::UNKNOWN_PARTITION, Code::NotFound, text);
-                self.end(number, refusal);
+                self.end_partition(number, refusal);
             }
         }
         let now = self.client.shared.env.now();

@@ -18,7 +18,7 @@ use crate::types::Start;
 /// The lookups in flight.
 #[derive(Default)]
 pub(super) struct Validations {
-    pub(super) in_flight: FuturesUnordered<BoxFuture<'static, Validated>>,
+    pub(super) in_flight: FuturesUnordered<BoxFuture<'static, ValidationResult>>,
     last_id: u64,
 }
 
@@ -31,13 +31,13 @@ pub(super) enum Trigger {
 }
 
 /// A finished lookup.
-pub(super) struct Validated {
+pub(super) struct ValidationResult {
     id: u64,
     partition: u32,
     position: i64,
     leader_epoch: u64,
     trigger: Trigger,
-    found: Result<EpochEnd, AdminError>,
+    epoch_end: Result<EpochEnd, AdminError>,
 }
 
 impl Driver {
@@ -47,7 +47,7 @@ impl Driver {
         let (Start::Offset(position), Some(leader_epoch)) = (cursor.next, cursor.leader_epoch)
         else {
             if let Trigger::BeyondEnd(refusal) = trigger {
-                self.end(partition, refusal);
+                self.end_partition(partition, refusal);
             }
             return;
         };
@@ -60,21 +60,22 @@ impl Driver {
         cursor.validation = Some(id);
         let (admin, topic) = (self.client.admin(), self.settings.topic.clone());
         let lookup = async move {
-            let found =
+            let epoch_end =
                 admin.epoch_end(&topic, partition, last_before_recovery(leader_epoch)).await;
-            Validated { id, partition, position, leader_epoch, trigger, found }
+            ValidationResult { id, partition, position, leader_epoch, trigger, epoch_end }
         };
         self.validations.in_flight.push(lookup.boxed());
     }
 
-    pub(super) fn on_validated(&mut self, validated: Validated) {
-        let Validated { id, partition, position, leader_epoch, trigger, found } = validated;
+    pub(super) fn on_validated(&mut self, validated: ValidationResult) {
+        let ValidationResult { id, partition, position, leader_epoch, trigger, epoch_end } =
+            validated;
         let shared = &self.client.shared;
         // If the ids differ, a seek has made the lookup obsolete.
         let cursor = self.cursors.get_mut(&partition);
         let Some(cursor) = cursor.filter(|cursor| cursor.validation == Some(id)) else { return };
         cursor.validation = None;
-        if let Ok(end) = &found
+        if let Ok(end) = &epoch_end
             && let Some(truncated_to) = end.truncates(position, leader_epoch)
         {
             cursor.next = Start::Offset(truncated_to);
@@ -82,15 +83,15 @@ impl Driver {
             let topic = self.settings.topic.clone();
             let error = ConsumeError::Truncated { topic, partition, position, truncated_to };
             let generation = cursor.generation;
-            _ = self.items.send(Item::Error { partition, generation, ends: false, error });
+            _ = self.items.send(Item::Error { partition, generation, is_final: false, error });
             return;
         }
-        match (trigger, found) {
-            (Trigger::BeyondEnd(refusal), _) => self.end(partition, refusal),
-            (Trigger::Epoch(seen), Ok(end)) if end.current_leader_epoch >= seen => {
-                cursor.leader_epoch = Some(seen);
+        match (trigger, epoch_end) {
+            (Trigger::BeyondEnd(refusal), _) => self.end_partition(partition, refusal),
+            (Trigger::Epoch(batch_epoch), Ok(end)) if end.current_leader_epoch >= batch_epoch => {
+                cursor.leader_epoch = Some(batch_epoch);
             }
-            (Trigger::Epoch(seen), Err(AdminError::Refused(refusal)))
+            (Trigger::Epoch(batch_epoch), Err(AdminError::Refused(refusal)))
                 if refusal.code == Code::Unimplemented =>
             {
                 tracing::warn!(
@@ -99,15 +100,16 @@ impl Driver {
                     position,
                     "the partition may have been recovered, and the broker is too old to report whether that truncated it"
                 );
-                cursor.leader_epoch = Some(seen);
+                cursor.leader_epoch = Some(batch_epoch);
             }
             // The lookup failed, or a deposed leader served it. When reading resumes, the same
             // batch triggers another lookup.
-            (Trigger::Epoch(_), found) => {
-                if let Err(AdminError::Refused(refusal)) = found {
+            (Trigger::Epoch(_), epoch_end) => {
+                if let Err(AdminError::Refused(refusal)) = epoch_end {
                     cursor.last_error = Some(refusal);
                 }
-                cursor.retry_at = Some(cursor.backoff.failed(&shared.config.retry, &shared.env));
+                cursor.retry_at =
+                    Some(cursor.backoff.record_failure(&shared.config.retry, &shared.env));
             }
         }
     }

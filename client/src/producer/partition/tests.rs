@@ -7,20 +7,20 @@ use super::*;
 use crate::env::Env;
 use crate::record::Acks;
 
-const IDENTITY: Identity = Identity { producer_id: 7, epoch: 0 };
+const IDENTITY: ProducerIdentity = ProducerIdentity { producer_id: 7, epoch: 0 };
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A batch's id, and either success or its error reason and whether it may have been written.
 type BatchResult = (u64, Result<(), (String, bool)>);
 
 /// A partition, with helpers that play the driver and the leader.
-struct Bench {
+struct Fixture {
     partition: Partition,
     now: Instant,
     next_request: u64,
 }
 
-impl Bench {
+impl Fixture {
     fn new(idempotent: bool) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let now = Env::new(runtime.handle().clone(), Some(1)).now();
@@ -38,7 +38,7 @@ impl Bench {
             builder.push(0, None, Some(b"v"), &[]).unwrap();
         }
         let id = self.next_request;
-        self.partition.add(Pending {
+        self.partition.add(PendingBatch {
             id,
             completion: Arc::default(),
             cost: 1,
@@ -47,9 +47,9 @@ impl Bench {
             batch: builder.build().unwrap(),
             sent: None,
             is_in_doubt: false,
-            sequence_refused: false,
+            is_sequence_rejected: false,
             outcome: None,
-            last: None,
+            last_error: None,
         });
         self.send_unsent();
         id
@@ -61,7 +61,7 @@ impl Bench {
         while let Some(pending) = self.partition.next_unsent() {
             let request_id = self.next_request;
             self.next_request += 1;
-            pending.sent = Some(Sent { stream: 1, request_id, at: self.now });
+            pending.sent = Some(Attempt { stream: 1, request_id, at: self.now });
             let header = BatchHeader::read(&pending.batch).unwrap();
             sent.push((request_id, header.producer_epoch, header.base_sequence));
         }
@@ -106,194 +106,200 @@ fn failed(reason: &str, may_have_been_written: bool) -> Result<(), (String, bool
 
 #[test]
 fn sequences_are_contiguous_and_at_most_five_batches_are_in_flight() {
-    let mut bench = Bench::new(true);
+    let mut fixture = Fixture::new(true);
     for records in [3, 1, 2, 1, 1] {
-        assert!(bench.partition.has_room());
-        bench.send_new(records);
+        assert!(fixture.partition.can_send_new_batch());
+        fixture.send_new(records);
     }
-    assert!(!bench.partition.has_room());
-    assert_eq!(bench.partition.next_sequence, 8);
-    assert!(bench.ack(0));
-    assert!(bench.partition.has_room());
-    assert!(!bench.ack(0), "a repeated acknowledgement is ignored");
+    assert!(!fixture.partition.can_send_new_batch());
+    assert_eq!(fixture.partition.next_sequence, 8);
+    assert!(fixture.ack(0));
+    assert!(fixture.partition.can_send_new_batch());
+    assert!(!fixture.ack(0), "a repeated acknowledgement is ignored");
 }
 
 #[test]
 fn batches_resolve_in_order_whatever_the_order_of_responses() {
-    let mut bench = Bench::new(true);
-    (0..3).for_each(|_| _ = bench.send_new(1));
-    bench.ack(2);
-    bench.ack(1);
-    assert_eq!(bench.resolved(), []);
-    bench.ack(0);
-    assert_eq!(bench.resolved(), [(0, Ok(())), (1, Ok(())), (2, Ok(()))]);
+    let mut fixture = Fixture::new(true);
+    (0..3).for_each(|_| _ = fixture.send_new(1));
+    fixture.ack(2);
+    fixture.ack(1);
+    assert_eq!(fixture.resolved(), []);
+    fixture.ack(0);
+    assert_eq!(fixture.resolved(), [(0, Ok(())), (1, Ok(())), (2, Ok(()))]);
 }
 
 #[test]
 fn recovery_waits_for_all_responses_and_resends_in_order() {
-    let mut bench = Bench::new(true);
-    (0..3).for_each(|_| _ = bench.send_new(2));
-    bench.fail(0, reason::OVERLOADED);
-    assert!(bench.partition.is_recovering() && bench.partition.is_waiting());
-    assert!(!bench.partition.has_room());
-    bench.fail(1, reason::OUT_OF_ORDER_SEQUENCE);
-    bench.fail(2, reason::OUT_OF_ORDER_SEQUENCE);
-    assert!(!bench.partition.is_waiting());
-    bench.partition.end_recovery().unwrap();
-    assert_eq!(bench.send_unsent(), [(3, 0, 0), (4, 0, 2), (5, 0, 4)], "the same sequences");
-    assert_eq!(bench.resolved(), []);
+    let mut fixture = Fixture::new(true);
+    (0..3).for_each(|_| _ = fixture.send_new(2));
+    fixture.fail(0, reason::OVERLOADED);
+    assert!(fixture.partition.is_recovering() && fixture.partition.has_outstanding_responses());
+    assert!(!fixture.partition.can_send_new_batch());
+    fixture.fail(1, reason::OUT_OF_ORDER_SEQUENCE);
+    fixture.fail(2, reason::OUT_OF_ORDER_SEQUENCE);
+    assert!(!fixture.partition.has_outstanding_responses());
+    fixture.partition.end_recovery().unwrap();
+    assert_eq!(fixture.send_unsent(), [(3, 0, 0), (4, 0, 2), (5, 0, 4)], "the same sequences");
+    assert_eq!(fixture.resolved(), []);
 }
 
 #[test]
 fn batches_after_a_permanent_failure_move_to_the_next_epoch() {
-    let mut bench = Bench::new(true);
-    (0..3).for_each(|_| _ = bench.send_new(2));
-    bench.fail(0, reason::INVALID_BATCH);
-    bench.fail(1, reason::OUT_OF_ORDER_SEQUENCE);
-    bench.fail(2, reason::OUT_OF_ORDER_SEQUENCE);
-    assert_eq!(bench.resolved(), [(0, failed(reason::INVALID_BATCH, false))]);
-    bench.partition.end_recovery().unwrap();
-    assert_eq!(bench.send_unsent(), [(3, 1, 0), (4, 1, 2)], "the next epoch, from zero");
-    assert_eq!(bench.partition.next_sequence, 4);
+    let mut fixture = Fixture::new(true);
+    (0..3).for_each(|_| _ = fixture.send_new(2));
+    fixture.fail(0, reason::INVALID_BATCH);
+    fixture.fail(1, reason::OUT_OF_ORDER_SEQUENCE);
+    fixture.fail(2, reason::OUT_OF_ORDER_SEQUENCE);
+    assert_eq!(fixture.resolved(), [(0, failed(reason::INVALID_BATCH, false))]);
+    fixture.partition.end_recovery().unwrap();
+    assert_eq!(fixture.send_unsent(), [(3, 1, 0), (4, 1, 2)], "the next epoch, from zero");
+    assert_eq!(fixture.partition.next_sequence, 4);
 }
 
 #[test]
 fn batches_before_a_gap_retry_in_the_old_epoch_while_later_ones_wait() {
-    let mut bench = Bench::new(true);
-    (0..3).for_each(|_| _ = bench.send_new(1));
-    bench.fail_unknown(0);
-    bench.fail(1, reason::INVALID_BATCH);
-    bench.fail(2, reason::OUT_OF_ORDER_SEQUENCE);
-    bench.partition.end_recovery().unwrap();
-    assert_eq!(bench.send_unsent(), [(3, 0, 0)], "only the batch before the gap");
-    assert!(!bench.partition.has_room());
-    bench.ack(3);
-    assert_eq!(bench.resolved(), [(0, Ok(())), (1, failed(reason::INVALID_BATCH, false))]);
-    assert!(bench.partition.is_recovering());
-    bench.partition.end_recovery().unwrap();
-    assert_eq!(bench.send_unsent(), [(4, 1, 0)]);
+    let mut fixture = Fixture::new(true);
+    (0..3).for_each(|_| _ = fixture.send_new(1));
+    fixture.fail_unknown(0);
+    fixture.fail(1, reason::INVALID_BATCH);
+    fixture.fail(2, reason::OUT_OF_ORDER_SEQUENCE);
+    fixture.partition.end_recovery().unwrap();
+    assert_eq!(fixture.send_unsent(), [(3, 0, 0)], "only the batch before the gap");
+    assert!(!fixture.partition.can_send_new_batch());
+    fixture.ack(3);
+    assert_eq!(fixture.resolved(), [(0, Ok(())), (1, failed(reason::INVALID_BATCH, false))]);
+    assert!(fixture.partition.is_recovering());
+    fixture.partition.end_recovery().unwrap();
+    assert_eq!(fixture.send_unsent(), [(4, 1, 0)]);
 }
 
 #[test]
 fn a_lost_stream_puts_only_its_own_batches_in_doubt() {
-    let mut bench = Bench::new(true);
-    (0..2).for_each(|_| _ = bench.send_new(1));
-    assert!(!bench.partition.on_stream_lost(9, &Refusal::connection("another")));
-    assert!(bench.partition.on_stream_lost(1, &Refusal::connection("broken")));
-    assert!(bench.partition.pending.iter().all(|pending| pending.is_in_doubt));
-    bench.partition.end_recovery().unwrap();
-    assert_eq!(bench.send_unsent(), [(2, 0, 0), (3, 0, 1)]);
-    bench.ack(2);
-    bench.ack(3);
-    assert_eq!(bench.resolved(), [(0, Ok(())), (1, Ok(()))]);
+    let mut fixture = Fixture::new(true);
+    (0..2).for_each(|_| _ = fixture.send_new(1));
+    assert!(!fixture.partition.on_stream_lost(9, &Refusal::connection("another")));
+    assert!(fixture.partition.on_stream_lost(1, &Refusal::connection("broken")));
+    assert!(fixture.partition.pending.iter().all(|pending| pending.is_in_doubt));
+    fixture.partition.end_recovery().unwrap();
+    assert_eq!(fixture.send_unsent(), [(2, 0, 0), (3, 0, 1)]);
+    fixture.ack(2);
+    fixture.ack(3);
+    assert_eq!(fixture.resolved(), [(0, Ok(())), (1, Ok(()))]);
 }
 
 #[test]
 fn expiry_of_a_batch_also_fails_later_batches_that_may_have_been_written() {
-    let mut bench = Bench::new(true);
-    (0..2).for_each(|_| _ = bench.send_new(1));
-    bench.partition.on_stream_lost(1, &Refusal::connection("broken"));
-    bench.partition.pending[1].deadline += DELIVERY_TIMEOUT;
-    let late = bench.now + DELIVERY_TIMEOUT;
-    assert!(bench.partition.expire(late, DELIVERY_TIMEOUT));
-    assert_eq!(bench.resolved(), [(0, failed(reason::OUTCOME_UNKNOWN, true))]);
-    bench.partition.end_recovery().unwrap();
-    assert_eq!(bench.resolved(), [(1, failed(reason::CONNECTION, true))]);
-    assert_eq!(bench.partition.stamp(IDENTITY).0.epoch, 1);
-    assert_eq!(bench.partition.stamp(IDENTITY).1, 0);
+    let mut fixture = Fixture::new(true);
+    (0..2).for_each(|_| _ = fixture.send_new(1));
+    fixture.partition.on_stream_lost(1, &Refusal::connection("broken"));
+    fixture.partition.pending[1].deadline += DELIVERY_TIMEOUT;
+    let late = fixture.now + DELIVERY_TIMEOUT;
+    assert!(fixture.partition.expire(late, DELIVERY_TIMEOUT));
+    assert_eq!(fixture.resolved(), [(0, failed(reason::OUTCOME_UNKNOWN, true))]);
+    fixture.partition.end_recovery().unwrap();
+    assert_eq!(fixture.resolved(), [(1, failed(reason::CONNECTION, true))]);
+    assert_eq!(fixture.partition.stamp(IDENTITY).0.epoch, 1);
+    assert_eq!(fixture.partition.stamp(IDENTITY).1, 0);
 }
 
 #[test]
 fn broken_sequence_with_nothing_in_doubt_restarts_immediately() {
-    let mut bench = Bench::new(true);
-    bench.send_new(4);
-    bench.ack(0);
-    (0..2).for_each(|_| _ = bench.send_new(1));
-    bench.fail(1, reason::UNKNOWN_PRODUCER);
-    bench.fail(2, reason::UNKNOWN_PRODUCER);
-    bench.partition.end_recovery().unwrap();
-    assert_eq!(bench.send_unsent(), [(3, 1, 0), (4, 1, 1)]);
+    let mut fixture = Fixture::new(true);
+    fixture.send_new(4);
+    fixture.ack(0);
+    (0..2).for_each(|_| _ = fixture.send_new(1));
+    fixture.fail(1, reason::UNKNOWN_PRODUCER);
+    fixture.fail(2, reason::UNKNOWN_PRODUCER);
+    fixture.partition.end_recovery().unwrap();
+    assert_eq!(fixture.send_unsent(), [(3, 1, 0), (4, 1, 1)]);
 }
 
 #[test]
 fn broken_sequence_in_doubt_is_retried_and_then_fails_without_duplicates() {
-    let mut bench = Bench::new(true);
-    bench.send_new(1);
-    bench.ack(0);
-    bench.send_new(1);
-    bench.fail_unknown(1);
+    let mut fixture = Fixture::new(true);
+    fixture.send_new(1);
+    fixture.ack(0);
+    fixture.send_new(1);
+    fixture.fail_unknown(1);
     let mut tries = 0;
     loop {
-        bench.partition.end_recovery().unwrap();
-        let sent = bench.send_unsent();
+        fixture.partition.end_recovery().unwrap();
+        let sent = fixture.send_unsent();
         let Some((request, epoch, sequence)) = sent.first().copied() else { break };
         assert_eq!((epoch, sequence), (0, 1), "the epoch and sequence never change");
-        bench.fail(request, reason::OUT_OF_ORDER_SEQUENCE);
+        fixture.fail(request, reason::OUT_OF_ORDER_SEQUENCE);
         tries += 1;
     }
     assert_eq!(tries, SEQUENCE_TRIES_MAX + 1);
     let expected = [(0, Ok(())), (1, failed(reason::OUT_OF_ORDER_SEQUENCE, true))];
-    assert_eq!(bench.resolved(), expected);
+    assert_eq!(fixture.resolved(), expected);
 }
 
 #[test]
 fn batch_before_an_acknowledged_one_is_not_resent_after_it() {
-    let mut bench = Bench::new(true);
-    (0..3).for_each(|_| _ = bench.send_new(1));
-    bench.fail(0, reason::OUT_OF_ORDER_SEQUENCE);
-    bench.ack(1);
-    bench.fail(2, reason::OUT_OF_ORDER_SEQUENCE);
-    bench.partition.end_recovery().unwrap();
-    let resolved = bench.resolved();
+    let mut fixture = Fixture::new(true);
+    (0..3).for_each(|_| _ = fixture.send_new(1));
+    fixture.fail(0, reason::OUT_OF_ORDER_SEQUENCE);
+    fixture.ack(1);
+    fixture.fail(2, reason::OUT_OF_ORDER_SEQUENCE);
+    fixture.partition.end_recovery().unwrap();
+    let resolved = fixture.resolved();
     assert_eq!(resolved[0], (0, failed(reason::OUT_OF_ORDER_SEQUENCE, true)));
     assert_eq!(resolved[1], (1, Ok(())));
-    assert_eq!(bench.send_unsent(), [(3, 1, 0)]);
+    assert_eq!(fixture.send_unsent(), [(3, 1, 0)]);
 }
 
 #[test]
 fn a_fenced_producer_stays_fenced() {
-    let mut bench = Bench::new(true);
-    bench.send_new(1);
-    bench.fail(0, reason::PRODUCER_FENCED);
-    assert_eq!(bench.resolved(), [(0, failed(reason::PRODUCER_FENCED, false))]);
-    bench.partition.end_recovery().unwrap();
-    assert!(!bench.partition.has_room());
+    let mut fixture = Fixture::new(true);
+    fixture.send_new(1);
+    fixture.fail(0, reason::PRODUCER_FENCED);
+    assert_eq!(fixture.resolved(), [(0, failed(reason::PRODUCER_FENCED, false))]);
+    fixture.partition.end_recovery().unwrap();
+    assert!(!fixture.partition.can_send_new_batch());
 }
 
 #[test]
 fn without_idempotence_one_batch_is_in_flight_and_unknown_outcomes_fail() {
-    let mut bench = Bench::new(false);
-    bench.send_new(1);
-    assert!(!bench.partition.has_room());
-    bench.fail(0, reason::OVERLOADED);
-    bench.partition.end_recovery().unwrap();
-    assert_eq!(bench.send_unsent(), [(1, -1, -1)], "retried, since it was not written");
-    bench.partition.on_stream_lost(1, &Refusal::connection("broken"));
-    assert_eq!(bench.resolved(), [(0, failed(reason::CONNECTION, true))]);
-    bench.partition.end_recovery().unwrap();
-    assert!(bench.partition.has_room());
+    let mut fixture = Fixture::new(false);
+    fixture.send_new(1);
+    assert!(!fixture.partition.can_send_new_batch());
+    fixture.fail(0, reason::OVERLOADED);
+    fixture.partition.end_recovery().unwrap();
+    assert_eq!(fixture.send_unsent(), [(1, -1, -1)], "retried, since it was not written");
+    fixture.partition.on_stream_lost(1, &Refusal::connection("broken"));
+    assert_eq!(fixture.resolved(), [(0, failed(reason::CONNECTION, true))]);
+    fixture.partition.end_recovery().unwrap();
+    assert!(fixture.partition.can_send_new_batch());
 }
 
 #[test]
 fn deadline_is_the_earlier_of_the_delivery_and_attempt_timeouts() {
-    let mut bench = Bench::new(true);
-    bench.send_new(1);
+    let mut fixture = Fixture::new(true);
+    fixture.send_new(1);
     let attempt_timeout = Duration::from_secs(10);
-    assert_eq!(bench.partition.next_deadline(attempt_timeout), Some(bench.now + attempt_timeout));
-    assert_eq!(bench.partition.stalled_stream(bench.now, attempt_timeout), None);
     assert_eq!(
-        bench.partition.stalled_stream(bench.now + attempt_timeout, attempt_timeout),
+        fixture.partition.next_deadline(attempt_timeout),
+        Some(fixture.now + attempt_timeout)
+    );
+    assert_eq!(fixture.partition.stalled_stream(fixture.now, attempt_timeout), None);
+    assert_eq!(
+        fixture.partition.stalled_stream(fixture.now + attempt_timeout, attempt_timeout),
         Some(1)
     );
-    bench.partition.on_stream_lost(1, &Refusal::connection("broken"));
-    assert_eq!(bench.partition.next_deadline(attempt_timeout), Some(bench.now + DELIVERY_TIMEOUT));
+    fixture.partition.on_stream_lost(1, &Refusal::connection("broken"));
+    assert_eq!(
+        fixture.partition.next_deadline(attempt_timeout),
+        Some(fixture.now + DELIVERY_TIMEOUT)
+    );
 }
 
 #[test]
 fn exhausted_epochs_fail_instead_of_wrapping() {
-    let mut bench = Bench::new(true);
-    bench.send_new(1);
-    bench.partition.identity = Some(Identity { producer_id: 7, epoch: i16::MAX });
-    bench.fail(0, reason::INVALID_BATCH);
-    assert!(bench.partition.end_recovery().is_err());
+    let mut fixture = Fixture::new(true);
+    fixture.send_new(1);
+    fixture.partition.identity = Some(ProducerIdentity { producer_id: 7, epoch: i16::MAX });
+    fixture.fail(0, reason::INVALID_BATCH);
+    assert!(fixture.partition.end_recovery().is_err());
 }

@@ -14,38 +14,38 @@ type Reply = Result<String, ServiceError>;
 
 /// Starts an instance that replies with its name and the request.
 async fn start_instance(client: &Client, name: &'static str) -> Responder {
-    let answer = move |request: String| async move { Reply::Ok(format!("{name}: {request}")) };
-    soon("registering", client.service("pricing").answer(answer))
+    let handler = move |request: String| async move { Reply::Ok(format!("{name}: {request}")) };
+    soon("registering", client.service("pricing").answer(handler))
         .await
         .expect("the instance registers")
 }
 
-async fn ask(client: &Client, question: &str) -> Result<String, AskError> {
-    soon("a response", client.service("pricing").ask(question)).await
+async fn ask(client: &Client, request: &str) -> Result<String, AskError> {
+    soon("a response", client.service("pricing").ask(request)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn request_reaches_an_instance_while_one_is_registered() {
     let cluster = Cluster::start(3).await;
     let (shop, stock) = (cluster.client().await, cluster.client().await);
-    let refused = ask(&shop, "tea").await.expect_err("no instance is registered");
-    assert_eq!(refused.reason(), reason::NO_RESPONDERS);
-    assert!(!refused.may_have_been_handled());
+    let error = ask(&shop, "tea").await.expect_err("no instance is registered");
+    assert_eq!(error.reason(), reason::NO_RESPONDERS);
+    assert!(!error.may_have_been_handled());
     let first = start_instance(&stock, "first").await;
     until("a response from the first instance", async || {
-        ask(&shop, "tea").await.is_ok_and(|answer| answer == "first: tea")
+        ask(&shop, "tea").await.is_ok_and(|response| response == "first: tea")
     })
     .await;
     let second = start_instance(&stock, "second").await;
     assert!(first.is_answering() && second.is_answering());
     first.close().await.expect("the responder closes");
     until("a response from the second instance", async || {
-        ask(&shop, "tea").await.is_ok_and(|answer| answer == "second: tea")
+        ask(&shop, "tea").await.is_ok_and(|response| response == "second: tea")
     })
     .await;
     second.close().await.expect("the responder closes");
-    let refused = ask(&shop, "tea").await.expect_err("no instance is registered");
-    assert_eq!(refused.reason(), reason::NO_RESPONDERS);
+    let error = ask(&shop, "tea").await.expect_err("no instance is registered");
+    assert_eq!(error.reason(), reason::NO_RESPONDERS);
     cluster.stop().await;
 }
 
@@ -62,14 +62,14 @@ async fn ask_all_reports_instances_that_do_not_reply() {
     })
     .await;
     let pricing = one.service("pricing").timeout(Duration::from_secs(5));
-    let mut answers = pricing.ask_all::<String>("tea").await.expect("instances are registered");
+    let mut responses = pricing.ask_all::<String>("tea").await.expect("instances are registered");
     let mut replies = Vec::new();
-    while let Some(answer) = soon("a response", answers.next()).await {
-        replies.push(answer.expect("a response"));
+    while let Some(response) = soon("a response", responses.next()).await {
+        replies.push(response.expect("a response"));
     }
     replies.sort();
     assert_eq!(replies, ["first: tea", "second: tea"]);
-    assert_eq!(answers.silent(), [silent.id()]);
+    assert_eq!(responses.silent(), [silent.id()]);
     cluster.stop().await;
 }
 
@@ -77,7 +77,7 @@ async fn ask_all_reports_instances_that_do_not_reply() {
 async fn request_to_a_dying_instance_is_retried_only_if_idempotent() {
     let broker = Broker::start().await;
     let client = broker.client().await;
-    let dies = async |is_idempotent: bool| {
+    let kill_during_request = async |is_idempotent: bool| {
         let has_begun = Arc::new(Notify::new());
         let begun = Arc::clone(&has_begun);
         let hangs = move |_: String| {
@@ -85,22 +85,25 @@ async fn request_to_a_dying_instance_is_retried_only_if_idempotent() {
             std::future::pending::<Reply>()
         };
         let victim = client.service("pricing").answer(hangs).await.expect("the instance registers");
-        let asker = client.service("pricing");
-        let asker = if is_idempotent { asker.idempotent() } else { asker };
+        let caller = client.service("pricing");
+        let caller = if is_idempotent { caller.idempotent() } else { caller };
         let dying = async {
             soon("the request", has_begun.notified()).await;
             let survivor = start_instance(&client, "survivor").await;
             drop(victim);
             survivor
         };
-        let (answer, survivor) = tokio::join!(asker.ask::<String>("tea"), dying);
+        let (response, survivor) = tokio::join!(caller.ask::<String>("tea"), dying);
         survivor.close().await.expect("the responder closes");
-        answer
+        response
     };
-    let lost = dies(false).await.expect_err("the instance died with the request");
+    let lost = kill_during_request(false).await.expect_err("the instance died with the request");
     assert_eq!(lost.reason(), reason::RESPONDER_LOST);
     assert!(lost.may_have_been_handled() && lost.is_retriable());
-    assert_eq!(dies(true).await.expect("another instance responds"), "survivor: tea");
+    assert_eq!(
+        kill_during_request(true).await.expect("another instance responds"),
+        "survivor: tea"
+    );
     broker.stop().await;
 }
 
@@ -125,14 +128,17 @@ async fn timed_out_request_reports_whether_it_may_have_been_handled() {
             std::future::pending::<Reply>().await
         }
     };
-    let alone = client.service("pricing").concurrency(1);
-    let _answering = alone.answer(hangs).await.expect("the instance registers");
-    let patient = client.service("pricing").timeout(Duration::from_secs(20));
-    let first = patient.ask::<String>("tea");
+    let serial = client.service("pricing").concurrency(1);
+    let _responder = serial.answer(hangs).await.expect("the instance registers");
+    let long_timeout = client.service("pricing").timeout(Duration::from_secs(20));
+    let first = long_timeout.ask::<String>("tea");
     let second = async {
         until("the first request", async || handled.load(Ordering::Relaxed) == 1).await;
-        let hasty = client.service("pricing").timeout(Duration::from_millis(300));
-        hasty.ask::<String>("milk").await.expect_err("the instance is at its concurrency limit")
+        let short_timeout = client.service("pricing").timeout(Duration::from_millis(300));
+        short_timeout
+            .ask::<String>("milk")
+            .await
+            .expect_err("the instance is at its concurrency limit")
     };
     // Dropping the first request's future cancels the request.
     let busy = tokio::select! {
@@ -142,8 +148,8 @@ async fn timed_out_request_reports_whether_it_may_have_been_handled() {
     assert_eq!(busy.reason(), reason::BUSY);
     assert!(!busy.may_have_been_handled());
     soon("the handler's cancellation", withdrawn.notified()).await;
-    let hasty = client.service("pricing").timeout(Duration::from_millis(300));
-    let late = hasty.ask::<String>("salt").await.expect_err("the handler never replies");
+    let short_timeout = client.service("pricing").timeout(Duration::from_millis(300));
+    let late = short_timeout.ask::<String>("salt").await.expect_err("the handler never replies");
     assert_eq!(late.reason(), reason::DEADLINE_EXCEEDED);
     assert!(late.may_have_been_handled());
     until("the request", async || handled.load(Ordering::Relaxed) == 2).await;
@@ -154,20 +160,20 @@ async fn timed_out_request_reports_whether_it_may_have_been_handled() {
 async fn errors_and_raw_payloads_pass_through_unchanged() {
     let broker = Broker::start().await;
     let client = broker.client().await;
-    let answer = |request: Payload| async move {
+    let handler = |request: Payload| async move {
         match &request.value[..] {
             b"fail" => Err(ServiceError::new("OUT_OF_STOCK", "no tea")),
             b"panic" => panic!("injected handler panic"),
             _ => Ok(Payload { headers: request.headers, ..Payload::from(&b"\xff\x00"[..]) }),
         }
     };
-    let _answering =
-        client.service("pricing").answer_raw(answer).await.expect("the instance registers");
+    let _responder =
+        client.service("pricing").answer_raw(handler).await.expect("the instance registers");
     let pricing = client.service("pricing");
     let headers = vec![Header::new("content-type", "text/plain"), Header::new("x", "1")];
-    let question = Payload { value: "tea".into(), headers: headers.clone() };
-    let answer = pricing.ask_raw(question).await.expect("a response");
-    assert_eq!((&answer.value[..], answer.headers), (&b"\xff\x00"[..], headers));
+    let request = Payload { value: "tea".into(), headers: headers.clone() };
+    let response = pricing.ask_raw(request).await.expect("a response");
+    assert_eq!((&response.value[..], response.headers), (&b"\xff\x00"[..], headers));
     let Err(AskError::Service(error)) = pricing.ask_raw("fail").await else {
         panic!("expected a service error")
     };
@@ -186,16 +192,19 @@ async fn errors_and_raw_payloads_pass_through_unchanged() {
 async fn instance_keeps_replying_after_its_node_dies() {
     let cluster = Cluster::start(3).await;
     let client = cluster.client().await;
-    let answering = start_instance(&client, "survivor").await;
+    let responder = start_instance(&client, "survivor").await;
     let list = client.registry().list(Some("pricing")).await.expect("a list");
     let node = list[0].attribute("highwater.node").expect("a responder has a node attribute");
     let node: usize = node.parse().expect("a number");
     cluster.kill(node - 1).await;
     until("a response through another node", async || {
-        ask(&client, "tea").await.is_ok_and(|answer| answer == "survivor: tea")
+        ask(&client, "tea").await.is_ok_and(|response| response == "survivor: tea")
     })
     .await;
     let list = client.registry().list(Some("pricing")).await.expect("a list");
-    assert_eq!(list.iter().map(|it| it.id.as_str()).collect::<Vec<_>>(), [answering.id()]);
+    assert_eq!(
+        list.iter().map(|instance| instance.id.as_str()).collect::<Vec<_>>(),
+        [responder.id()]
+    );
     cluster.stop().await;
 }

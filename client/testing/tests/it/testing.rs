@@ -6,7 +6,7 @@ use futures::StreamExt;
 use futures::future::join_all;
 use highwater_client::event::Event;
 use highwater_client::{Client, FetchOptions, NewTopic, Record, SendError, reason};
-use highwater_testing::{Broker, Cluster, FaultPoint, Refusal, soon, until};
+use highwater_testing::{Broker, Cluster, FaultPoint, InjectedError, soon, until};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, PartialEq, Serialize, Deserialize, Event)]
@@ -47,7 +47,7 @@ async fn a_restarted_broker_keeps_its_port_and_its_events() {
 }
 
 #[tokio::test]
-async fn a_killed_broker_refuses_until_it_is_started_again() {
+async fn killed_broker_is_unreachable_until_restarted() {
     let broker = Broker::start().await;
     broker.create_topic(TOPIC, 1).await;
     let client = broker.client().await;
@@ -69,7 +69,7 @@ async fn lost_response_is_reported_as_possibly_written() {
     let client = broker.client().await;
     let producer = client.producer(TOPIC).delivery_timeout(Duration::from_secs(2)).build();
     soon("publishing", async { producer.send("a").await?.await }).await.unwrap();
-    broker.faults().lose_answers();
+    broker.faults().drop_responses();
     let error =
         soon("the delivery timeout", async { producer.send("b").await?.await }).await.unwrap_err();
     assert!(error.may_have_been_written(), "{error}");
@@ -100,15 +100,16 @@ async fn connections_succeed_after_the_refuse_fault_is_cleared() {
     broker.create_topic(TOPIC, 1).await;
     let client = broker.client().await;
     broker.faults().refuse();
-    let hurried = client.producer(TOPIC).delivery_timeout(Duration::from_millis(200)).build();
-    let refused = soon("the delivery timeout", async { hurried.send("a").await?.await }).await;
+    let short_timeout = client.producer(TOPIC).delivery_timeout(Duration::from_millis(200)).build();
+    let refused =
+        soon("the delivery timeout", async { short_timeout.send("a").await?.await }).await;
     assert!(refused.is_err());
     broker.faults().clear();
     publish(&client, "b").await.unwrap();
 }
 
 #[tokio::test]
-async fn events_published_again_are_equal_to_the_first() {
+async fn republished_events_equal_the_originals() {
     let broker = Broker::start().await;
     broker.create_topic(TOPIC, 2).await;
     let producer = broker.client().await.producer(TOPIC).build();
@@ -204,20 +205,23 @@ async fn publish_succeeds_after_retriable_errors() {
     let broker = Broker::start().await;
     broker.create_topic(TOPIC, 1).await;
     let client = broker.client().await;
-    for refusal in [Refusal::Overloaded, Refusal::DiskFull, Refusal::OutcomeUnknown] {
-        broker.inject_error(FaultPoint::Publish, TOPIC, refusal);
-        let hurried = client.producer(TOPIC).delivery_timeout(Duration::from_millis(300)).build();
-        let is_unknown = refusal == Refusal::OutcomeUnknown;
+    for injected in
+        [InjectedError::Overloaded, InjectedError::DiskFull, InjectedError::OutcomeUnknown]
+    {
+        broker.inject_error(FaultPoint::Publish, TOPIC, injected);
+        let short_timeout =
+            client.producer(TOPIC).delivery_timeout(Duration::from_millis(300)).build();
+        let is_unknown = injected == InjectedError::OutcomeUnknown;
         // If the timeout expires while an attempt is in flight, the outcome is unknown whatever the
         // injected error. Retry until it expires between attempts.
         until("a timeout between attempts", || async {
-            let error = hurried.send("lost").await.unwrap().await.unwrap_err();
+            let error = short_timeout.send("lost").await.unwrap().await.unwrap_err();
             error.may_have_been_written() == is_unknown
         })
         .await;
 
-        broker.inject_errors(3, FaultPoint::Publish, TOPIC, refusal);
-        publish(&client, &format!("{refusal:?}")).await.unwrap();
+        broker.inject_errors(3, FaultPoint::Publish, TOPIC, injected);
+        publish(&client, &format!("{injected:?}")).await.unwrap();
     }
     assert_eq!(values(&broker).await, ["Overloaded", "DiskFull", "OutcomeUnknown"]);
 }
@@ -227,11 +231,13 @@ async fn permanent_error_is_returned_immediately() {
     let broker = Broker::start().await;
     broker.create_topic(TOPIC, 1).await;
     let client = broker.client().await;
-    for (refusal, may_be_written) in [(Refusal::TooLarge, false), (Refusal::Internal, true)] {
-        broker.inject_error(FaultPoint::Publish, TOPIC, refusal);
+    for (injected, may_be_written) in
+        [(InjectedError::TooLarge, false), (InjectedError::Internal, true)]
+    {
+        broker.inject_error(FaultPoint::Publish, TOPIC, injected);
         let error = publish(&client, "lost").await.unwrap_err();
-        assert!(!error.is_retriable(), "{refusal:?}: {error}");
-        assert_eq!(error.may_have_been_written(), may_be_written, "{refusal:?}: {error}");
+        assert!(!error.is_retriable(), "{injected:?}: {error}");
+        assert_eq!(error.may_have_been_written(), may_be_written, "{injected:?}: {error}");
     }
     broker.clear_errors();
     publish(&client, "a").await.unwrap();
@@ -248,7 +254,7 @@ async fn consumer_resumes_at_its_position_after_read_errors() {
     let first = soon("reading", events.next()).await.unwrap().unwrap();
     assert_eq!(first.value_str(), Some("a"));
 
-    broker.inject_error(FaultPoint::Read, TOPIC, Refusal::Overloaded);
+    broker.inject_error(FaultPoint::Read, TOPIC, InjectedError::Overloaded);
     publish(&client, "b").await.unwrap();
     let admin = client.admin();
     let fetched = admin.fetch(TOPIC, 0, FetchOptions::default());
@@ -279,7 +285,7 @@ async fn rejected_commit_is_stored_once_the_error_clears() {
     let second = soon("reading", events.next()).await.unwrap().unwrap();
     assert_eq!(second.value_str(), Some("b"));
 
-    broker.inject_error(FaultPoint::Commit, TOPIC, Refusal::DiskFull);
+    broker.inject_error(FaultPoint::Commit, TOPIC, InjectedError::DiskFull);
     let error = soon("the injected error", events.commit()).await.unwrap_err();
     assert_eq!(error.reason(), reason::DISK_FULL);
     let admin = client.admin();
@@ -289,7 +295,7 @@ async fn rejected_commit_is_stored_once_the_error_clears() {
     broker.clear_errors();
     soon("closing", events.close()).await;
     let stored = soon("fetching offsets", admin.group_offsets("billing")).await.unwrap();
-    assert_eq!(stored.iter().map(|it| it.offset).collect::<Vec<_>>(), [2]);
+    assert_eq!(stored.iter().map(|committed| committed.offset).collect::<Vec<_>>(), [2]);
 }
 
 #[tokio::test]

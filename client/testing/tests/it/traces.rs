@@ -53,7 +53,7 @@ fn spans(name: &str) -> Vec<SpanData> {
 }
 
 fn attributes_of(span: &SpanData) -> HashMap<&str, &Value> {
-    span.attributes.iter().map(|it| (it.key.as_str(), &it.value)).collect()
+    span.attributes.iter().map(|item| (item.key.as_str(), &item.value)).collect()
 }
 
 #[tokio::test]
@@ -93,13 +93,13 @@ async fn trace_covers_publish_retry_and_downstream_events() {
         assert_eq!(attributes["messaging.destination.partition.id"].as_str(), "0");
     }
     let offsets =
-        published.iter().map(|it| attributes_of(it)["messaging.highwater.offset"].as_str());
+        published.iter().map(|item| attributes_of(item)["messaging.highwater.offset"].as_str());
     assert_eq!(offsets.collect::<Vec<_>>(), ["0", "1"]);
 
     let handled = spans("process parcels");
     assert_eq!(handled.len(), 4, "two attempts each");
     for span in &handled {
-        let parents: Vec<_> = published.iter().map(|it| it.span_context.span_id()).collect();
+        let parents: Vec<_> = published.iter().map(|item| item.span_context.span_id()).collect();
         assert!(parents.contains(&span.parent_span_id), "{span:?}");
         assert_eq!(attributes_of(span)["messaging.consumer.group.name"].as_str(), "billing");
     }
@@ -111,8 +111,8 @@ async fn trace_covers_publish_retry_and_downstream_events() {
     assert_eq!(billed.parent_span_id, succeeded.span_context.span_id());
     let event = &broker.records("bills").await[0];
     let trace = event.trace().unwrap();
-    let step = billed.span_context.span_id().to_bytes();
-    assert_eq!(trace.parent_id(), u64::from_be_bytes(step), "the publish span is the parent");
+    let span_id = billed.span_context.span_id().to_bytes();
+    assert_eq!(trace.parent_id(), u64::from_be_bytes(span_id), "the publish span is the parent");
 
     let dead_letter = &spans("publish billing.dead-letter")[0];
     assert_eq!(dead_letter.span_context.trace_id(), caller.trace_id());

@@ -120,27 +120,27 @@ async fn main() -> Result<(), Box<dyn Error>> {
 async fn an_order_that_is_taken_by_one_process_is_paid_by_another() {
     let broker = highwater_testing::Broker::start().await;
     let client = broker.client().await;
-    let with = |words: &str| words.split(' ').map(str::to_owned).collect::<Vec<_>>();
-    run(&client, &with("order o-1 1250")).await.unwrap();
+    let arguments = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
+    run(&client, &arguments("order o-1 1250")).await.unwrap();
     // With a handler registered, SIGTERM no longer terminates the test process.
-    let _heard = signal(SignalKind::terminate()).unwrap();
-    let asking = async {
+    let _handler = signal(SignalKind::terminate()).unwrap();
+    let terminate = async {
         let paid: PaymentSucceeded = broker.expect_published().await;
         assert_eq!(paid.order_id, "o-1");
         // Send SIGTERM, as Docker would, and repeat until the service has registered its handler.
         let pid = std::process::id().to_string();
         loop {
-            let asked = std::process::Command::new("kill").args(["-TERM", &pid]).status();
-            assert!(asked.unwrap().success());
+            let status = std::process::Command::new("kill").args(["-TERM", &pid]).status();
+            assert!(status.unwrap().success());
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    let payments = with("payments");
+    let payments = arguments("payments");
     tokio::select! {
-        ended = run(&client, &payments) => ended.unwrap(),
-        () = asking => {}
+        result = run(&client, &payments) => result.unwrap(),
+        () = terminate => {}
     }
-    assert!(run(&client, &with("nonsense")).await.is_err());
+    assert!(run(&client, &arguments("nonsense")).await.is_err());
 }
 
 #[test]

@@ -54,8 +54,8 @@ async fn take(events: &mut GroupEvents, count: usize) -> BTreeSet<u32> {
 /// Reads events until none arrives for 300 ms.
 async fn drain(events: &mut GroupEvents) -> BTreeSet<u32> {
     let mut numbers = BTreeSet::new();
-    let moment = Duration::from_millis(300);
-    while let Ok(event) = tokio::time::timeout(moment, events.next()).await {
+    let quiet_period = Duration::from_millis(300);
+    while let Ok(event) = tokio::time::timeout(quiet_period, events.next()).await {
         numbers.insert(number(&event.unwrap().unwrap()));
     }
     numbers
@@ -270,8 +270,8 @@ async fn coordinator_failure_causes_no_rebalance() {
     let before = (a.partitions(), b.partitions());
     let epoch = soon(client.admin().describe_group("billing")).await.unwrap();
     let id = epoch.coordinator;
-    let is_it = |slot: &super::Slot| slot.broker.as_ref().unwrap().node().id() == id;
-    let index = cluster.nodes.iter().position(is_it).unwrap();
+    let is_target = |slot: &super::TestNode| slot.broker.as_ref().unwrap().node().id() == id;
+    let index = cluster.nodes.iter().position(is_target).unwrap();
     cluster.kill(index);
     publish(&client, 0..60).await;
     let (of_a, of_b) = (take(&mut a, 30).await, take(&mut b, 30).await);

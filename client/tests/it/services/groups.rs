@@ -20,13 +20,13 @@ async fn join(client: &Client) -> GroupEvents {
 /// Returns the group's committed offset for partition 0.
 async fn committed(client: &Client) -> Option<i64> {
     let offsets = soon("committed offsets", client.admin().group_offsets("billing")).await.unwrap();
-    offsets.iter().find(|it| it.partition == 0).map(|it| it.offset)
+    offsets.iter().find(|entry| entry.partition == 0).map(|entry| entry.offset)
 }
 
-async fn publish(client: &Client, of: &str, count: usize) {
+async fn publish(client: &Client, prefix: &str, count: usize) {
     let producer = client.producer(TOPIC).build();
     for number in 0..count {
-        send(&producer, &format!("{of} {number}")).await.unwrap();
+        send(&producer, &format!("{prefix} {number}")).await.unwrap();
     }
 }
 
@@ -35,13 +35,13 @@ fn spawn_reader(
     mut events: GroupEvents,
 ) -> (tokio::task::JoinHandle<()>, Arc<Mutex<BTreeSet<String>>>) {
     let seen = Arc::new(Mutex::new(BTreeSet::new()));
-    let noted = Arc::clone(&seen);
+    let recorded = Arc::clone(&seen);
     #[expect(clippy::disallowed_methods, reason = "the service under test is a task")]
     let task = tokio::spawn(async move {
         while let Some(event) = events.next().await {
             // Ignore errors; the consumer retries.
             if let Ok(event) = event {
-                noted.lock().insert(event.value_str().unwrap().to_owned());
+                recorded.lock().insert(event.value_str().unwrap().to_owned());
             }
         }
     });
@@ -59,7 +59,7 @@ async fn running_member_starts_over_when_the_broker_loses_its_data() {
     broker.create_topic(TOPIC, 1).await;
     let fresh = broker.client().await;
     publish(&fresh, "new", 80).await;
-    let count = || seen.lock().iter().filter(|it| it.starts_with("new")).count();
+    let count = || seen.lock().iter().filter(|value| value.starts_with("new")).count();
     until("the new events", async || count() == 80).await;
     until("committed offsets", async || committed(&fresh).await == Some(80)).await;
     task.abort();

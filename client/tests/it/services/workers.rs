@@ -18,20 +18,20 @@ use tokio::sync::Semaphore;
 
 use super::{TOPIC, one_broker, recreate};
 
-const DEAD: &str = "billing.dead-letter";
-const DRAIN: Duration = Duration::from_secs(30);
+const DEAD_LETTERS: &str = "billing.dead-letter";
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The largest record that brokers accept.
 const RECORD_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Clone, Debug, Serialize, Deserialize, Event)]
 #[event(name = "order.placed", key = "order")]
-struct Placed {
+struct OrderPlaced {
     order: String,
     text: String,
 }
 
-fn placed(order: &str) -> Placed {
-    Placed { order: order.to_owned(), text: String::new() }
+fn placed(order: &str) -> OrderPlaced {
+    OrderPlaced { order: order.to_owned(), text: String::new() }
 }
 
 /// State shared by the handlers.
@@ -65,25 +65,25 @@ async fn start(builder: WorkerBuilder<Shop>) -> Worker {
     soon("starting a worker", builder.start()).await.unwrap()
 }
 
-async fn publish(client: &Client, event: &Placed) {
+async fn publish(client: &Client, event: &OrderPlaced) {
     let producer = client.producer(TOPIC).build();
     soon("publishing", producer.publish(event)).await.unwrap().await.unwrap();
 }
 
 async fn committed(client: &Client) -> i64 {
     let offsets = soon("committed offsets", client.admin().group_offsets("billing")).await.unwrap();
-    offsets.iter().filter(|it| it.topic == TOPIC).map(|it| it.offset).sum()
+    offsets.iter().filter(|entry| entry.topic == TOPIC).map(|entry| entry.offset).sum()
 }
 
 /// Blocks until the test adds a permit to `gate`.
-async fn slow_handler(event: Placed, context: Context<Shop>) {
+async fn slow_handler(event: OrderPlaced, context: Context<Shop>) {
     context.state.calls.fetch_add(1, Ordering::SeqCst);
     context.state.gate.acquire().await.unwrap().forget();
     context.state.done.lock().push(event.order);
 }
 
 /// Dead-letters the order "bad", always retries "failing" orders, and completes the rest.
-async fn handle_order(event: Placed, context: Context<Shop>) -> Outcome {
+async fn handle_order(event: OrderPlaced, context: Context<Shop>) -> Outcome {
     context.state.calls.fetch_add(1, Ordering::SeqCst);
     match event.order.as_str() {
         "bad" => Outcome::DeadLetter("no".into()),
@@ -104,12 +104,15 @@ async fn handler_that_outlasts_the_progress_timeout_runs_once() {
     let mut workers = Vec::new();
     for _ in 0..2 {
         let builder = builder(&client, &shop).on(slow_handler);
-        workers.push(start(builder.membership(move |it| it.progress_timeout(timeout))).await);
+        workers.push(
+            start(builder.membership(move |options| options.progress_timeout(timeout))).await,
+        );
     }
     until("the handler", async || shop.calls() == 1).await;
     tokio::time::sleep(timeout * 4).await;
     shop.gate.add_permits(1);
-    until("the end", async || workers.iter().map(|it| it.stats().done).sum::<u64>() == 1).await;
+    until("the end", async || workers.iter().map(|worker| worker.stats().done).sum::<u64>() == 1)
+        .await;
     until("committed offsets", async || committed(&client).await == 1).await;
     assert_eq!(shop.calls(), 1);
 }
@@ -123,7 +126,8 @@ async fn event_redelivered_while_being_handled_is_not_handled_twice() {
     until("the handler", async || shop.calls() == 1).await;
     for _ in 0..2 {
         // The coordinator expires the member's session, and the member rejoins.
-        let epoch = async || client.admin().describe_group("billing").await.map(|it| it.epoch);
+        let epoch =
+            async || client.admin().describe_group("billing").await.map(|group| group.epoch);
         let before = epoch().await.unwrap();
         broker.advance(Duration::from_secs(3_600));
         until("another epoch", async || epoch().await.is_ok_and(|now| now > before)).await;
@@ -145,7 +149,7 @@ async fn queued_events_are_dropped_when_their_partition_is_revoked() {
     }
     let shop = Shop::new();
     let worker = start(builder(&client, &shop).concurrency(2).on(slow_handler)).await;
-    until("two handlers", async || shop.calls() == 2 && worker.stats().at_hand == 4).await;
+    until("two handlers", async || shop.calls() == 2 && worker.stats().in_progress() == 4).await;
     recreate(&broker, &client, 1).await;
     // This event has no handler and needs no free slot. Once it is skipped, the worker is reading
     // the new topic.
@@ -189,7 +193,7 @@ async fn single_failing_event_is_dead_lettered_without_opening_the_breaker() {
         .await;
     assert!(!breaker.has_changed().unwrap(), "the circuit breaker must stay closed");
     assert_eq!(*breaker.borrow(), BreakerState::Closed);
-    assert_eq!(broker.records(DEAD).await.len(), 2);
+    assert_eq!(broker.records(DEAD_LETTERS).await.len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -220,61 +224,64 @@ async fn dead_lettering_survives_deletion_of_its_topic() {
     let worker = start(builder(&client, &shop).on(handle_order)).await;
     publish(&client, &placed("bad")).await;
     until("the first event", async || worker.stats().dead_lettered == 1).await;
-    soon("deleting", client.admin().delete_topic(DEAD)).await.unwrap();
-    broker.create_topic(DEAD, 2).await;
+    soon("deleting", client.admin().delete_topic(DEAD_LETTERS)).await.unwrap();
+    broker.create_topic(DEAD_LETTERS, 2).await;
     publish(&client, &placed("bad")).await;
     publish(&client, &placed("good")).await;
     until("the second event", async || worker.stats().dead_lettered == 2).await;
     // This time the worker must recreate the topic itself.
-    soon("deleting", client.admin().delete_topic(DEAD)).await.unwrap();
+    soon("deleting", client.admin().delete_topic(DEAD_LETTERS)).await.unwrap();
     publish(&client, &placed("bad")).await;
     until("the third event", async || worker.stats().dead_lettered == 3).await;
     until("committed offsets", async || committed(&client).await == 4).await;
-    assert_eq!(broker.records(DEAD).await.len(), 1);
+    assert_eq!(broker.records(DEAD_LETTERS).await.len(), 1);
 }
 
 /// Returns a record that is `room` bytes below the size limit.
-fn large(order: &str, room: usize) -> Record {
+fn large(order: &str, headroom: usize) -> Record {
     let record = |text: usize| {
-        let event = Placed { order: order.to_owned(), text: "x".repeat(text) };
+        let event = OrderPlaced { order: order.to_owned(), text: "x".repeat(text) };
         Record::of(&event, &Attributes::new("id-1", "/shop")).unwrap()
     };
     let bytes = |record: &Record| {
-        let header = |it: &Header| it.key.len() + it.value.as_ref().map_or(0, |it| it.len());
+        let header = |header: &Header| {
+            header.key.len() + header.value.as_ref().map_or(0, |value| value.len())
+        };
         let headers: usize = record.headers.iter().map(header).sum();
         headers + record.key.as_ref().unwrap().len() + record.value.as_ref().unwrap().len()
     };
-    record(RECORD_BYTES_MAX - room - bytes(&record(0)))
+    record(RECORD_BYTES_MAX - headroom - bytes(&record(0)))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn event_near_the_size_limit_is_dead_lettered_with_fewer_headers() {
     let (broker, client) = one_broker(1).await;
-    let rooms = [0, 60, 100, 200, 4_400];
+    let headrooms = [0, 60, 100, 200, 4_400];
     let producer = client.producer(TOPIC).build();
-    for room in rooms {
-        soon("publishing", producer.send(large("bad", room))).await.unwrap().await.unwrap();
+    for headroom in headrooms {
+        soon("publishing", producer.send(large("bad", headroom))).await.unwrap().await.unwrap();
     }
     publish(&client, &placed("good")).await;
     let shop = Shop::new();
     let worker = start(builder(&client, &shop).on(handle_order)).await;
-    until("all", async || worker.stats().dead_lettered == rooms.len() as u64).await;
-    until("committed offsets", async || committed(&client).await == rooms.len() as i64 + 1).await;
-    let dead = broker.records(DEAD).await;
+    until("all", async || worker.stats().dead_lettered == headrooms.len() as u64).await;
+    until("committed offsets", async || committed(&client).await == headrooms.len() as i64 + 1)
+        .await;
+    let dead = broker.records(DEAD_LETTERS).await;
     assert_eq!(dead[0].header_str(DEAD_LETTER_OFFSET), None, "there is room for the event only");
     assert_eq!(dead[4].header_str(DEAD_LETTER_OFFSET), Some("4"));
-    assert!(dead.iter().all(|event| event.decode::<Placed>().unwrap().order == "bad"));
+    assert!(dead.iter().all(|event| event.decode::<OrderPlaced>().unwrap().order == "bad"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn worker_fails_if_a_dead_letter_can_never_be_written() {
     let (broker, client) = one_broker(1).await;
-    broker.create(NewTopic::new(DEAD).config("max.message.bytes", "2000")).await;
+    broker.create(NewTopic::new(DEAD_LETTERS).config("max.message.bytes", "2000")).await;
     let producer = client.producer(TOPIC).build();
     soon("publishing", producer.send(large("bad", 0))).await.unwrap().await.unwrap();
     let worker = start(builder(&client, &Shop::new()).on(handle_order)).await;
     let never = std::future::pending();
-    let error = soon("failing", worker.run_until(never, DRAIN)).await.unwrap_err();
+    let error = soon("failing", worker.run_until(never, DRAIN_TIMEOUT)).await.unwrap_err();
     assert!(matches!(error, WorkerError::NotBuried { .. }), "{error}");
     assert!(error.to_string().contains("max.message.bytes"), "{error}");
     assert_eq!(committed(&client).await, 0, "the event must not be committed");
@@ -337,7 +344,7 @@ async fn worker_waits_for_its_topic_and_survives_its_deletion() {
     publish(&fresh, &placed("bad")).await;
     until("the third event", async || worker.stats().done == 3).await;
     until("the dead letter", async || worker.stats().dead_lettered == 1).await;
-    soon("shutting down", worker.shutdown(DRAIN)).await.unwrap();
+    soon("shutting down", worker.shutdown(DRAIN_TIMEOUT)).await.unwrap();
 }
 
 const TRACE: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
@@ -357,11 +364,11 @@ async fn trace_context_propagates_through_a_chain_of_handlers() {
     let mut workers = Vec::new();
     for (from, to, records_span) in [(TOPIC, "second", false), ("second", "third", true)] {
         let next = client.producer(to).build();
-        let handler = move |event: Placed, _: Context<()>| {
+        let handler = move |event: OrderPlaced, _: Context<()>| {
             let next = next.clone();
             async move {
                 let publish = async { next.publish(&event).await?.await };
-                let step = TraceContext::current().and_then(|trace| trace.after(7));
+                let step = TraceContext::current().and_then(|trace| trace.with_parent(7));
                 match step.filter(|_| records_span) {
                     Some(step) => step.scope(publish).await,
                     None => publish.await,
@@ -375,8 +382,8 @@ async fn trace_context_propagates_through_a_chain_of_handlers() {
     let last = broker.expect_record("third", |_| true).await;
     let middle = broker.records("second").await;
     // The first handler recorded no span, so its event keeps the trace context that it received.
-    assert_eq!(middle[0].trace().map(|it| it.to_string()).as_deref(), Some(TRACE));
-    assert_eq!(last.trace().map(|it| (it.trace_id(), it.parent_id())), {
+    assert_eq!(middle[0].trace().map(|trace| trace.to_string()).as_deref(), Some(TRACE));
+    assert_eq!(last.trace().map(|trace| (trace.trace_id(), trace.parent_id())), {
         let trace: TraceContext = TRACE.parse().unwrap();
         Some((trace.trace_id(), 7))
     });
@@ -401,7 +408,7 @@ async fn structured_cloudevents_are_handled_and_unsupported_formats_dead_lettere
     let worker = start(builder(&client, &shop).on(handle_order)).await;
     until("both", async || worker.stats().done + worker.stats().dead_lettered == 2).await;
     assert_eq!(shop.done.lock().clone(), ["theirs"]);
-    let dead = broker.records(DEAD).await;
+    let dead = broker.records(DEAD_LETTERS).await;
     let why = dead[0].header_str(highwater_client::worker::DEAD_LETTER_REASON).unwrap();
     assert!(why.contains("application/cloudevents+avro"), "{why}");
 }

@@ -8,20 +8,20 @@ use highwater_proto::batch::{
     ValidateDepth, validate,
 };
 
-use super::batch_around;
+use super::batch_with_body;
 
 const XERIAL_HEADER: &[u8] = b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
 
 /// Wraps `body` in a batch, and asserts that validating and reading it fail with the same kind of
 /// error.
-fn refusal(compression: Compression, body: &[u8]) -> BatchError {
-    let batch = batch_around(compression, 1, body);
+fn rejection_error(compression: Compression, body: &[u8]) -> BatchError {
+    let batch = batch_with_body(compression, 1, body);
     assert!(batch.len() <= BATCH_BYTES_MAX, "the bomb must pass the limit on encoded bytes");
-    let refused = validate(&batch, ValidateDepth::Structure, &BatchLimits::default()).unwrap_err();
+    let rejected = validate(&batch, ValidateDepth::Structure, &BatchLimits::default()).unwrap_err();
     let view = BatchView::parse(Bytes::from(batch)).unwrap();
-    let unread = view.records().unwrap_err();
-    assert_eq!(std::mem::discriminant(&refused), std::mem::discriminant(&unread));
-    refused
+    let read_error = view.records().unwrap_err();
+    assert_eq!(std::mem::discriminant(&rejected), std::mem::discriminant(&read_error));
+    rejected
 }
 
 fn compress(compression: Compression, data: &[u8]) -> Vec<u8> {
@@ -50,15 +50,15 @@ const CODECS: [Compression; 4] =
 fn every_codec_enforces_the_exact_decompression_limit() {
     let zeros = vec![0; DECOMPRESSED_BYTES_MAX + 1];
     for compression in CODECS {
-        let error = refusal(compression, &compress(compression, &zeros));
+        let error = rejection_error(compression, &compress(compression, &zeros));
         assert!(
             matches!(error, BatchError::DecompressedTooLarge { bytes_max: DECOMPRESSED_BYTES_MAX }),
             "{compression}: {error:?}"
         );
         // Exactly at the limit, the data decompresses, and then fails as a zero-length record.
-        let batch = batch_around(compression, 1, &compress(compression, &zeros[1..]));
-        let refused = validate(&batch, ValidateDepth::Structure, &BatchLimits::default());
-        assert!(matches!(refused, Err(BatchError::InvalidRecord { .. })), "{compression}");
+        let batch = batch_with_body(compression, 1, &compress(compression, &zeros[1..]));
+        let rejected = validate(&batch, ValidateDepth::Structure, &BatchLimits::default());
+        assert!(matches!(rejected, Err(BatchError::InvalidRecord { .. })), "{compression}");
     }
 }
 
@@ -71,7 +71,7 @@ fn decompression_limit_applies_to_the_sum_of_snappy_blocks() {
         body.extend_from_slice(&length);
         body.extend_from_slice(&block);
     }
-    let error = refusal(Compression::Snappy, &body);
+    let error = rejection_error(Compression::Snappy, &body);
     assert!(matches!(error, BatchError::DecompressedTooLarge { .. }), "{error:?}");
 }
 
@@ -80,11 +80,11 @@ fn concatenated_frames_do_not_get_around_the_limit() {
     let part = vec![0; DECOMPRESSED_BYTES_MAX / 2 + 1];
     for compression in [Compression::Gzip, Compression::Zstd] {
         let frame = compress(compression, &part);
-        let error = refusal(compression, &[&frame[..], &frame[..]].concat());
+        let error = rejection_error(compression, &[&frame[..], &frame[..]].concat());
         assert!(matches!(error, BatchError::DecompressedTooLarge { .. }), "{error:?}");
     }
     let frame = compress(Compression::Lz4, &part);
-    let error = refusal(Compression::Lz4, &[&frame[..], &frame[..]].concat());
+    let error = rejection_error(Compression::Lz4, &[&frame[..], &frame[..]].concat());
     assert!(matches!(error, BatchError::Decompress { .. }), "{error:?}");
 }
 
@@ -103,7 +103,7 @@ fn declared_sizes_are_not_trusted() {
         (&XERIAL_HEADER[..9], "the snappy header is truncated"),
     ];
     for (body, expected) in cases {
-        match refusal(Compression::Snappy, body) {
+        match rejection_error(Compression::Snappy, body) {
             // The message shows that the block was rejected before allocating.
             BatchError::Decompress { source, .. } => assert_eq!(source.to_string(), expected),
             other => panic!("{expected}: {other:?}"),
@@ -116,9 +116,9 @@ fn declared_sizes_are_not_trusted() {
     let content_size = [magic, &[0xe0], &[0, 0, 0, 0, 0, 0, 0, 1], block].concat();
     let window = [magic, &[0x00, 0xff], block].concat();
     for body in [content_size, window] {
-        let batch = batch_around(Compression::Zstd, 1, &body);
-        let refused = validate(&batch, ValidateDepth::Structure, &BatchLimits::default());
-        assert!(refused.is_err(), "{body:?}");
+        let batch = batch_with_body(Compression::Zstd, 1, &body);
+        let rejected = validate(&batch, ValidateDepth::Structure, &BatchLimits::default());
+        assert!(rejected.is_err(), "{body:?}");
     }
     // An lz4 frame of one zero byte that states a content size of 2^56 bytes.
     let info = lz4_flex::frame::FrameInfo::new().content_size(Some(1));
@@ -126,7 +126,7 @@ fn declared_sizes_are_not_trusted() {
     encoder.write_all(&[0]).unwrap();
     let mut frame = encoder.finish().unwrap();
     frame[13] = 1;
-    let error = refusal(Compression::Lz4, &frame);
+    let error = rejection_error(Compression::Lz4, &frame);
     assert!(matches!(error, BatchError::Decompress { .. }), "{error:?}");
 }
 
@@ -136,9 +136,9 @@ fn bytes_after_compressed_data_are_rejected() {
     let record = [12, 0, 0, 0, 1, 1, 0];
     for compression in CODECS {
         let body = compress(compression, &record);
-        let batch = batch_around(compression, 1, &body);
+        let batch = batch_with_body(compression, 1, &body);
         validate(&batch, ValidateDepth::Structure, &BatchLimits::default()).unwrap();
-        let error = refusal(compression, &[&body[..], b"x"].concat());
+        let error = rejection_error(compression, &[&body[..], b"x"].concat());
         assert!(matches!(error, BatchError::Decompress { .. }), "{compression}: {error:?}");
     }
 }
@@ -146,8 +146,8 @@ fn bytes_after_compressed_data_are_rejected() {
 #[test]
 fn empty_compressed_data_is_rejected_by_every_codec() {
     for compression in CODECS {
-        let batch = batch_around(compression, 1, b"");
-        let refused = validate(&batch, ValidateDepth::Structure, &BatchLimits::default());
-        assert!(refused.is_err(), "{compression}");
+        let batch = batch_with_body(compression, 1, b"");
+        let rejected = validate(&batch, ValidateDepth::Structure, &BatchLimits::default());
+        assert!(rejected.is_err(), "{compression}");
     }
 }

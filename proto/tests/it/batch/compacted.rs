@@ -9,7 +9,7 @@ use highwater_proto::batch::{
 use kafka_protocol::records::RecordBatchDecoder;
 use proptest::prelude::*;
 
-use super::{NO_PRODUCER, Plain, build, compressions, producers, records};
+use super::{NO_PRODUCER, TestRecord, build, compressions, producers, records};
 
 fn view(batch: &Bytes) -> BatchView {
     BatchView::parse(batch.clone()).unwrap()
@@ -73,8 +73,8 @@ proptest! {
         let stamps_now = has_tombstone && new.delete_horizon_ms().is_none();
         prop_assert_eq!(again == Compacted::Unchanged, !stamps_now);
         if new.delete_horizon_ms().is_some() || expected.len() < before.len() {
-            let refused = validate(&rebuilt, ValidateDepth::Structure, &BatchLimits::default());
-            prop_assert!(refused.is_err(), "clients must not be able to publish a compacted batch");
+            let rejected = validate(&rebuilt, ValidateDepth::Structure, &BatchLimits::default());
+            prop_assert!(rejected.is_err(), "clients may not publish a compacted batch");
         }
     }
 }
@@ -82,7 +82,7 @@ proptest! {
 #[test]
 fn visitor_sees_keys_and_tombstones_and_may_stop_early() {
     for compression in Compression::ALL {
-        let record = |key: &[u8], value: Option<&[u8]>| Plain {
+        let record = |key: &[u8], value: Option<&[u8]>| TestRecord {
             timestamp_ms: 5,
             key: Some(key.to_vec()),
             value: value.map(<[u8]>::to_vec),
@@ -103,11 +103,11 @@ fn visitor_sees_keys_and_tombstones_and_may_stop_early() {
 
 #[test]
 fn keyless_record_is_rejected_when_keys_are_required() {
-    let keyed = Plain { timestamp_ms: 1, key: Some(vec![]), value: None, headers: vec![] };
-    let keyless = Plain { key: None, ..keyed.clone() };
+    let keyed = TestRecord { timestamp_ms: 1, key: Some(vec![]), value: None, headers: vec![] };
+    let keyless = TestRecord { key: None, ..keyed.clone() };
     let limits = BatchLimits { keys_required: true, ..BatchLimits::default() };
     for compression in Compression::ALL {
-        let check = |plains: &[Plain]| {
+        let check = |plains: &[TestRecord]| {
             validate(&build(compression, NO_PRODUCER, plains), ValidateDepth::Structure, &limits)
         };
         check(&[keyed.clone(), keyed.clone()]).unwrap();

@@ -7,7 +7,7 @@ use highwater_proto::batch::{
 };
 use proptest::prelude::*;
 
-use super::{NO_PRODUCER, Plain, batch_around, build, compressions, records, reseal};
+use super::{NO_PRODUCER, TestRecord, batch_with_body, build, compressions, records, reseal};
 
 fn check(batch: &[u8]) -> Result<BatchHeader, BatchError> {
     validate(batch, ValidateDepth::Structure, &BatchLimits::default())
@@ -16,7 +16,7 @@ fn check(batch: &[u8]) -> Result<BatchHeader, BatchError> {
 /// Builds a small batch that uses every feature. It is compressible, so that the codec is really
 /// applied.
 fn small(compression: Compression) -> Bytes {
-    let record = |timestamp_ms, key: Option<&[u8]>, value: Option<&[u8]>| Plain {
+    let record = |timestamp_ms, key: Option<&[u8]>, value: Option<&[u8]>| TestRecord {
         timestamp_ms,
         key: key.map(Into::into),
         value: value.map(Into::into),
@@ -98,8 +98,12 @@ fn every_changed_byte_is_an_error_except_in_fields_the_leader_stamps() {
             for change in 1..=255_u8 {
                 let mut changed = batch.to_vec();
                 changed[at] ^= change;
-                let stamped_over = matches!(at, 0..8 | 12..16);
-                assert_eq!(check(&changed).is_ok(), stamped_over, "{compression} {at} {change}");
+                let is_leader_stamped = matches!(at, 0..8 | 12..16);
+                assert_eq!(
+                    check(&changed).is_ok(),
+                    is_leader_stamped,
+                    "{compression} {at} {change}"
+                );
             }
         }
     }
@@ -140,7 +144,7 @@ proptest! {
         count in prop_oneof![1..5_u32, 0..=u32::MAX],
         body in prop::collection::vec(any::<u8>(), 0..300),
     ) {
-        run_all(&batch_around(compression, count, &body));
+        run_all(&batch_with_body(compression, count, &body));
     }
 
     #[test]
@@ -215,7 +219,7 @@ fn invalid_record_fields_are_described() {
         ("bytes follow its last header", record(&[start, &[1, 1, 2, 0, 1, 9]])),
     ];
     for (expected, body) in cases {
-        let batch = batch_around(Compression::None, 1, &body);
+        let batch = batch_with_body(Compression::None, 1, &body);
         run_all(&batch);
         match check(&batch) {
             Err(BatchError::InvalidRecord { index: 0, problem }) => {
@@ -230,7 +234,7 @@ fn invalid_record_fields_are_described() {
 fn header_counts_beyond_the_limit_are_rejected_before_parsing() {
     for count in [4097, i64::from(i32::MAX)] {
         let batch =
-            batch_around(Compression::None, 1, &record(&[&[0, 0, 0, 1, 1], &varint(count)]));
+            batch_with_body(Compression::None, 1, &record(&[&[0, 0, 0, 1, 1], &varint(count)]));
         assert!(matches!(check(&batch), Err(BatchError::TooManyHeaders { index: 0, .. })));
         run_all(&batch);
     }
@@ -240,20 +244,20 @@ fn header_counts_beyond_the_limit_are_rejected_before_parsing() {
 fn wrong_record_counts_are_rejected() {
     let one = record(&[&[0, 0, 0, 1, 1, 0]]);
     let two = [one.clone(), record(&[&[0, 0, 2, 1, 1, 0]])].concat();
-    assert!(check(&batch_around(Compression::None, 1, &one)).is_ok());
-    assert!(check(&batch_around(Compression::None, 2, &two)).is_ok());
-    let fewer = check(&batch_around(Compression::None, 1, &two));
+    assert!(check(&batch_with_body(Compression::None, 1, &one)).is_ok());
+    assert!(check(&batch_with_body(Compression::None, 2, &two)).is_ok());
+    let fewer = check(&batch_with_body(Compression::None, 1, &two));
     assert!(matches!(fewer, Err(BatchError::TrailingRecordBytes { extra: 7 })));
     for count in [3, 1_000_000] {
-        let more = batch_around(Compression::None, count, &two);
+        let more = batch_with_body(Compression::None, count, &two);
         assert!(matches!(check(&more), Err(BatchError::InvalidRecord { index: 2, .. })));
         run_all(&more);
     }
     // Two records at the same offset.
     let twice = [one.clone(), one].concat();
-    let refused = batch_around(Compression::None, 2, &twice);
-    assert!(matches!(check(&refused), Err(BatchError::InvalidRecord { index: 1, .. })));
-    let read: Vec<_> = BatchView::parse(refused.into()).unwrap().records().unwrap().collect();
+    let rejected = batch_with_body(Compression::None, 2, &twice);
+    assert!(matches!(check(&rejected), Err(BatchError::InvalidRecord { index: 1, .. })));
+    let read: Vec<_> = BatchView::parse(rejected.into()).unwrap().records().unwrap().collect();
     assert!(matches!(read[..], [Ok(_), Err(BatchError::InvalidRecord { index: 1, .. })]));
 }
 
@@ -261,7 +265,7 @@ fn wrong_record_counts_are_rejected() {
 fn trailing_byte_fails_validation_and_reading() {
     let mut body = record(&[&[0, 0, 0, 1, 1, 0]]);
     body.push(0);
-    let batch = batch_around(Compression::None, 1, &body);
+    let batch = batch_with_body(Compression::None, 1, &body);
     assert!(matches!(check(&batch), Err(BatchError::TrailingRecordBytes { extra: 1 })));
     let mut records = BatchView::parse(batch.into()).unwrap().records().unwrap();
     assert!(matches!(records.next(), Some(Ok(_))));

@@ -13,7 +13,7 @@ use kafka_protocol::records::{
 };
 use proptest::prelude::*;
 
-use super::{NO_PRODUCER, Plain, Producer, build, compressions, producers, records};
+use super::{NO_PRODUCER, Producer, TestRecord, build, compressions, producers, records};
 
 fn theirs(compression: Compression) -> TheirCompression {
     match compression {
@@ -25,7 +25,7 @@ fn theirs(compression: Compression) -> TheirCompression {
     }
 }
 
-fn their_record(index: usize, producer: Producer, plain: &Plain) -> Record {
+fn their_record(index: usize, producer: Producer, plain: &TestRecord) -> Record {
     let index = i32::try_from(index).unwrap();
     Record {
         transactional: false,
@@ -56,7 +56,7 @@ fn encode_theirs(compression: Compression, records: &[Record]) -> Bytes {
     encoded.freeze()
 }
 
-fn their_records(producer: Producer, plain: &[Plain]) -> Vec<Record> {
+fn their_records(producer: Producer, plain: &[TestRecord]) -> Vec<Record> {
     plain.iter().enumerate().map(|(index, plain)| their_record(index, producer, plain)).collect()
 }
 
@@ -68,7 +68,7 @@ fn decode_theirs(batch: &Bytes) -> RecordSet {
 }
 
 /// Decodes a batch with our reader, checking that its offsets are consecutive from `base_offset`.
-fn read_ours(batch: &Bytes, base_offset: i64) -> Vec<Plain> {
+fn read_ours(batch: &Bytes, base_offset: i64) -> Vec<TestRecord> {
     let view = BatchView::parse(batch.clone()).unwrap();
     let mut plain = Vec::new();
     for (expected_offset, record) in (base_offset..).zip(view.records().unwrap()) {
@@ -77,7 +77,7 @@ fn read_ours(batch: &Bytes, base_offset: i64) -> Vec<Plain> {
         let header = |(key, value): (Bytes, Option<Bytes>)| {
             (String::from_utf8(key.to_vec()).unwrap(), value.map(Into::into))
         };
-        plain.push(Plain {
+        plain.push(TestRecord {
             timestamp_ms: record.timestamp_ms,
             key: record.key.map(Into::into),
             value: record.value.map(Into::into),
@@ -154,7 +154,7 @@ proptest! {
 #[test]
 fn compressed_batches_interoperate_with_every_codec() {
     let text: Vec<u8> = (0..200_000_u32).flat_map(|n| (n / 7).to_string().into_bytes()).collect();
-    let plain = [Plain {
+    let plain = [TestRecord {
         timestamp_ms: 1,
         key: None,
         value: Some(text[..900_000].to_vec()),
@@ -173,7 +173,7 @@ fn compressed_batches_interoperate_with_every_codec() {
 
 #[test]
 fn transactional_and_control_batches_are_rejected_but_readable() {
-    let plain = Plain { timestamp_ms: 1, key: None, value: Some(vec![1]), headers: vec![] };
+    let plain = TestRecord { timestamp_ms: 1, key: None, value: Some(vec![1]), headers: vec![] };
     for (transactional, control) in [(true, false), (false, true), (true, true)] {
         let record = Record { transactional, control, ..their_record(0, (4, 0, 0), &plain) };
         let batch = encode_theirs(Compression::None, &[record]);
@@ -187,7 +187,7 @@ fn transactional_and_control_batches_are_rejected_but_readable() {
 
 #[test]
 fn batch_with_offset_gaps_is_readable_but_not_publishable() {
-    let plain = Plain { timestamp_ms: 1, key: Some(vec![1]), value: None, headers: vec![] };
+    let plain = TestRecord { timestamp_ms: 1, key: Some(vec![1]), value: None, headers: vec![] };
     let at = |index: usize| their_record(index, NO_PRODUCER, &plain);
     let batch = encode_theirs(Compression::Zstd, &[at(0), at(3), at(9)]);
     let offsets: Vec<i64> = BatchView::parse(batch.clone())

@@ -23,19 +23,20 @@ pub fn append_journal(data: &[u8]) {
     for dir in ["node", ROOT, "node/groups/1", "node/groups/2"] {
         sim.create_dir_all(Path::new(dir)).expect("a directory");
     }
-    let kept: Vec<PathBuf> = vec![root.join(NAMES[0]), root.join(NAMES[1]), PathBuf::from(OUTSIDE)];
-    for path in &kept {
+    let data_files: Vec<PathBuf> =
+        vec![root.join(NAMES[0]), root.join(NAMES[1]), PathBuf::from(OUTSIDE)];
+    for path in &data_files {
         let file = sim.create(path, 0).expect("a file");
         file.write_at(0, &[&[0x55; FILE_BYTES]]).expect("a write");
     }
     for name in FILE_NAMES {
-        half(&*sim.create(&root.join(name), 0).expect("a file"), &mut input);
+        write_half(&*sim.create(&root.join(name), 0).expect("a file"), &mut input);
     }
     let open = || JournaledDisk::open_with(Arc::new(sim.clone()), root, 1 << 20).map(drop);
     if open().is_err() {
         return;
     }
-    let contents: Vec<_> = kept.iter().map(|path| read(&sim, path)).collect();
+    let contents: Vec<_> = data_files.iter().map(|path| read(&sim, path)).collect();
     assert_eq!(contents[2], [0x55; FILE_BYTES], "replay changed a file outside the root");
     for bytes in &contents {
         assert!(
@@ -46,8 +47,8 @@ pub fn append_journal(data: &[u8]) {
     }
     assert!(!sim.exists(&root.join("gone")));
     open().expect("reopening succeeds");
-    let again: Vec<_> = kept.iter().map(|path| read(&sim, path)).collect();
-    assert_eq!(again, contents);
+    let reopened: Vec<_> = data_files.iter().map(|path| read(&sim, path)).collect();
+    assert_eq!(reopened, contents);
 }
 
 fn read(disk: &SimDisk, path: &Path) -> Vec<u8> {
@@ -57,10 +58,10 @@ fn read(disk: &SimDisk, path: &Path) -> Vec<u8> {
 }
 
 /// Writes raw bytes, or a header and records with some bytes corrupted.
-fn half(file: &dyn DiskFile, input: &mut Input<'_>) {
-    let shape = input.byte();
-    if shape & 1 == 0 {
-        file.write_at(0, &[input.bytes(usize::from(shape))]).expect("a write");
+fn write_half(file: &dyn DiskFile, input: &mut Input<'_>) {
+    let layout = input.byte();
+    if layout & 1 == 0 {
+        file.write_at(0, &[input.bytes(usize::from(layout))]).expect("a write");
         return;
     }
     // Avoid generations near the maximum: opening increments them, so a second open would fail.
@@ -68,25 +69,25 @@ fn half(file: &dyn DiskFile, input: &mut Input<'_>) {
     let id = HalfId { generation: generation.unwrap_or(0), salt: 7 };
     record::begin(file, id).expect("a header");
     let (mut position, mut sequence) = (FIRST_RECORD as u64, 0);
-    for _ in 0..shape >> 5 {
-        let what = input.byte();
+    for _ in 0..layout >> 5 {
+        let flags = input.byte();
         let (names, offset) = (input.byte(), input.number());
-        let bytes = input.bytes(usize::from(what >> 2));
+        let bytes = input.bytes(usize::from(flags >> 2));
         let name = |at: u8| Path::new(NAMES[usize::from(names >> at & 3)]);
         let pieces = [
             Piece { path: name(0), offset: offset % FILE_BYTES as u64, bytes },
             Piece { path: name(2), offset, bytes: &bytes[..bytes.len() / 2] },
         ];
-        let record_bytes = record::bytes_of(&pieces);
+        let record_bytes = record::encoded_len(&pieces);
         file.allocate(position + record_bytes).expect("space");
         record::write(file, position, id.salt, sequence, &pieces).expect("a record");
-        if what & 3 == 3 {
+        if flags & 3 == 3 {
             let at = position + input.number() % record_bytes;
             let old = file.read(at, 1).expect("a byte of the record")[0];
             file.write_at(at, &[&[old ^ input.byte()]]).expect("a write");
         }
         // Sometimes leave a gap or skip a sequence number.
-        position += record_bytes + u64::from(what & 3 == 2) * 8;
+        position += record_bytes + u64::from(flags & 3 == 2) * 8;
         sequence += 1 + u64::from(names >> 7);
     }
     let rest = usize::from(input.byte());

@@ -76,8 +76,9 @@ pub(super) struct Contents {
 impl Contents {
     /// Returns the pieces in the order in which they were synced.
     pub(super) fn pieces(&self) -> impl Iterator<Item = Piece<'_>> {
-        let of = |record: &Record| pieces_of(&self.bytes[record.body.clone()], record.count);
-        self.records.iter().flat_map(of)
+        let decode =
+            |record: &Record| decode_pieces(&self.bytes[record.body.clone()], record.count);
+        self.records.iter().flat_map(decode)
     }
 }
 
@@ -105,7 +106,7 @@ fn header_checksum(header: &[u8]) -> u32 {
 }
 
 /// Returns the size of a record that holds `pieces`.
-pub(super) fn bytes_of(pieces: &[Piece<'_>]) -> u64 {
+pub(super) fn encoded_len(pieces: &[Piece<'_>]) -> u64 {
     let len =
         |piece: &Piece<'_>| PIECE_HEADER_BYTES + piece.path.as_os_str().len() + piece.bytes.len();
     let body: usize = pieces.iter().map(len).sum();
@@ -164,7 +165,7 @@ pub(super) fn write(
 /// Reads a half. Returns `Corrupt` if a record that had been durable is damaged.
 pub(super) fn read(file: &dyn DiskFile, path: &Path) -> Result<Contents, StorageError> {
     let (bytes, unreadable) = read_tolerantly(file);
-    let Some(id) = id_of(&bytes, path)? else { return Ok(Contents::default()) };
+    let Some(id) = read_half_id(&bytes, path)? else { return Ok(Contents::default()) };
     let mut records = Vec::new();
     let (mut position, mut sequence) = (FIRST_RECORD, 0);
     while let Some(record) = record_at(&bytes, position, id.salt)
@@ -208,7 +209,7 @@ fn read_tolerantly(file: &dyn DiskFile) -> (Vec<u8>, Vec<Range<usize>>) {
 
 /// Reads a half's ID. Returns `None` if the half is unused, or power failed while its header was
 /// written.
-fn id_of(bytes: &[u8], path: &Path) -> Result<Option<HalfId>, StorageError> {
+fn read_half_id(bytes: &[u8], path: &Path) -> Result<Option<HalfId>, StorageError> {
     let mut found = None;
     for position in HEADERS_AT {
         let header = bytes.get(position..).and_then(|rest| rest.get(..HEADER_BYTES));
@@ -261,7 +262,7 @@ fn record_at(bytes: &[u8], position: usize, salt: u64) -> Option<Record> {
 }
 
 /// Decodes the pieces of a valid record. Malformed pieces, which no release writes, are omitted.
-fn pieces_of(body: &[u8], count: u32) -> Vec<Piece<'_>> {
+fn decode_pieces(body: &[u8], count: u32) -> Vec<Piece<'_>> {
     let mut rest = body;
     let mut table = Vec::new();
     for _ in 0..count {

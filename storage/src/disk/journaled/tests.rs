@@ -26,7 +26,7 @@ enum Step {
         file: usize,
         rename: bool,
     },
-    Settle,
+    Checkpoint,
     /// Closes and reopens a fully synced file.
     Close(usize),
     /// Fails the kernel's background writeback.
@@ -47,7 +47,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => file.clone().prop_map(Step::Close),
         1 => Just(Step::FailWriteBack),
         1 => (file, any::<bool>()).prop_map(|(file, rename)| Step::Replace { file, rename }),
-        1 => Just(Step::Settle),
+        1 => Just(Step::Checkpoint),
         1 => op.prop_map(Step::Fail),
         1 => Just(Step::Reopen),
         2 => Just(Step::Crash),
@@ -56,7 +56,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 /// A file and how much of it must survive. Each file created gets a new incarnation number, which
 /// is the value of all its bytes.
-struct Model {
+struct ModelFile {
     file: Arc<dyn DiskFile>,
     incarnation: u8,
     bytes: Vec<u8>,
@@ -66,7 +66,7 @@ struct Model {
 struct World {
     sim: SimDisk,
     disk: JournaledDisk,
-    files: Vec<Model>,
+    files: Vec<ModelFile>,
     incarnations: u8,
 }
 
@@ -93,11 +93,11 @@ impl World {
     }
 
     /// Creates a new incarnation of a file and syncs its directory.
-    fn create(&mut self, path: &Path) -> Model {
+    fn create(&mut self, path: &Path) -> ModelFile {
         self.incarnations = self.incarnations.wrapping_add(1).max(1);
         let file = self.disk.create(path, MAPPED_BYTES).unwrap();
         self.disk.sync_dir(path.parent().unwrap()).unwrap();
-        Model { file, incarnation: self.incarnations, bytes: Vec::new(), synced: 0 }
+        ModelFile { file, incarnation: self.incarnations, bytes: Vec::new(), synced: 0 }
     }
 
     fn replace(&mut self, file: usize, rename: bool) {
@@ -181,7 +181,7 @@ proptest! {
         steps in prop::collection::vec(step(), 1..120),
     ) {
         let mut world = World::new(seed);
-        world.sim.set_syncs_as_a_whole(seed % 2 == 0);
+        world.sim.set_supports_sync_tree(seed % 2 == 0);
         for step in steps {
             match step {
                 Step::Write { file, bytes } => world.write(file, bytes),
@@ -197,9 +197,9 @@ proptest! {
                     world.sim.clear_failures();
                     world.replace(file, rename);
                 }
-                Step::Settle => {
+                Step::Checkpoint => {
                     world.sim.clear_failures();
-                    if world.disk.settle_full_half(Duration::ZERO).is_err() {
+                    if world.disk.checkpoint_full_half(Duration::ZERO).is_err() {
                         world.sim.crash();
                         world.reopen();
                     }
@@ -215,7 +215,7 @@ proptest! {
                 Step::FailWriteBack => {
                     world.sim.fail_write_back();
                     // A checkpoint must either fail or make the journaled data durable.
-                    let _ = world.disk.settle_all();
+                    let _ = world.disk.checkpoint_all();
                     world.sim.crash();
                     world.reopen();
                 }
@@ -293,7 +293,7 @@ fn files_are_synced_in_place_when_the_journal_cannot_grow() {
 fn damaged_record_is_corrupt_if_a_later_one_proves_it_was_durable() {
     let journal = Path::new(ROOT).join(FILE_NAMES[0]);
     let world = journaled(3);
-    let second = FIRST_RECORD as u64 + record::bytes_of(&pieces());
+    let second = FIRST_RECORD as u64 + record::encoded_len(&pieces());
     world.sim.flip(&journal, second + 60, 1).unwrap();
     let reopened = JournaledDisk::open(Arc::new(world.sim.clone()), Path::new(ROOT));
     let error = reopened.unwrap_err();
@@ -343,8 +343,8 @@ fn failed_sync_blocks_reuse_and_the_next_start_replays() {
             world.sim.fail_next(SimOp::Sync, io::ErrorKind::Other);
             world.sim.sync_tree(root).unwrap_err();
         }
-        world.disk.settle_full_half(Duration::ZERO).unwrap_err();
-        let message = world.disk.settle_all().unwrap_err().to_string();
+        world.disk.checkpoint_full_half(Duration::ZERO).unwrap_err();
+        let message = world.disk.checkpoint_all().unwrap_err().to_string();
         assert!(
             message.contains("simulated failure of Sync"),
             "the error must include the first failure: {message}"
@@ -362,38 +362,38 @@ fn failed_sync_blocks_reuse_and_the_next_start_replays() {
 fn closed_file_is_synced_through_its_original_handle() {
     for records in 1..20 {
         let mut world = journaled(records);
-        world.sim.set_syncs_as_a_whole(false);
+        world.sim.set_supports_sync_tree(false);
         // Close the files, as the log would.
-        let nothing = world.sim.create(Path::new("nothing"), 0).unwrap();
-        world.files.iter_mut().for_each(|model| model.file = Arc::clone(&nothing));
+        let placeholder = world.sim.create(Path::new("nothing"), 0).unwrap();
+        world.files.iter_mut().for_each(|model| model.file = Arc::clone(&placeholder));
         world.sim.fail_write_back();
-        world.disk.settle_all().unwrap_err();
+        world.disk.checkpoint_all().unwrap_err();
         world.sim.crash();
         world.reopen();
     }
 }
 
 #[test]
-fn removed_file_is_released_before_the_journal_is_settled() {
+fn removed_file_is_released_before_the_checkpoint() {
     let mut world = journaled(2);
     let lease = world.files[0].file.lease().unwrap();
-    let nothing = world.sim.create(Path::new("nothing"), 0).unwrap();
-    world.files[0].file = nothing;
+    let placeholder = world.sim.create(Path::new("nothing"), 0).unwrap();
+    world.files[0].file = placeholder;
     assert!(lease.is_held());
     world.disk.remove_file(&path(0)).unwrap();
-    assert!(!lease.is_held() && world.disk.is_name_kept(&path(0)));
+    assert!(!lease.is_held() && world.disk.is_path_journaled(&path(0)));
 }
 
 #[test]
-fn settle_all_leaves_nothing_to_replay() {
+fn checkpoint_all_leaves_nothing_to_replay() {
     let world = journaled(3);
-    world.disk.settle_all().unwrap();
-    let held = |name: &str| {
+    world.disk.checkpoint_all().unwrap();
+    let piece_count = |name: &str| {
         let path = Path::new(ROOT).join(name);
         record::read(&*world.sim.open(&path, 0).unwrap(), &path).unwrap().pieces().count()
     };
-    assert_eq!(FILE_NAMES.map(held), [0, 0]);
-    assert!(!world.disk.is_name_kept(&path(0)));
+    assert_eq!(FILE_NAMES.map(piece_count), [0, 0]);
+    assert!(!world.disk.is_path_journaled(&path(0)));
 }
 
 #[test]
@@ -402,10 +402,10 @@ fn writes_in_a_concurrent_sync_are_not_assumed_durable() {
     world.write(0, 50);
     world.write(1, 50);
     let other = world.files[0].file.unsynced().unwrap();
-    let taken = other.take(true);
+    let pending = other.begin_sync(true);
     let handles: Vec<_> = world.files.iter().map(|file| Arc::clone(&file.file)).collect();
     assert!(!world.disk.sync_by_journal(&handles).unwrap());
-    other.done(taken, false);
+    other.finish_sync(pending, false);
     assert!(world.disk.sync_by_journal(&handles).unwrap());
 }
 
@@ -421,7 +421,7 @@ fn payloads_cannot_forge_records() {
     for sequence in 0..20 {
         record::write(
             &*forged,
-            FIRST_RECORD as u64 + sequence * record::bytes_of(&pieces()),
+            FIRST_RECORD as u64 + sequence * record::encoded_len(&pieces()),
             0,
             sequence,
             &pieces(),
@@ -449,14 +449,14 @@ fn payloads_cannot_forge_records() {
 #[test]
 fn one_damaged_header_is_tolerated_and_two_mean_an_empty_half() {
     let journal = Path::new(ROOT).join(FILE_NAMES[0]);
-    let held = |world: &World| {
+    let piece_count = |world: &World| {
         record::read(&*world.sim.open(&journal, 0).unwrap(), &journal).unwrap().pieces().count()
     };
     let world = journaled(2);
     world.sim.flip(&journal, 20, 1).unwrap();
-    assert_eq!(held(&world), 4);
+    assert_eq!(piece_count(&world), 4);
     world.sim.flip(&journal, 4096, 1).unwrap();
-    assert_eq!(held(&world), 0);
+    assert_eq!(piece_count(&world), 0);
 }
 
 #[test]
@@ -478,23 +478,23 @@ fn bad_sector_after_the_records_is_ignored() {
 #[test]
 fn directory_name_is_reserved_while_a_file_below_it_is_journaled() {
     let mut world = journaled(0);
-    assert!(!world.disk.is_name_kept(&Path::new(ROOT).join("group")));
+    assert!(!world.disk.is_path_journaled(&Path::new(ROOT).join("group")));
     world.write(0, 50);
     world.write(1, 50);
     assert!(world.sync(&[0, 1]));
-    let is_kept = |name: &str| world.disk.is_name_kept(&Path::new(ROOT).join(name));
-    assert!(is_kept("group") && is_kept("group/0.log") && !is_kept("group/2.log"));
-    assert!(!is_kept("grou") && !is_kept("group2") && !is_kept("group/0.log.new"));
+    let is_journaled = |name: &str| world.disk.is_path_journaled(&Path::new(ROOT).join(name));
+    assert!(is_journaled("group") && is_journaled("group/0.log") && !is_journaled("group/2.log"));
+    assert!(!is_journaled("grou") && !is_journaled("group2") && !is_journaled("group/0.log.new"));
     // As a string, this name sorts between the directory and its children.
-    let beside = Path::new(ROOT).join("group-2");
-    world.sim.create_dir_all(&beside).unwrap();
-    let created = world.create(&beside.join("0.log"));
+    let sibling = Path::new(ROOT).join("group-2");
+    world.sim.create_dir_all(&sibling).unwrap();
+    let created = world.create(&sibling.join("0.log"));
     world.files.push(created);
     world.write(0, 50);
     world.write(FILES, 50);
     assert!(world.sync(&[0, FILES]));
-    let is_kept = |name: &str| world.disk.is_name_kept(&Path::new(ROOT).join(name));
-    assert!(is_kept("group-2") && is_kept("group") && !is_kept("group-"));
+    let is_journaled = |name: &str| world.disk.is_path_journaled(&Path::new(ROOT).join(name));
+    assert!(is_journaled("group-2") && is_journaled("group") && !is_journaled("group-"));
 }
 
 #[test]
@@ -510,7 +510,7 @@ fn large_record_written_in_chunks_round_trips() {
             .chunks(len)
             .map(|bytes| Piece { path: Path::new("a/b"), offset: 5, bytes })
             .collect();
-        file.allocate(FIRST_RECORD as u64 + record::bytes_of(&pieces)).unwrap();
+        file.allocate(FIRST_RECORD as u64 + record::encoded_len(&pieces)).unwrap();
         record::write(&*file, FIRST_RECORD as u64, 7, 0, &pieces).unwrap();
         let contents = record::read(&*file, path).unwrap();
         assert!(contents.pieces().eq(pieces.iter().copied()));

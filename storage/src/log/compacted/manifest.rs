@@ -61,12 +61,12 @@ impl CompactedManifest {
     pub fn is_sound(&self) -> bool {
         let (mut index, mut offset) = (1, 0);
         for segment in &self.segments {
-            let sound = segment.first_index >= index
+            let is_ordered = segment.first_index >= index
                 && segment.end_index > segment.first_index
                 && segment.base_offset >= offset
                 && segment.end_offset > segment.base_offset
                 && segment.bytes > crate::log::frame::SEGMENT_HEADER_BYTES as u64;
-            if !sound {
+            if !is_ordered {
                 return false;
             }
             (index, offset) = (segment.end_index, segment.end_offset);

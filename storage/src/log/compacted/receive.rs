@@ -12,17 +12,17 @@ use crate::error::StorageError;
 #[derive(Debug)]
 pub struct CompactedReceiver {
     files: UnlistedFiles,
-    theirs: CompactedManifest,
+    remote: CompactedManifest,
     /// Number of complete segments.
-    done: usize,
+    segments_received: usize,
     current: Option<NewFile>,
     /// The manifest with local file numbers.
-    ours: CompactedManifest,
+    local: CompactedManifest,
 }
 
 /// The next byte range to fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wanted {
+pub struct FileRange {
     /// The file's number on the sending replica.
     pub file: u64,
     /// The first byte.
@@ -32,23 +32,29 @@ pub struct Wanted {
 }
 
 impl CompactedReceiver {
-    pub(super) fn new(shared: Arc<Shared>, theirs: CompactedManifest) -> Self {
-        let ours = CompactedManifest { segments: Vec::new(), ..theirs };
-        Self { files: UnlistedFiles::new(shared), theirs, done: 0, current: None, ours }
+    pub(super) fn new(shared: Arc<Shared>, remote: CompactedManifest) -> Self {
+        let local = CompactedManifest { segments: Vec::new(), ..remote };
+        Self {
+            files: UnlistedFiles::new(shared),
+            remote,
+            segments_received: 0,
+            current: None,
+            local,
+        }
     }
 
     /// Returns the range to fetch next, or `None` when the transfer is complete.
-    pub fn wanted(&self) -> Option<Wanted> {
-        let info = self.theirs.segments.get(self.done)?;
+    pub fn wanted(&self) -> Option<FileRange> {
+        let info = self.remote.segments.get(self.segments_received)?;
         let from = self.current.as_ref().map_or(0, |file| file.bytes);
-        Some(Wanted { file: info.file, from, bytes: info.bytes - from })
+        Some(FileRange { file: info.file, from, bytes: info.bytes - from })
     }
 
     /// Writes `data`, which must be the range from `wanted` or a prefix of it. After an error the
     /// transfer cannot continue.
     pub fn take(&mut self, data: &[u8]) -> Result<(), StorageError> {
         let Some(wanted) = self.wanted() else { return Ok(()) };
-        let info = self.theirs.segments[self.done];
+        let info = self.remote.segments[self.segments_received];
         let mut file = match self.current.take() {
             Some(file) => file,
             None => self.files.create()?,
@@ -67,11 +73,11 @@ impl CompactedReceiver {
             let detail = "the received file's checksum does not match the manifest";
             return Err(StorageError::corrupt(&path, info.first_index, detail));
         }
-        let here = super::CompactedSegment { file: number, ..info };
+        let local_segment = super::CompactedSegment { file: number, ..info };
         let shared = self.files.shared();
-        open_segment(&*shared.disk, &shared.dir, &here)?;
-        self.ours.segments.push(here);
-        self.done += 1;
+        open_segment(&*shared.disk, &shared.dir, &local_segment)?;
+        self.local.segments.push(local_segment);
+        self.segments_received += 1;
         Ok(())
     }
 
@@ -81,7 +87,7 @@ impl CompactedReceiver {
     /// If the transfer is incomplete.
     pub fn finish(self) -> Result<StagedCompaction, StorageError> {
         assert!(self.wanted().is_none(), "the transfer is incomplete");
-        self.files.shared().sync_names()?;
-        Ok(StagedCompaction::received(self.files, self.ours))
+        self.files.shared().sync_dirs()?;
+        Ok(StagedCompaction::received(self.files, self.local))
     }
 }

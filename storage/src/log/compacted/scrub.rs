@@ -59,14 +59,14 @@ impl CompactedReader {
             }
             step.bytes += SEGMENT_HEADER_BYTES as u64;
         }
-        let mut walk = self.walk(info, segment, |points| points.before_index(from))?;
-        while let Some(found) = walk.next()? {
-            let index = found.header.meta.index;
+        let mut frames = self.frames(info, segment, |points| points.before_index(from))?;
+        while let Some(frame) = frames.next()? {
+            let index = frame.header.meta.index;
             if index < from {
                 continue;
             }
-            step.bytes += found.header.frame_bytes();
-            walk.verified(found)?;
+            step.bytes += frame.header.frame_bytes();
+            frames.verified(frame)?;
             if step.bytes >= bytes_max {
                 return Ok(index + 1);
             }

@@ -144,9 +144,9 @@ impl World {
     }
 
     fn receive(&mut self, chunk: usize) {
-        let Some(theirs) = self.part.manifest() else { return };
+        let Some(remote) = self.part.manifest() else { return };
         let reader = self.part.reader();
-        let mut receiver = reader.receiver(theirs.clone());
+        let mut receiver = reader.receiver(remote.clone());
         while let Some(wanted) = receiver.wanted() {
             let bytes = wanted.bytes.min(chunk as u64);
             receiver
@@ -155,10 +155,10 @@ impl World {
         }
         let mut staged = receiver.finish().unwrap();
         self.part.install(&mut staged).unwrap();
-        let ours = self.part.manifest().unwrap();
+        let local = self.part.manifest().unwrap();
         let sums =
             |m: &CompactedManifest| m.segments.iter().map(|s| s.checksum).collect::<Vec<_>>();
-        assert_eq!((ours.end, sums(&ours)), (theirs.end, sums(&theirs)));
+        assert_eq!((local.end, sums(&local)), (remote.end, sums(&remote)));
     }
 
     fn check(&self) {
@@ -277,8 +277,8 @@ fn flipped_bits_and_missing_files_are_reported_as_corrupt() {
     flipped.sim.flip(&path, info.bytes - 20, 4).unwrap();
     let error = flipped.part.reader().read_offsets(0, u64::MAX, u64::MAX).unwrap_err();
     assert!(error.is_corrupt(), "{error}");
-    let (reader, theirs) = (flipped.part.reader(), flipped.part.manifest().unwrap());
-    let mut receiver = reader.receiver(theirs);
+    let (reader, remote) = (flipped.part.reader(), flipped.part.manifest().unwrap());
+    let mut receiver = reader.receiver(remote);
     let data = reader.read_file(info.file, 0, info.bytes).unwrap().unwrap();
     assert!(
         receiver.take(&data).unwrap_err().is_corrupt(),
@@ -347,15 +347,15 @@ fn replacement_invalidates_earlier_staged_files() {
 
 #[test]
 fn inconsistent_manifests_are_detected() {
-    let sound = compacted_world().part.manifest().unwrap();
-    assert!(sound.is_sound() && sound.segments.len() > 1);
-    let mut swapped = sound.clone();
+    let valid = compacted_world().part.manifest().unwrap();
+    assert!(valid.is_sound() && valid.segments.len() > 1);
+    let mut swapped = valid.clone();
     swapped.segments.swap(0, 1);
-    let mut short = sound.clone();
+    let mut short = valid.clone();
     short.end.next_offset = 1;
-    let mut empty = sound.clone();
+    let mut empty = valid.clone();
     empty.segments[0].end_offset = empty.segments[0].base_offset;
-    for unsound in [swapped, short, empty] {
-        assert!(!unsound.is_sound());
+    for invalid in [swapped, short, empty] {
+        assert!(!invalid.is_sound());
     }
 }

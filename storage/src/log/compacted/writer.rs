@@ -91,7 +91,7 @@ pub struct CompactedWriter {
     segment_bytes: u64,
     /// The version of the state that is being replaced.
     version: u64,
-    done: Vec<CompactedSegment>,
+    sealed: Vec<CompactedSegment>,
     current: Option<NewSegment>,
 }
 
@@ -122,7 +122,7 @@ impl CompactedWriter {
     pub(super) fn new(shared: Arc<Shared>, segment_bytes: u64) -> Self {
         let version = shared.state().version;
         let files = UnlistedFiles::new(shared);
-        Self { files, segment_bytes, version, done: Vec::new(), current: None }
+        Self { files, segment_bytes, version, sealed: Vec::new(), current: None }
     }
 
     /// Appends an entry, which must occupy at least one offset and come after the previous entry.
@@ -203,7 +203,7 @@ impl CompactedWriter {
         segment.flush()?;
         let bytes = segment.file.bytes;
         let checksum = segment.file.finish()?;
-        self.done.push(CompactedSegment { bytes, checksum, ..segment.info });
+        self.sealed.push(CompactedSegment { bytes, checksum, ..segment.info });
         Ok(())
     }
 
@@ -218,8 +218,9 @@ impl CompactedWriter {
         if let Some(segment) = self.current.take() {
             self.seal(segment)?;
         }
-        self.files.shared().sync_names()?;
-        let manifest = CompactedManifest { segments: self.done, end, cleaned_to, next_horizon_ms };
+        self.files.shared().sync_dirs()?;
+        let manifest =
+            CompactedManifest { segments: self.sealed, end, cleaned_to, next_horizon_ms };
         Ok(StagedCompaction { files: self.files, version: self.version, manifest })
     }
 }
@@ -249,12 +250,12 @@ impl StagedCompaction {
         self.files.shared().state().version == self.version
     }
 
-    pub(super) fn is_of(&self, shared: &Arc<Shared>) -> bool {
+    pub(super) fn belongs_to(&self, shared: &Arc<Shared>) -> bool {
         Arc::ptr_eq(self.files.shared(), shared)
     }
 
     /// Keeps the files on drop, because the manifest now owns them.
-    pub(super) fn keep(&mut self) {
+    pub(super) fn keep_files(&mut self) {
         self.files.paths.clear();
     }
 }

@@ -18,7 +18,7 @@ enum Step {
     TakePoint,
     MarkPoint,
     /// Records the durable position outside the log, for all later startups.
-    Note,
+    SaveDurablePosition,
     Roll,
     /// Truncates up to this many entries from the end.
     TruncateSuffix(u64),
@@ -27,7 +27,7 @@ enum Step {
     Reset,
     Reopen,
     /// Reopens after syncing the whole tree.
-    ReopenSettled,
+    ReopenAfterTreeSync,
     /// Loses power and reopens, with or without a known durable floor.
     Crash {
         floor_known: bool,
@@ -65,13 +65,13 @@ fn step() -> impl Strategy<Value = Step> {
         4 => Just(Step::Sync),
         2 => Just(Step::TakePoint),
         2 => Just(Step::MarkPoint),
-        3 => Just(Step::Note),
+        3 => Just(Step::SaveDurablePosition),
         1 => Just(Step::Roll),
         2 => (1_u64..8).prop_map(Step::TruncateSuffix),
         3 => (1_u64..30).prop_map(Step::TruncatePrefix),
         1 => Just(Step::Reset),
         1 => Just(Step::Reopen),
-        1 => Just(Step::ReopenSettled),
+        1 => Just(Step::ReopenAfterTreeSync),
         3 => any::<bool>().prop_map(|floor_known| Step::Crash { floor_known }),
         1 => Just(Step::FullDisk),
         1 => op().prop_map(Step::FailAppend),
@@ -90,9 +90,9 @@ struct Model {
     term: u64,
     durable: u64,
     point: Option<SyncPoint>,
-    noted: Option<Promised>,
+    saved_position: Option<DurablePosition>,
     /// Entries whose append failed. They may reappear until something durable replaces them.
-    maybe: Vec<StoredEntry>,
+    failed_appends: Vec<StoredEntry>,
 }
 
 impl Model {
@@ -142,7 +142,7 @@ impl Model {
                 Ok(())
             }
             Err(error) => {
-                self.maybe.push(entry);
+                self.failed_appends.push(entry);
                 Err(error)
             }
         }
@@ -150,7 +150,7 @@ impl Model {
 
     /// Returns the durable floor for a startup.
     fn floor(&self, committed: u64) -> DurableFloor {
-        DurableFloor { committed, promised: self.noted }
+        DurableFloor { committed, promised: self.saved_position }
     }
 
     /// Returns the first index that a truncation of `count` entries removes.
@@ -164,12 +164,12 @@ impl Model {
 
     /// Updates the model to match a reopened log, which may end anywhere between the last durable
     /// and the last appended entry.
-    fn settle(&mut self, log: &Log) {
+    fn resync_after_reopen(&mut self, log: &Log) {
         assert!(log.last_index() >= self.durable, "{} < {}", log.last_index(), self.durable);
         let last = all(log).pop();
-        if let Some(back) = last.filter(|last| self.maybe.contains(last)) {
-            self.cut(back.meta.index.min(self.next_index()));
-            self.entries.push(back);
+        if let Some(reappeared) = last.filter(|last| self.failed_appends.contains(last)) {
+            self.cut(reappeared.meta.index.min(self.next_index()));
+            self.entries.push(reappeared);
         }
         let kept = log.last_index() + 1 - self.start.first_index;
         self.entries.truncate(usize::try_from(kept).unwrap());
@@ -212,7 +212,7 @@ impl Companion {
 }
 
 /// Opens the disk as a starting process would.
-fn start_of(sim: &SimDisk, journaled: bool) -> Arc<dyn Disk> {
+fn open_disk(sim: &SimDisk, journaled: bool) -> Arc<dyn Disk> {
     let disk: Arc<dyn Disk> = Arc::new(sim.clone());
     if !journaled {
         return disk;
@@ -233,7 +233,7 @@ fn restart(
     if power_loss {
         sim.crash();
     }
-    *disk = start_of(sim, companion.is_some());
+    *disk = open_disk(sim, companion.is_some());
     if let Some(companion) = companion {
         companion.reopen(disk);
     }
@@ -244,7 +244,7 @@ fn run(seed: u64, steps: Vec<Step>, journaled: bool) {
     let (sim, disk) = sim(seed);
     disk.create_dir_all(Path::new("data")).unwrap();
     disk.sync_dir(Path::new("")).unwrap();
-    let mut disk = start_of(&sim, journaled);
+    let mut disk = open_disk(&sim, journaled);
     let mut log = create(&disk);
     let mut companion = journaled.then(|| Companion::create(&disk));
     let mut model = Model {
@@ -253,11 +253,11 @@ fn run(seed: u64, steps: Vec<Step>, journaled: bool) {
         term: 1,
         durable: 0,
         point: None,
-        noted: None,
-        maybe: Vec::new(),
+        saved_position: None,
+        failed_appends: Vec::new(),
     };
     // A failed sync is fatal: unwritten pages may be marked clean, which only a power loss reveals.
-    let ends_the_process = |op| matches!(op, SimOp::Sync | SimOp::SyncDir);
+    let is_fatal = |op| matches!(op, SimOp::Sync | SimOp::SyncDir);
     for step in steps {
         match step {
             Step::Append { span, bytes, new_term } => {
@@ -279,7 +279,9 @@ fn run(seed: u64, steps: Vec<Step>, journaled: bool) {
                     model.durable = log.durable_index();
                 }
             }
-            Step::Note => model.noted = model.noted.max(log.promised()),
+            Step::SaveDurablePosition => {
+                model.saved_position = model.saved_position.max(log.durable_position());
+            }
             Step::Roll => log.roll().unwrap(),
             Step::TruncateSuffix(count) => {
                 let from = model.cut_point(count);
@@ -310,31 +312,31 @@ fn run(seed: u64, steps: Vec<Step>, journaled: bool) {
                 let next = model.next_index();
                 drop(log);
                 log = try_open(&disk, model.floor(0)).unwrap().0;
-                model.settle(&log);
+                model.resync_after_reopen(&log);
                 assert!(log.last_index() + 1 >= next);
             }
-            Step::ReopenSettled => {
+            Step::ReopenAfterTreeSync => {
                 drop(log);
-                let settled = SyncedTree::below(&*disk, Path::new("data")).unwrap();
+                let synced_tree = SyncedTree::below(&*disk, Path::new("data")).unwrap();
                 // Opening syncs only if it must rewrite or truncate the tail. It then fails, and is
                 // repeated below.
                 sim.fail_next(SimOp::Sync, std::io::ErrorKind::Other);
                 let (again, dir, floor) = (Arc::clone(&disk), Path::new(DIR), model.floor(0));
-                let opened = Log::open_settled(again, dir, options(), floor, &settled);
+                let opened = Log::open_after_tree_sync(again, dir, options(), floor, &synced_tree);
                 sim.clear_failures();
                 log = opened
                     .unwrap_or_else(|_| {
-                        disk = start_of(&sim, journaled);
+                        disk = open_disk(&sim, journaled);
                         companion.iter_mut().for_each(|companion| companion.reopen(&disk));
                         try_open(&disk, floor).unwrap()
                     })
                     .0;
-                model.settle(&log);
+                model.resync_after_reopen(&log);
             }
             Step::Crash { floor_known } => {
                 let floor = model.floor(if floor_known { model.durable } else { 0 });
                 log = restart(log, &sim, &mut disk, &mut companion, (true, floor));
-                model.settle(&log);
+                model.resync_after_reopen(&log);
             }
             Step::FullDisk => {
                 sim.set_capacity(Some(sim.used_bytes()));
@@ -348,10 +350,10 @@ fn run(seed: u64, steps: Vec<Step>, journaled: bool) {
                 sim.clear_failures();
                 // Replacing an empty segment can itself fail halfway.
                 let _ = log.truncate_suffix(model.next_index());
-                if ends_the_process(op) {
-                    let how = (true, model.floor(model.durable));
-                    log = restart(log, &sim, &mut disk, &mut companion, how);
-                    model.settle(&log);
+                if is_fatal(op) {
+                    let restart_mode = (true, model.floor(model.durable));
+                    log = restart(log, &sim, &mut disk, &mut companion, restart_mode);
+                    model.resync_after_reopen(&log);
                 }
             }
             Step::FailRoll(op) => {
@@ -359,31 +361,31 @@ fn run(seed: u64, steps: Vec<Step>, journaled: bool) {
                 let _ = log.roll();
                 sim.clear_failures();
                 let _ = log.truncate_suffix(model.next_index());
-                if ends_the_process(op) {
-                    let how = (true, model.floor(model.durable));
-                    log = restart(log, &sim, &mut disk, &mut companion, how);
-                    model.settle(&log);
+                if is_fatal(op) {
+                    let restart_mode = (true, model.floor(model.durable));
+                    log = restart(log, &sim, &mut disk, &mut companion, restart_mode);
+                    model.resync_after_reopen(&log);
                 }
             }
             Step::FailSync => {
                 sim.fail_next(SimOp::Sync, std::io::ErrorKind::Other);
                 let _ = log.sync_point().sync();
                 sim.clear_failures();
-                let how = (false, model.floor(model.durable));
-                log = restart(log, &sim, &mut disk, &mut companion, how);
-                model.settle(&log);
+                let restart_mode = (false, model.floor(model.durable));
+                log = restart(log, &sim, &mut disk, &mut companion, restart_mode);
+                model.resync_after_reopen(&log);
             }
             Step::FailTruncate { op, count, crash } => {
                 let from = model.cut_point(count);
                 sim.fail_next(op, std::io::ErrorKind::Other);
                 let result = log.truncate_suffix(from);
                 sim.clear_failures();
-                if result.is_err() && (crash || ends_the_process(op)) {
+                if result.is_err() && (crash || is_fatal(op)) {
                     // The truncation may or may not have taken effect.
                     model.durable = model.durable.min(from - 1);
-                    let how = (true, model.floor(model.durable));
-                    log = restart(log, &sim, &mut disk, &mut companion, how);
-                    model.settle(&log);
+                    let restart_mode = (true, model.floor(model.durable));
+                    log = restart(log, &sim, &mut disk, &mut companion, restart_mode);
+                    model.resync_after_reopen(&log);
                 } else {
                     log.truncate_suffix(from).unwrap();
                     model.cut(from);

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Returns a log with entries 1..=30 in five terms. Every third entry occupies no offsets.
-fn mixed(disk: &Arc<dyn Disk>) -> Log {
+fn log_with_mixed_entries(disk: &Arc<dyn Disk>) -> Log {
     let mut log = create(disk);
     for index in 1..=30_u64 {
         let span = u32::try_from(if index % 3 == 0 { 0 } else { index % 4 + 1 }).unwrap();
@@ -15,8 +15,8 @@ fn mixed(disk: &Arc<dyn Disk>) -> Log {
     log
 }
 
-fn both(disk: &Arc<dyn Disk>, check: impl Fn(&LogReader, &[StoredEntry])) {
-    let log = mixed(disk);
+fn check_before_and_after_reopen(disk: &Arc<dyn Disk>, check: impl Fn(&LogReader, &[StoredEntry])) {
+    let log = log_with_mixed_entries(disk);
     let entries = all(&log);
     check(&log.reader(), &entries);
     drop(log);
@@ -26,7 +26,7 @@ fn both(disk: &Arc<dyn Disk>, check: impl Fn(&LogReader, &[StoredEntry])) {
 
 #[test]
 fn every_range_of_indexes_reads_what_was_appended() {
-    both(&sim(1).1, |reader, entries| {
+    check_before_and_after_reopen(&sim(1).1, |reader, entries| {
         for from in 1..=31_usize {
             for to in from..=31 {
                 let got = reader.entries(from as u64, to as u64, u64::MAX).unwrap();
@@ -38,7 +38,7 @@ fn every_range_of_indexes_reads_what_was_appended() {
 
 #[test]
 fn a_read_is_bounded_in_bytes_but_never_empty() {
-    both(&sim(1).1, |reader, entries| {
+    check_before_and_after_reopen(&sim(1).1, |reader, entries| {
         for bytes_max in [0, 99, 100, 199, 200, 350, 2900] {
             let count = usize::try_from(bytes_max / 100).unwrap().max(1);
             let got = reader.entries(2, 31, bytes_max).unwrap();
@@ -52,7 +52,7 @@ fn a_read_is_bounded_in_bytes_but_never_empty() {
 #[test]
 fn out_of_range_reads_return_compacted_or_unavailable() {
     let (_, disk) = sim(1);
-    let log = mixed(&disk);
+    let log = log_with_mixed_entries(&disk);
     let reader = log.reader();
     let error = reader.entries(0, 5, 10).unwrap_err();
     assert!(matches!(error, StorageError::Compacted { first_index: 1 }));
@@ -64,7 +64,7 @@ fn out_of_range_reads_return_compacted_or_unavailable() {
 
 #[test]
 fn offset_range_read_returns_the_entries_that_end_in_the_range() {
-    both(&sim(1).1, |reader, entries| {
+    check_before_and_after_reopen(&sim(1).1, |reader, entries| {
         let end = reader.next_offset();
         for from in 0..end {
             for to in from..=end + 1 {
@@ -83,7 +83,7 @@ fn offset_range_read_returns_the_entries_that_end_in_the_range() {
 
 #[test]
 fn lookup_by_time_returns_the_first_match_in_offset_order() {
-    both(&sim(1).1, |reader, entries| {
+    check_before_and_after_reopen(&sim(1).1, |reader, entries| {
         for time in -1..=51 {
             for to in [0, 5, 20, reader.next_offset()] {
                 let expected = entries
@@ -99,7 +99,7 @@ fn lookup_by_time_returns_the_first_match_in_offset_order() {
 
 #[test]
 fn terms_epochs_and_end_offsets_are_available_for_every_entry() {
-    both(&sim(1).1, |reader, entries| {
+    check_before_and_after_reopen(&sim(1).1, |reader, entries| {
         assert_eq!((reader.term(0), reader.end_offset(0)), (Some(0), Some(0)));
         assert_eq!((reader.term(31), reader.end_offset(31)), (None, None));
         for entry in entries {

@@ -49,8 +49,8 @@ fn log_shortened_below_its_saved_durable_position_is_corrupt() {
     let mut log = create(&disk);
     fill(&mut log, 4, 1);
     sync(&mut log);
-    let noted = |log: &Log| DurableFloor { committed: 0, promised: log.promised() };
-    let (floor, newest) = (noted(&log), files(&disk, "log").pop().unwrap());
+    let saved_floor = |log: &Log| DurableFloor { committed: 0, promised: log.durable_position() };
+    let (floor, newest) = (saved_floor(&log), files(&disk, "log").pop().unwrap());
     drop(log);
     let whole = disk.open(&newest, 0).unwrap().read(0, 1024).unwrap();
     let shorten = |to: usize| {
@@ -77,7 +77,7 @@ fn log_shortened_below_its_saved_durable_position_is_corrupt() {
     assert_eq!(log.last_index(), 2);
     fill(&mut log, 1, 2);
     sync(&mut log);
-    let floor = noted(&log);
+    let floor = saved_floor(&log);
     drop(log);
     // Without the segment that follows the truncation, the truncated entries would reappear.
     disk.remove_file(&files(&disk, "log").pop().unwrap()).unwrap();
@@ -85,7 +85,7 @@ fn log_shortened_below_its_saved_durable_position_is_corrupt() {
 }
 
 #[test]
-fn look_finds_the_same_end_as_open_and_changes_nothing() {
+fn peek_end_matches_open_and_changes_nothing() {
     let mut torn = 0;
     for seed in 0..100 {
         let (sim, disk) = sim(seed);
@@ -103,7 +103,7 @@ fn look_finds_the_same_end_as_open_and_changes_nothing() {
         let contents = || disk.list(Path::new(DIR)).unwrap().into_iter();
         let contents = || contents().map(|name| bytes(Path::new(DIR).join(name)));
         let before: Vec<_> = contents().collect();
-        let end = Log::look(&*disk, Path::new(DIR)).unwrap();
+        let end = Log::peek_end(&*disk, Path::new(DIR)).unwrap();
         assert!(contents().eq(before), "seed {seed}: the files were modified");
         let (log, report) = open(&disk);
         assert_eq!(end, log.end(), "seed {seed}");
@@ -114,7 +114,7 @@ fn look_finds_the_same_end_as_open_and_changes_nothing() {
 
 /// Returns a log with entries 1..=12 in three segments. They are synced in two rounds, so the
 /// frames of 10..=12 record the earlier entries as durable.
-fn two_syncs(disk: &Arc<dyn Disk>) -> Log {
+fn log_synced_twice(disk: &Arc<dyn Disk>) -> Log {
     let mut log = create(disk);
     fill(&mut log, 9, 1);
     sync(&mut log);
@@ -133,7 +133,7 @@ fn expect_corrupt(result: Result<(Log, RecoveryReport), StorageError>, at: u64) 
 #[test]
 fn flipped_bit_in_durable_data_is_reported_and_never_truncated() {
     let (sim, disk) = sim(1);
-    drop(two_syncs(&disk));
+    drop(log_synced_twice(&disk));
     let newest = files(&disk, "log").pop().unwrap();
     // Entry 9 is the first of the newest segment, and later frames record it as durable.
     for offset in (128..128 + 80 + 100).filter(|offset| *offset != 128 + 6 && *offset != 128 + 7) {
@@ -148,7 +148,7 @@ fn flipped_bit_in_durable_data_is_reported_and_never_truncated() {
 #[test]
 fn a_flipped_bit_in_a_segment_header_is_reported() {
     let (sim, disk) = sim(1);
-    drop(two_syncs(&disk));
+    drop(log_synced_twice(&disk));
     for (path, first_index) in files(&disk, "log").into_iter().zip([1, 5, 9]) {
         for offset in [0, 9, 24, 33, 60, 127] {
             sim.flip(&path, offset, 16).unwrap();
@@ -161,7 +161,7 @@ fn a_flipped_bit_in_a_segment_header_is_reported() {
 #[test]
 fn damage_at_the_end_is_a_torn_tail_unless_it_was_committed() {
     let (sim, disk) = sim(1);
-    drop(two_syncs(&disk));
+    drop(log_synced_twice(&disk));
     let newest = files(&disk, "log").pop().unwrap();
     // Corrupt the last entry, 12. No later frame records it as durable.
     let offset = 128 + 3 * 184 + 85;
@@ -182,7 +182,7 @@ fn damage_at_the_end_is_a_torn_tail_unless_it_was_committed() {
 #[test]
 fn a_log_that_ends_below_the_floor_is_corrupt() {
     let (_, disk) = sim(1);
-    drop(two_syncs(&disk));
+    drop(log_synced_twice(&disk));
     expect_corrupt(try_open(&disk, 13), 13);
     assert_eq!(try_open(&disk, 12).unwrap().0.last_index(), 12);
 }
@@ -191,12 +191,12 @@ fn a_log_that_ends_below_the_floor_is_corrupt() {
 fn missing_first_or_middle_segment_is_reported_as_corrupt() {
     for missing in 0..2 {
         let (_, disk) = sim(1);
-        drop(two_syncs(&disk));
+        drop(log_synced_twice(&disk));
         disk.remove_file(&files(&disk, "log")[missing]).unwrap();
         assert!(try_open(&disk, 0).unwrap_err().is_corrupt(), "segment {missing}");
     }
     let (_, disk) = sim(1);
-    let mut log = two_syncs(&disk);
+    let mut log = log_synced_twice(&disk);
     log.truncate_prefix(5).unwrap();
     drop(log);
     disk.remove_file(&files(&disk, "log")[0]).unwrap();
@@ -214,7 +214,7 @@ fn index_files_are_rebuilt_when_they_are_missing_or_wrong() {
     let indexes = files(&disk, "index");
     assert_eq!(indexes.len(), 5);
     assert_eq!(open(&disk).1.index_files_rebuilt, 0);
-    let break_one: [&dyn Fn(&Path); 4] = [
+    let corruptions: [&dyn Fn(&Path); 4] = [
         &|path| disk.remove_file(path).unwrap(),
         &|path| sim.flip(path, 40, 1).unwrap(),
         &|path| sim.flip(path, 3, 1).unwrap(),
@@ -224,15 +224,15 @@ fn index_files_are_rebuilt_when_they_are_missing_or_wrong() {
             disk.rename(&indexes[4], path).unwrap();
         },
     ];
-    for break_it in break_one {
-        break_it(&indexes[1]);
+    for corrupt in corruptions {
+        corrupt(&indexes[1]);
         disk.remove_file(&Path::new(DIR).join(summary::FILE)).unwrap();
         let (log, report) = open(&disk);
         assert!((1..=2).contains(&report.index_files_rebuilt), "{report:?}");
         assert_eq!(all(&log), entries);
         assert_eq!(files(&disk, "index"), indexes);
         // With a summary, the index file is not needed until the first read.
-        break_it(&indexes[1]);
+        corrupt(&indexes[1]);
         let (log, report) = open(&disk);
         assert_eq!(report.index_files_rebuilt, 0);
         assert_eq!(all(&log), entries);
@@ -244,7 +244,7 @@ fn index_files_are_rebuilt_when_they_are_missing_or_wrong() {
 }
 
 /// Returns a log with 30 sealed segments, all of them in the summary.
-fn summarized(disk: &Arc<dyn Disk>) -> Log {
+fn summarized_log(disk: &Arc<dyn Disk>) -> Log {
     let mut log = create(disk);
     while log.segments().len() <= 30 {
         fill(&mut log, 1, 1);
@@ -257,7 +257,7 @@ fn summarized(disk: &Arc<dyn Disk>) -> Log {
 #[test]
 fn sealed_segments_in_the_summary_are_not_opened() {
     let (sim, disk) = sim(1);
-    let log = summarized(&disk);
+    let log = summarized_log(&disk);
     let entries = all(&log);
     drop(log);
     for path in files(&disk, "log").iter().take(26) {
@@ -277,7 +277,7 @@ fn missing_corrupt_or_stale_summary_does_not_affect_recovery() {
     let path = Path::new(DIR).join(summary::FILE);
     for seed in 0..60 {
         let (sim, disk) = sim(seed);
-        let mut log = summarized(&disk);
+        let mut log = summarized_log(&disk);
         let stale = disk.open(&path, 0).unwrap();
         let stale = stale.read(0, usize::try_from(stale.len()).unwrap()).unwrap();
         // Make the summary stale.
@@ -336,7 +336,7 @@ fn opening_corrupt_files_never_panics() {
     let mut random = 7_u64;
     for round in 0..400_u64 {
         let (sim, disk) = sim(round);
-        let mut log = two_syncs(&disk);
+        let mut log = log_synced_twice(&disk);
         fill(&mut log, 2, 1);
         drop(log);
         let mut paths = files(&disk, "log");

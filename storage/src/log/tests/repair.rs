@@ -8,7 +8,7 @@ use crate::log::repair::{Origin, Repair};
 
 /// Creates two identical logs of 40 durable entries in terms 1 and 2. Returns the disk of the one
 /// to damage, and the other (the donor).
-fn twins(seed: u64) -> (SimDisk, Arc<dyn Disk>, Log) {
+fn identical_logs(seed: u64) -> (SimDisk, Arc<dyn Disk>, Log) {
     let (sim, disk) = sim(seed);
     let (_, donor_disk) = super::sim(seed);
     let mut donor = create(&donor_disk);
@@ -27,15 +27,15 @@ fn begin(disk: &Arc<dyn Disk>, floor: u64) -> Result<Repair, StorageError> {
 }
 
 /// Fills every gap from `donor`, a few entries at a time, and returns the requested indexes.
-fn heal(repair: &mut Repair, donor: &Log, committed: u64) -> Result<Vec<u64>, StorageError> {
-    let mut asked = Vec::new();
+fn fill_gaps(repair: &mut Repair, donor: &Log, committed: u64) -> Result<Vec<u64>, StorageError> {
+    let mut requested = Vec::new();
     let reader = donor.reader();
     while let Some(gap) = repair.gap() {
         let entries = reader.entries(gap.first_index, gap.end_index, 250).unwrap();
-        asked.extend(entries.iter().map(|entry| entry.meta.index));
+        requested.extend(entries.iter().map(|entry| entry.meta.index));
         repair.supply(&entries, origin(donor, gap, committed))?;
     }
-    Ok(asked)
+    Ok(requested)
 }
 
 fn origin(donor: &Log, gap: Gap, committed: u64) -> Origin {
@@ -49,7 +49,7 @@ fn damage(sim: &SimDisk, path: &Path, offset: u64) {
 
 #[test]
 fn only_damaged_entries_are_requested() {
-    let (sim, disk, donor) = twins(1);
+    let (sim, disk, donor) = identical_logs(1);
     let segments = files(&disk, "log");
     // The payload of the second frame of the third segment.
     damage(&sim, &segments[2], 128 + 184 + 80 + 3);
@@ -59,7 +59,7 @@ fn only_damaged_entries_are_requested() {
     assert!(log.reader().entries(first + 1, first + 2, 1).unwrap_err().is_corrupt());
     drop(log);
     let mut repair = begin(&disk, 0).unwrap();
-    assert_eq!(heal(&mut repair, &donor, 0).unwrap(), [first + 1]);
+    assert_eq!(fill_gaps(&mut repair, &donor, 0).unwrap(), [first + 1]);
     assert_eq!(repair.segments_repaired(), 1);
     let log = open(&disk).0;
     assert_eq!(all(&log), all(&donor));
@@ -68,7 +68,7 @@ fn only_damaged_entries_are_requested() {
 
 #[test]
 fn intact_log_needs_no_repair() {
-    let (_, disk, donor) = twins(2);
+    let (_, disk, donor) = identical_logs(2);
     let repair = begin(&disk, 40).unwrap();
     assert_eq!((repair.gap(), repair.segments_repaired()), (None, 0));
     assert_eq!(all(&open(&disk).0), all(&donor));
@@ -76,7 +76,7 @@ fn intact_log_needs_no_repair() {
 
 #[test]
 fn lost_tail_cannot_be_repaired() {
-    let (_, disk, donor) = twins(3);
+    let (_, disk, donor) = identical_logs(3);
     let newest = files(&disk, "log").pop().unwrap();
     disk.remove_file(&newest).unwrap();
     let first_lost = donor.segments().last().unwrap().first_index;
@@ -88,7 +88,7 @@ fn lost_tail_cannot_be_repaired() {
 
 #[test]
 fn gap_before_a_damaged_header_accepts_only_committed_entries() {
-    let (sim, disk, donor) = twins(3);
+    let (sim, disk, donor) = identical_logs(3);
     let segments = files(&disk, "log");
     let first = donor.segments()[2].first_index;
     // Damage the last frame of one segment and the header of the next.
@@ -98,15 +98,15 @@ fn gap_before_a_damaged_header_accepts_only_committed_entries() {
     let mut repair = begin(&disk, 0).unwrap();
     let gap = repair.gap();
     assert_eq!(gap, Some(Gap { first_index: first - 1, end_index: first }));
-    assert!(heal(&mut repair, &donor, first - 2).unwrap_err().is_corrupt());
+    assert!(fill_gaps(&mut repair, &donor, first - 2).unwrap_err().is_corrupt());
     assert_eq!(repair.gap(), gap, "the rebuild restarts");
-    heal(&mut repair, &donor, first - 1).unwrap();
+    fill_gaps(&mut repair, &donor, first - 1).unwrap();
     assert_eq!(all(&open(&disk).0), all(&donor));
 }
 
 #[test]
 fn entries_from_a_divergent_log_are_rejected() {
-    let (sim, disk, donor) = twins(4);
+    let (sim, disk, donor) = identical_logs(4);
     let (_, other_disk) = super::sim(9);
     let mut other = create(&other_disk);
     // This log equals the donor up to entry 20; a later leader wrote the rest.
@@ -116,16 +116,16 @@ fn entries_from_a_divergent_log_are_rejected() {
     damage(&sim, &files(&disk, "log")[at], 128 + 20);
     let mut repair = begin(&disk, 0).unwrap();
     let gap = repair.gap();
-    assert!(heal(&mut repair, &other, 40).unwrap_err().is_corrupt());
+    assert!(fill_gaps(&mut repair, &other, 40).unwrap_err().is_corrupt());
     assert_eq!(repair.gap(), gap, "the rebuild restarts");
-    heal(&mut repair, &donor, 0).unwrap();
+    fill_gaps(&mut repair, &donor, 0).unwrap();
     assert_eq!(all(&open(&disk).0), all(&donor));
 }
 
 /// The source log has different entries at the start of the gap, and nothing after them.
 #[test]
 fn partial_fill_from_a_divergent_log_is_rejected() {
-    let (sim, disk, donor) = twins(6);
+    let (sim, disk, donor) = identical_logs(6);
     let (_, other_disk) = super::sim(9);
     let mut other = create(&other_disk);
     let at = donor.segments().iter().position(|s| s.first_index > 20).unwrap();
@@ -145,13 +145,13 @@ fn partial_fill_from_a_divergent_log_is_rejected() {
     assert_eq!(gap, Gap { first_index: first, end_index: first + 3 });
     let wrong = other.reader().entries(first, first + 2, u64::MAX).unwrap();
     assert!(repair.supply(&wrong, origin(&other, gap, 0)).unwrap_err().is_corrupt());
-    heal(&mut repair, &donor, 0).unwrap();
+    fill_gaps(&mut repair, &donor, 0).unwrap();
     assert_eq!(all(&open(&disk).0), all(&donor));
 }
 
 #[test]
 fn torn_tail_needs_no_repair() {
-    let (sim, disk, _) = twins(5);
+    let (sim, disk, _) = identical_logs(5);
     let mut log = open(&disk).0;
     fill(&mut log, 4, 2);
     let newest = files(&disk, "log").pop().unwrap();
@@ -163,7 +163,7 @@ fn torn_tail_needs_no_repair() {
     assert_eq!(begin(&disk, 40).unwrap().gap(), None);
     assert_eq!(try_open(&disk, 40).unwrap().0.last_index(), 41);
     // With a saved commit of 43 it is corruption, and the intact entries 43 and 44 are kept.
-    let (sim, disk, _) = twins(5);
+    let (sim, disk, _) = identical_logs(5);
     let mut log = open(&disk).0;
     fill(&mut log, 4, 2);
     let whole = all(&log);
@@ -179,10 +179,10 @@ fn torn_tail_needs_no_repair() {
 /// Applies random damage and repairs it, with crashes during the repair.
 #[test]
 fn random_damage_is_repaired_despite_crashes() {
-    let (mut repaired, mut refused, mut crashed) = (0, 0, 0);
+    let (mut repaired, mut unrepairable, mut crashed) = (0, 0, 0);
     for seed in 0..400 {
         let mut random = SmallRng::seed_from_u64(seed);
-        let (sim, disk, donor) = twins(seed);
+        let (sim, disk, donor) = identical_logs(seed);
         for _ in 0..random.random_range(1..4) {
             let segments = files(&disk, "log");
             let path = &segments[random.random_range(0..segments.len())];
@@ -202,7 +202,7 @@ fn random_damage_is_repaired_despite_crashes() {
                 _ => damage(&sim, path, offset),
             }
         }
-        let healed = begin(&disk, 40).and_then(|mut repair| {
+        let outcome = begin(&disk, 40).and_then(|mut repair| {
             if random.random_bool(0.3) {
                 // Lose power during the repair and start over.
                 let gap = repair.gap();
@@ -216,9 +216,9 @@ fn random_damage_is_repaired_despite_crashes() {
                 crashed += 1;
                 repair = begin(&disk, 40)?;
             }
-            heal(&mut repair, &donor, 40)
+            fill_gaps(&mut repair, &donor, 40)
         });
-        match healed {
+        match outcome {
             Ok(_) => {
                 let log = try_open(&disk, 40).unwrap_or_else(|e| panic!("seed {seed}: {e}")).0;
                 assert_eq!(all(&log), all(&donor), "seed {seed}");
@@ -226,9 +226,12 @@ fn random_damage_is_repaired_despite_crashes() {
                 repaired += 1;
             }
             // The first segment's header or the log's tail is lost, which cannot be repaired.
-            Err(StorageError::Corrupt { .. }) => refused += 1,
+            Err(StorageError::Corrupt { .. }) => unrepairable += 1,
             Err(other) => panic!("seed {seed}: {other}"),
         }
     }
-    assert!(repaired > 250 && refused < 140 && crashed > 50, "{repaired} {refused} {crashed}");
+    assert!(
+        repaired > 250 && unrepairable < 140 && crashed > 50,
+        "{repaired} {unrepairable} {crashed}"
+    );
 }

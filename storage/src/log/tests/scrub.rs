@@ -141,18 +141,19 @@ fn logs_skip_their_own_sync_after_a_tree_sync() {
     drop(log);
     let elsewhere = SyncedTree::below(&*disk, Path::new("other")).unwrap();
     assert!(!elsewhere.covers(Path::new(DIR)));
-    let settled = SyncedTree::below(&*disk, Path::new("data")).unwrap();
+    let synced_tree = SyncedTree::below(&*disk, Path::new("data")).unwrap();
     for op in [crate::disk::SimOp::Sync, crate::disk::SimOp::SyncDir] {
         sim.fail_next(op, std::io::ErrorKind::Other);
     }
-    let open_settled =
-        |floor| Log::open_settled(Arc::clone(&disk), Path::new(DIR), options(), floor, &settled);
-    let (log, _) = open_settled(9).unwrap();
+    let open_after_tree_sync = |floor| {
+        Log::open_after_tree_sync(Arc::clone(&disk), Path::new(DIR), options(), floor, &synced_tree)
+    };
+    let (log, _) = open_after_tree_sync(9).unwrap();
     assert_eq!(all(&log), entries);
     drop(log);
     // Without a floor the log must sync: the tree sync may have skipped pages that an earlier
     // failed sync marked clean.
-    open_settled(0).unwrap_err();
+    open_after_tree_sync(0).unwrap_err();
     // Without a `SyncedTree`, opening also syncs the directory.
     try_open(&disk, 9).unwrap_err();
     sim.crash();

@@ -25,7 +25,7 @@ fn appended_entries_are_immediately_readable_with_their_offsets() {
 }
 
 #[test]
-fn entries_out_of_order_and_payloads_beyond_the_limit_are_refused() {
+fn out_of_order_entries_and_oversized_payloads_are_rejected() {
     let (_, disk) = sim(1);
     let mut log = create(&disk);
     fill(&mut log, 2, 5);
@@ -159,7 +159,7 @@ fn truncated_indexes_are_reused() {
 }
 
 #[test]
-fn truncating_outside_of_the_log_is_refused() {
+fn truncating_outside_the_log_is_rejected() {
     let (_, disk) = sim(1);
     let mut log = create(&disk);
     fill(&mut log, 3, 1);
@@ -299,7 +299,7 @@ fn zero_fill_skips_large_frames_and_nearly_empty_logs() {
     let dir = tempfile::tempdir().unwrap();
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
     let options = LogOptions { segment_bytes: 1 << 20, ..LogOptions::default() };
-    let ahead = |name: &str, sizes: &[usize]| {
+    let bytes_filled_ahead = |name: &str, sizes: &[usize]| {
         let path = dir.path().join(name);
         let mut log = Log::create(Arc::clone(&disk), &path, START, options.clone()).unwrap();
         for size in sizes {
@@ -309,13 +309,13 @@ fn zero_fill_skips_large_frames_and_nearly_empty_logs() {
         }
         log.active.filled_to.saturating_sub(log.active.position)
     };
-    assert_eq!(ahead("little", &[50]), 0);
-    assert_eq!(ahead("large", &[500, 100_000]), 0);
-    assert!(ahead("small", &[500, 100]) > 0);
+    assert_eq!(bytes_filled_ahead("little", &[50]), 0);
+    assert_eq!(bytes_filled_ahead("large", &[500, 100_000]), 0);
+    assert!(bytes_filled_ahead("small", &[500, 100]) > 0);
 }
 
 #[test]
-fn a_full_disk_refuses_appends_and_resumes_when_there_is_room() {
+fn appends_fail_on_a_full_disk_and_resume_when_space_is_free() {
     let (sim, disk) = sim(1);
     let mut log = create(&disk);
     fill(&mut log, 4, 1);
@@ -482,9 +482,9 @@ fn caller_supplied_checksum_is_stored_unverified() {
     let (_, disk) = sim(1);
     let mut log = create(&disk);
     let body = payload(1);
-    let summed = crc32c::crc32c(&body);
-    log.append_summed(&meta(1, 1, 1), &[&body[..10], &body[10..]], summed).unwrap();
-    log.append_summed(&meta(2, 1, 1), &[&body], summed ^ 1).unwrap();
+    let checksum = crc32c::crc32c(&body);
+    log.append_with_checksum(&meta(1, 1, 1), &[&body[..10], &body[10..]], checksum).unwrap();
+    log.append_with_checksum(&meta(2, 1, 1), &[&body], checksum ^ 1).unwrap();
     log.append(&meta(3, 1, 1), &[&body]).unwrap();
     assert_eq!(log.reader().entries(1, 2, u64::MAX).unwrap()[0].payload, body);
     let error = log.reader().entries(2, 4, u64::MAX).unwrap_err();
@@ -496,8 +496,8 @@ fn payload_verification_can_be_skipped() {
     let (_, disk) = sim(1);
     let mut log = create(&disk);
     let body = payload(1);
-    log.append_summed(&meta(1, 1, 1), &[&body], 0).unwrap();
-    log.append_summed(&meta(2, 1, 0), &[&body], 0).unwrap();
+    log.append_with_checksum(&meta(1, 1, 1), &[&body], 0).unwrap();
+    log.append_with_checksum(&meta(2, 1, 0), &[&body], 0).unwrap();
     let reader = log.reader();
     let entries = reader.entries_verified_if(1, 2, u64::MAX, |meta| meta.offset_span == 0).unwrap();
     assert_eq!((entries[0].meta, &entries[0].payload[..]), (meta(1, 1, 1), &body[..]));

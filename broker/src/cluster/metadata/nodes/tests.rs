@@ -72,9 +72,9 @@ fn retried_join_allocates_one_node_id() {
 #[test]
 fn new_directory_with_known_id_is_rejected_with_add_node_hint() {
     let mut machine = machine();
-    let refused = join(&mut machine, 3, "wiped");
-    assert_eq!(refused.reason, "FOREIGN_NODE");
-    assert!(refused.message.contains("broker-cli cluster add-node 3"), "{}", refused.message);
+    let rejected = join(&mut machine, 3, "wiped");
+    assert_eq!(rejected.reason, "FOREIGN_NODE");
+    assert!(rejected.message.contains("broker-cli cluster add-node 3"), "{}", rejected.message);
     assert_eq!(machine.state.nodes[&3].incarnation, "incarnation-3");
 }
 

@@ -12,7 +12,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tonic::{Code, Response, Status};
 
-use super::rig::*;
+use super::test_cluster::*;
 use crate::harness::*;
 use crate::kafka::credentials::{SHA_512, alter_scram_request};
 
@@ -125,13 +125,13 @@ fn set_permission(user: &str, is_admin: bool) -> v1::ChangeRightRequest {
     }
 }
 
-struct World {
-    rig: Rig,
+struct Model {
+    rig: TestCluster,
     root: Credential,
     users: Vec<User>,
 }
 
-impl World {
+impl Model {
     /// Makes a change through one node, retrying as a client would. Returns the key that it added.
     async fn perform(&self, index: usize, user: &str, change: &Change) -> Option<String> {
         let attempts = async {
@@ -223,7 +223,8 @@ impl World {
     /// Asserts that no denied API key can grant a permission. Administrative requests have no grace
     /// period: they must fail as soon as the revocation call has returned.
     async fn abuse_revoked_keys(&self, index: usize) {
-        let denied = self.expectations().into_iter().filter(|it| it.1 == Outcome::Denied);
+        let denied =
+            self.expectations().into_iter().filter(|expectation| expectation.1 == Outcome::Denied);
         let keys = denied.filter(|(credential, _)| credential.secret.starts_with("hwk_"));
         join_all(keys.map(|(credential, _)| async move {
             let request = credential.sign(set_permission(ACCOMPLICE, true));
@@ -237,7 +238,7 @@ impl World {
         let fault = [Fault::None, Fault::CutOff, Fault::Restart][random.random_range(0..3)];
         let victim = random.random_range(0..3);
         let healthy: Vec<usize> =
-            (0..3).filter(|it| fault == Fault::None || *it != victim).collect();
+            (0..3).filter(|index| fault == Fault::None || *index != victim).collect();
         let mut changes = Vec::new();
         for (number, user) in self.users.iter_mut().enumerate() {
             user.revoked.clear();
@@ -293,12 +294,12 @@ fn no_node_accepts_a_revoked_credential_after_the_delay() {
 
 async fn run_seed(seed: u64) {
     let mut random = SmallRng::seed_from_u64(seed);
-    let mut rig = Rig::start(|_| {}).await;
-    let root = rig.enforce("root").await;
+    let mut rig = TestCluster::start(|_| {}).await;
+    let root = rig.enable_auth("root").await;
     // Wait until the administrator has propagated to every node.
     tokio::time::sleep(DELAY).await;
     let user = |number| User { name: format!("user-{number}"), ..User::default() };
-    let mut world = World { rig, root, users: (0..USERS).map(user).collect() };
+    let mut world = Model { rig, root, users: (0..USERS).map(user).collect() };
     for _ in 0..ROUNDS {
         world.round(&mut random).await;
     }

@@ -16,7 +16,7 @@ use crate::failure::Failure;
 const ATTEMPTS_MAX: usize = 8;
 
 /// The result of copying one partition.
-pub(super) struct Copied {
+pub(super) struct CopyResult {
     pub(super) copy: PartitionCopy,
     pub(super) new_records: u64,
     pub(super) new_bytes: u64,
@@ -26,7 +26,7 @@ pub(super) struct Copied {
 
 /// The outcome of one attempt to copy a partition.
 enum Attempt {
-    Done(Copied),
+    Done(CopyResult),
     /// This offset was no longer in the partition when the copy reached it.
     OutOfRange(i64),
     /// Compaction changed the partition between two reads.
@@ -45,24 +45,24 @@ struct Candidate {
 impl Source<'_> {
     pub(super) async fn copy(
         &self,
-        folder: &Path,
+        backup_dir: &Path,
         staging: &Staging,
         previous: Option<&PartitionCopy>,
         initial: Bounds,
-    ) -> Result<Copied, Failure> {
+    ) -> Result<CopyResult, Failure> {
         let mut bounds = initial;
         for _ in 0..ATTEMPTS_MAX {
-            match self.attempt(folder, staging, previous, bounds).await? {
+            match self.attempt(backup_dir, staging, previous, bounds).await? {
                 Attempt::Done(copied) => {
                     let (first, next) = (initial.start, bounds.start.min(initial.end));
                     let missing = (first < next)
                         .then(|| format!("offsets {first} to {} of {self}", next - 1));
-                    return Ok(Copied { missing, ..copied });
+                    return Ok(CopyResult { missing, ..copied });
                 }
                 Attempt::OutOfRange(position) => {
                     bounds = self.bounds().await?;
                     if bounds.start <= position || bounds.end < initial.end {
-                        return Err(self.truncated());
+                        return Err(self.truncation_error());
                     }
                 }
                 Attempt::Compacted => {}
@@ -76,16 +76,16 @@ impl Source<'_> {
 
     async fn attempt(
         &self,
-        folder: &Path,
+        backup_dir: &Path,
         staging: &Staging,
         previous: Option<&PartitionCopy>,
         bounds: Bounds,
     ) -> Result<Attempt, Failure> {
         let mut reader = Reader::new(self, bounds);
-        let candidates = candidates(folder, previous, bounds).await;
-        let reused = self.still_valid(&mut reader, candidates, bounds.start).await?;
-        let reused_records: u64 = reused.iter().map(|it| it.scan.records).sum();
-        let mut files: Vec<DataFile> = reused.into_iter().map(|it| it.file).collect();
+        let candidates = candidates(backup_dir, previous, bounds).await;
+        let reused = self.reusable_prefix(&mut reader, candidates, bounds.start).await?;
+        let reused_records: u64 = reused.iter().map(|candidate| candidate.scan.records).sum();
+        let mut files: Vec<DataFile> = reused.into_iter().map(|candidate| candidate.file).collect();
 
         let directory = topic_directory(&self.topic.name, &self.topic.id);
         let mut writer = staging.writer(&directory, self.partition, previous.is_none());
@@ -123,18 +123,18 @@ impl Source<'_> {
             next_offset,
             files,
         };
-        Ok(Attempt::Done(Copied { copy, new_records, new_bytes, missing: None }))
+        Ok(Attempt::Done(CopyResult { copy, new_records, new_bytes, missing: None }))
     }
 
     /// Returns the leading files whose contents the cluster still has.
-    async fn still_valid(
+    async fn reusable_prefix(
         &self,
         reader: &mut Reader<'_>,
         mut candidates: Vec<Candidate>,
         start: i64,
     ) -> Result<Vec<Candidate>, Failure> {
-        if self.is_compacted() || candidates.iter().any(|it| it.is_format_1) {
-            let files = candidates.iter().map(|it| &it.file);
+        if self.is_compacted() || candidates.iter().any(|candidate| candidate.is_format_1) {
+            let files = candidates.iter().map(|candidate| &candidate.file);
             let valid = matching_prefix(reader, files, start).await?;
             candidates.truncate(valid);
             return Ok(candidates);
@@ -142,7 +142,7 @@ impl Source<'_> {
         // In an append-only log, one matching batch implies that all earlier batches match.
         while let Some(last) = candidates.last() {
             let batch = self.batch_at(last.file.next_offset - 1).await?;
-            if batch.as_ref().map(BatchId::of) == last.scan.last_batch {
+            if batch.as_ref().map(BatchId::from_batch) == last.scan.last_batch {
                 break;
             }
             candidates.pop();
@@ -153,17 +153,17 @@ impl Source<'_> {
 
 /// Returns the leading intact files of the previous copy that lie within the partition's bounds.
 async fn candidates(
-    folder: &Path,
+    backup_dir: &Path,
     previous: Option<&PartitionCopy>,
     bounds: Bounds,
 ) -> Vec<Candidate> {
     // `cluster recover` can move the log start offset backwards.
-    let Some(previous) = previous.filter(|it| it.first_offset <= bounds.start) else {
+    let Some(previous) = previous.filter(|copy| copy.first_offset <= bounds.start) else {
         return Vec::new();
     };
     let mut candidates = Vec::new();
     for file in previous.files.iter().filter(|file| file.next_offset > bounds.start) {
-        let scan = match data::scan(folder, file, bounds.start).await {
+        let scan = match data::scan(backup_dir, file, bounds.start).await {
             Ok(scan) => scan,
             Err(damage) => {
                 warn(format!("{damage}; this run copies its records again"));
@@ -192,7 +192,8 @@ async fn matching_prefix(
     for file in files {
         let mut digest = Digest::default();
         loop {
-            while let Some(batch) = pending.next_if(|it| it.first_offset() < file.next_offset) {
+            while let Some(batch) = pending.next_if(|batch| batch.first_offset() < file.next_offset)
+            {
                 digest.add(&batch);
             }
             if position >= file.next_offset {

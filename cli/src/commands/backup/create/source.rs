@@ -26,7 +26,7 @@ pub(super) struct Bounds {
 }
 
 impl Bounds {
-    fn of(fetched: &FetchedBatches) -> Self {
+    fn from_fetch(fetched: &FetchedBatches) -> Self {
         Self {
             start: fetched.log_start_offset.min(fetched.high_watermark),
             end: fetched.high_watermark,
@@ -56,13 +56,13 @@ impl Source<'_> {
     /// Fetches the bounds from the leader, which first confirms its leadership with a quorum (ADR
     /// 13).
     pub(super) async fn bounds(&self) -> Result<Bounds, Failure> {
-        Ok(Bounds::of(&self.fetch(Start::Latest, 1).await?))
+        Ok(Bounds::from_fetch(&self.fetch(Start::Latest, 1).await?))
     }
 
     /// Returns the batch that contains `offset`, if the partition has that offset.
     pub(super) async fn batch_at(&self, offset: i64) -> Result<Option<StoredBatch>, Failure> {
         match self.fetch(Start::Offset(offset), 1).await {
-            Err(failure) if failure.is(reason::OFFSET_OUT_OF_RANGE) => Ok(None),
+            Err(failure) if failure.has_reason(reason::OFFSET_OUT_OF_RANGE) => Ok(None),
             fetched => Ok(fetched?.batches.into_iter().next()),
         }
     }
@@ -73,7 +73,7 @@ impl Source<'_> {
         self.session.with_timeout(&format!("reading {self}"), fetch).await
     }
 
-    pub(super) fn truncated(&self) -> Failure {
+    pub(super) fn truncation_error(&self) -> Failure {
         Failure::error(format!("{self} was truncated while the backup read it"))
             .hint("run the command again")
     }
@@ -114,12 +114,13 @@ impl<'a> Reader<'a> {
         position: &mut i64,
     ) -> Result<Option<Vec<StoredBatch>>, Failure> {
         let fetched = match self.source.fetch(Start::Offset(*position), REQUEST_BYTES).await {
-            Err(failure) if failure.is(reason::OFFSET_OUT_OF_RANGE) => return Ok(None),
+            Err(failure) if failure.has_reason(reason::OFFSET_OUT_OF_RANGE) => return Ok(None),
             fetched => fetched?,
         };
-        let is_rewritten = |batch| self.bounds.iter().any(|it| it.is_contradicted_by(batch));
+        let is_rewritten =
+            |batch| self.bounds.iter().any(|bounds| bounds.is_contradicted_by(batch));
         if fetched.next_offset <= *position || fetched.batches.iter().any(is_rewritten) {
-            return Err(self.source.truncated());
+            return Err(self.source.truncation_error());
         }
         let epoch = fetched.leader_epoch;
         self.leader_changed |= self.last_epoch.replace(epoch).is_some_and(|last| last != epoch);
@@ -127,7 +128,7 @@ impl<'a> Reader<'a> {
         if self.found_gap {
             self.end = self.end.max(fetched.high_watermark);
             self.bounds.pop_if(|last| last.epoch == epoch);
-            self.bounds.push(Bounds { end: self.end, ..Bounds::of(&fetched) });
+            self.bounds.push(Bounds { end: self.end, ..Bounds::from_fetch(&fetched) });
         }
         *position = fetched.next_offset;
         Ok(Some(fetched.batches))
@@ -136,7 +137,8 @@ impl<'a> Reader<'a> {
 
 /// Whether any offset from `position` to the end of the response lacks a record.
 fn has_gap(position: i64, fetched: &FetchedBatches) -> bool {
-    let first = fetched.batches.first().map_or(position, |it| it.first_offset().min(position));
+    let first =
+        fetched.batches.first().map_or(position, |batch| batch.first_offset().min(position));
     let records: u64 = fetched.batches.iter().map(StoredBatch::record_count).sum();
     records < fetched.next_offset.abs_diff(first)
 }

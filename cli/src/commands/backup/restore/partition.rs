@@ -32,13 +32,13 @@ pub(super) struct Contents {
 
 /// Reads every file of a saved partition, and returns all damage if there is any.
 pub(super) async fn check(
-    folder: &Path,
+    backup_dir: &Path,
     copy: &PartitionCopy,
     is_compacted: bool,
 ) -> Result<Contents, Vec<Damage>> {
     let (mut scans, mut damaged) = (Vec::new(), Vec::new());
     for file in &copy.files {
-        match data::scan(folder, file, copy.first_offset).await {
+        match data::scan(backup_dir, file, copy.first_offset).await {
             Ok(scan) => scans.push(scan),
             Err(damage) => damaged.push(damage),
         }
@@ -61,7 +61,7 @@ pub(super) async fn check(
 pub(super) struct Target<'a> {
     pub(super) session: &'a Session,
     pub(super) admin: &'a Admin,
-    pub(super) folder: &'a Path,
+    pub(super) backup_dir: &'a Path,
     pub(super) topic: &'a str,
     pub(super) topic_id: &'a str,
     pub(super) partition: u32,
@@ -125,9 +125,9 @@ impl Target<'_> {
                 return Err(Failure::from(error).context(&context));
             }
             tokio::time::sleep(BACKOFF).await;
-            let end = match self.restored_to(from).await {
+            let end = match self.verified_end_offset(from).await {
                 Ok(Some(end)) if end <= to => end,
-                Ok(_) => return Err(self.diverged()),
+                Ok(_) => return Err(self.divergence_error()),
                 Err(_) if env::now() < deadline => continue,
                 Err(failure) => return Err(failure),
             };
@@ -144,7 +144,7 @@ impl Target<'_> {
 
     /// Returns the partition's end offset, or `None` if the records between `from` and that offset
     /// differ from the backup.
-    pub(super) async fn restored_to(&self, from: i64) -> Result<Option<i64>, Failure> {
+    pub(super) async fn verified_end_offset(&self, from: i64) -> Result<Option<i64>, Failure> {
         let bounds = self.fetch(Start::Latest, 1).await?;
         let (start, end) = (bounds.log_start_offset, bounds.high_watermark);
         let is_within = start <= self.start && (from..=self.copy.next_offset).contains(&end);
@@ -176,8 +176,8 @@ impl Target<'_> {
         };
         while from < to {
             let fetched = self.fetch(Start::Offset(from), REQUEST_BYTES).await?;
-            for found in fetched.batches.iter().filter(|batch| is_compared(batch)) {
-                if !next_saved()?.is_some_and(|saved| saved.has_same_records(found)) {
+            for actual in fetched.batches.iter().filter(|batch| is_compared(batch)) {
+                if !next_saved()?.is_some_and(|saved| saved.has_same_records(actual)) {
                     return Ok(false);
                 }
             }
@@ -190,7 +190,7 @@ impl Target<'_> {
     }
 
     fn saved_batches(&self, from: i64) -> PartitionBatches<'_> {
-        PartitionBatches::new(self.folder, &self.copy.files, from.max(self.start))
+        PartitionBatches::new(self.backup_dir, &self.copy.files, from.max(self.start))
     }
 
     async fn fetch(&self, from: Start, bytes_max: u32) -> Result<FetchedBatches, Failure> {
@@ -199,7 +199,7 @@ impl Target<'_> {
         self.session.with_timeout(&format!("reading {self}"), fetch).await
     }
 
-    pub(super) fn diverged(&self) -> Failure {
+    pub(super) fn divergence_error(&self) -> Failure {
         Failure::error(format!("{self} differs from the backup: another client has changed it"))
             .hint(format!("stop its producers and delete '{}'", self.topic))
     }

@@ -7,7 +7,7 @@ use highwater_client::{NewTopic, NodeState, TopicListing, reason};
 
 use super::Restorer;
 use super::partition::{self, Contents, Target};
-use super::select::Selected;
+use super::select::SelectedTopic;
 use super::settings::{self, Config, Marker};
 use crate::backup::manifest::is_compacted;
 use crate::commands::backup::{
@@ -30,7 +30,7 @@ pub(super) struct Plan {
 
 /// The restore of one topic.
 pub(super) struct Job {
-    pub(super) topic: Selected,
+    pub(super) topic: SelectedTopic,
     /// The id of the topic in the cluster; empty until it is created.
     pub(super) topic_id: String,
     pub(super) progress: Progress,
@@ -74,7 +74,7 @@ pub(super) fn groups<'a>(jobs: impl Iterator<Item = &'a Job>) -> BTreeSet<&'a st
 }
 
 impl Restorer<'_> {
-    pub(super) async fn plan(&self, topics: Vec<Selected>) -> Result<Plan, Failure> {
+    pub(super) async fn plan(&self, topics: Vec<SelectedTopic>) -> Result<Plan, Failure> {
         let Self { session, admin, .. } = self;
         let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
         let level = cluster.broker.feature_level;
@@ -114,14 +114,16 @@ impl Restorer<'_> {
         for mut job in std::mem::take(&mut plan.jobs) {
             let copy = &job.topic.copy;
             let checked: Vec<_> = stream::iter(&copy.partitions)
-                .map(|it| partition::check(&self.arguments.folder, it, is_compacted(&copy.config)))
+                .map(|saved| {
+                    partition::check(&self.arguments.backup_dir, saved, is_compacted(&copy.config))
+                })
                 .buffered(CONCURRENT_PARTITIONS)
                 .collect()
                 .await;
             for result in checked {
                 match result {
                     Ok(contents) => job.contents.push(contents),
-                    Err(damaged) => damaged.iter().for_each(|it| notice(&it.to_string())),
+                    Err(damaged) => damaged.iter().for_each(|damage| notice(&damage.to_string())),
                 }
             }
             if job.contents.len() == copy.partitions.len() {
@@ -146,16 +148,18 @@ impl Restorer<'_> {
             listed.await?.into_iter().map(|topic| (topic.name.clone(), topic)).collect();
         let mut unmarked = Vec::new();
         for (index, job) in plan.jobs.iter_mut().enumerate() {
-            let Some(found) = existing.get(&job.topic.name) else { continue };
-            job.topic_id.clone_from(&found.id);
-            let has_same_partitions = found.partitions == job.new_topic().partitions;
-            match Marker::of(&found.config) {
+            let Some(existing_topic) = existing.get(&job.topic.name) else { continue };
+            job.topic_id.clone_from(&existing_topic.id);
+            let has_same_partitions = existing_topic.partitions == job.new_topic().partitions;
+            match Marker::from_config(&existing_topic.config) {
                 Some(marker) if marker == plan.marker && has_same_partitions => {
                     job.progress = Progress::Partial(self.restored_ends(job).await?);
                 }
                 Some(_) => {
-                    let message =
-                        format!("'{}' belongs to a different, unfinished restore", found.name);
+                    let message = format!(
+                        "'{}' belongs to a different, unfinished restore",
+                        existing_topic.name
+                    );
                     return Err(Failure::error(message)
                         .hint("resume that restore with its original --run, --topics and --as, or delete the topic"));
                 }
@@ -166,33 +170,38 @@ impl Restorer<'_> {
         // restore only if all other topics exist and are fully restored, and at least one is still
         // marked.
         let is_full = |job: &Job| match &job.progress {
-            Progress::Partial(ends) => {
-                ends.iter().eq(job.topic.copy.partitions.iter().map(|it| &it.next_offset))
-            }
+            Progress::Partial(ends) => ends.iter().eq(job
+                .topic
+                .copy
+                .partitions
+                .iter()
+                .map(|partition| &partition.next_offset)),
             _ => false,
         };
         let full = plan.jobs.iter().filter(|job| is_full(job)).count();
         let was_finishing = full > 0 && full + unmarked.len() == plan.jobs.len();
-        let mut taken = Vec::new();
+        let mut conflicts = Vec::new();
         for (index, has_same_partitions) in unmarked {
             let job = &mut plan.jobs[index];
             if was_finishing && has_same_partitions && self.is_finished(job).await? {
                 job.progress = Progress::Finished;
             } else {
-                taken.push(format!("topic '{}' already exists", job.topic.name));
+                conflicts.push(format!("topic '{}' already exists", job.topic.name));
             }
         }
-        if taken.is_empty() {
+        if conflicts.is_empty() {
             Ok(())
         } else {
-            Err(Failure::error(taken.join("; ")).hint(EXISTS_HINT))
+            Err(Failure::error(conflicts.join("; ")).hint(EXISTS_HINT))
         }
     }
 
     async fn restored_ends(&self, job: &Job) -> Result<Vec<i64>, Failure> {
         let mut ends = Vec::new();
         for target in self.targets(job) {
-            ends.push(target.restored_to(0).await?.ok_or_else(|| target.diverged())?);
+            ends.push(
+                target.verified_end_offset(0).await?.ok_or_else(|| target.divergence_error())?,
+            );
         }
         Ok(ends)
     }
@@ -211,7 +220,7 @@ impl Restorer<'_> {
         (0..).zip(partitions).map(move |(partition, (copy, contents))| Target {
             session: self.session,
             admin: &self.admin,
-            folder: &self.arguments.folder,
+            backup_dir: &self.arguments.backup_dir,
             topic: &job.topic.name,
             topic_id: &job.topic_id,
             partition,
@@ -224,7 +233,8 @@ impl Restorer<'_> {
     async fn check_settings(&self, plan: &mut Plan) -> Result<(), Failure> {
         let Self { session, admin, .. } = self;
         let options = session.with_timeout("listing topic settings", admin.topic_options()).await?;
-        let defaults: Config = options.into_iter().map(|it| (it.key, it.default_value)).collect();
+        let defaults: Config =
+            options.into_iter().map(|option| (option.key, option.default_value)).collect();
         let overrides: Config = self.arguments.config.iter().cloned().collect();
         for job in plan.jobs.iter_mut().filter(|job| job.progress != Progress::Finished) {
             let name = &job.topic.name;
@@ -238,10 +248,12 @@ impl Restorer<'_> {
                     session.with_timeout(&context, update).await
                 }
             };
-            let planned = planned.map_err(|it| it.hint_if(reason::TOPIC_EXISTS, EXISTS_HINT))?;
+            let planned =
+                planned.map_err(|failure| failure.hint_if(reason::TOPIC_EXISTS, EXISTS_HINT))?;
             // The broker returns values such as '7d' in their stored form.
-            job.config
-                .extend(planned.config.into_iter().filter(|it| overrides.contains_key(&it.0)));
+            job.config.extend(
+                planned.config.into_iter().filter(|setting| overrides.contains_key(&setting.0)),
+            );
             let (config, contents, now_ms) = (&mut job.config, &job.contents, env::wall_ms());
             job.held_back =
                 settings::hold_back_retention(config, &defaults, &overrides, contents, now_ms);
@@ -265,8 +277,8 @@ impl Restorer<'_> {
         let listed = session.with_timeout("listing groups", admin.list_groups()).await?;
         let active: Vec<String> = listed
             .iter()
-            .filter(|it| it.members > 0 && groups.contains(it.group.as_str()))
-            .map(|it| format!("group '{}' has active members", it.group.escape_debug()))
+            .filter(|listing| listing.members > 0 && groups.contains(listing.group.as_str()))
+            .map(|listing| format!("group '{}' has active members", listing.group.escape_debug()))
             .collect();
         if !active.is_empty() {
             return Err(Failure::error(active.join("; "))

@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::args::Restore;
-use crate::backup::folder::Folder;
+use crate::backup::directory::BackupDir;
 use crate::backup::manifest::{Run, SavedOffset, TopicCopy};
 use crate::commands::backup::{check_patterns, is_selected, warn};
 use crate::failure::Failure;
-use crate::manifest::covers;
+use crate::manifest::matches_any;
 
 const TOPIC_NAME_CHARS_MAX: usize = 249;
 
 /// A saved topic to restore.
-pub(super) struct Selected {
+pub(super) struct SelectedTopic {
     /// The topic's name in the backup.
     pub(super) source: String,
     /// The topic's name in the cluster.
@@ -26,24 +26,27 @@ pub(super) struct Selected {
 /// Collects the newest copy of each topic. Runs must be added newest first.
 struct Selection<'a> {
     arguments: &'a Restore,
-    topics: Vec<Selected>,
+    topics: Vec<SelectedTopic>,
     seen_ids: BTreeSet<String>,
     /// The cluster that the newest topic of each name came from.
     clusters: BTreeMap<String, String>,
 }
 
-pub(super) fn select(folder: &Folder, arguments: &Restore) -> Result<Vec<Selected>, Failure> {
+pub(super) fn select(
+    backup_dir: &BackupDir,
+    arguments: &Restore,
+) -> Result<Vec<SelectedTopic>, Failure> {
     let (topics, seen_ids, clusters) = Default::default();
     let mut selection = Selection { arguments, topics, seen_ids, clusters };
-    if let Some(damage) = folder.index_damage() {
+    if let Some(damage) = backup_dir.index_damage() {
         warn(format!("{damage}; using the manifests in runs/"));
     }
     match arguments.run {
-        Some(choice) => selection.add(folder.load(folder.resolve(choice)?)?),
+        Some(choice) => selection.add(backup_dir.load(backup_dir.resolve(choice)?)?),
         None => {
             let mut has_full_run = false;
-            for number in folder.runs().rev() {
-                match folder.load(number) {
+            for number in backup_dir.runs().rev() {
+                match backup_dir.load(number) {
                     Ok(run) => {
                         has_full_run |= run.selection.is_empty();
                         selection.add(run);
@@ -84,7 +87,8 @@ impl Selection<'_> {
     fn add(&mut self, run: Run) {
         let mut offsets: BTreeMap<String, Vec<_>> = BTreeMap::new();
         for (group, saved) in run.groups {
-            for offset in saved.into_iter().filter(|_| !covers(&self.arguments.skip_groups, &group))
+            for offset in
+                saved.into_iter().filter(|_| !matches_any(&self.arguments.skip_groups, &group))
             {
                 offsets.entry(offset.topic.clone()).or_default().push((group.clone(), offset));
             }
@@ -119,7 +123,7 @@ impl Selection<'_> {
                 }
             }
             let offsets = offsets.remove(&source).unwrap_or_default();
-            self.topics.push(Selected { source, name, run: run.number, copy, offsets });
+            self.topics.push(SelectedTopic { source, name, run: run.number, copy, offsets });
         }
         if self.topics.len() > selected_before && !run.missing.is_empty() {
             warn(format!("run {} is incomplete; it lacks {}", run.number, run.missing.join("; ")));

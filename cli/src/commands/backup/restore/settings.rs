@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::partition::Contents;
-use super::select::Selected;
+use super::select::SelectedTopic;
 use crate::backup::manifest::is_compacted;
 
 pub(super) type Config = BTreeMap<String, String>;
@@ -29,12 +29,13 @@ const MARKER_BASE: u64 = 9_000_000_000_000_000_000;
 pub(super) struct Marker(u32);
 
 impl Marker {
-    pub(super) fn new(topics: &[Selected]) -> Self {
+    pub(super) fn new(topics: &[SelectedTopic]) -> Self {
         let mut hasher = crc32fast::Hasher::new();
-        for Selected { name, copy, .. } in topics {
+        for SelectedTopic { name, copy, .. } in topics {
             hasher.update(format!("{name} {}\n", copy.id).as_bytes());
-            for it in &copy.partitions {
-                let (first, next, records) = (it.first_offset, it.next_offset, it.records);
+            for partition in &copy.partitions {
+                let (first, next, records) =
+                    (partition.first_offset, partition.next_offset, partition.records);
                 hasher.update(format!("{first} {next} {records}\n").as_bytes());
             }
         }
@@ -42,7 +43,7 @@ impl Marker {
     }
 
     /// Returns the marker of the unfinished restore that created a topic, if any.
-    pub(super) fn of(config: &Config) -> Option<Self> {
+    pub(super) fn from_config(config: &Config) -> Option<Self> {
         let lag: u64 = config.get(COMPACTION_LAG)?.parse().ok()?;
         u32::try_from(lag.checked_sub(MARKER_BASE)?).ok().map(Self)
     }
@@ -73,11 +74,11 @@ pub(super) fn hold_back_retention(
 ) -> Config {
     let limit = |key: &str| config.get(key).or(defaults.get(key))?.parse::<u64>().ok();
     // Compacted segments expire by their records' timestamps, others by the time of the append.
-    let oldest_ms = partitions.iter().filter_map(|it| it.oldest_timestamp_ms).min();
+    let oldest_ms = partitions.iter().filter_map(|partition| partition.oldest_timestamp_ms).min();
     let age_ms = oldest_ms.and_then(|oldest| u64::try_from(now_ms.saturating_sub(oldest)).ok());
     let too_old = limit(RETENTION_MS).filter(|ms| is_compacted(config) && age_ms > Some(*ms));
     // A full partition normally exceeds its limit by up to one segment.
-    let bytes = partitions.iter().map(|it| it.bytes).max().unwrap_or(0);
+    let bytes = partitions.iter().map(|partition| partition.bytes).max().unwrap_or(0);
     let excess = bytes.saturating_sub(limit("segment.bytes").unwrap_or(0));
     let too_large = limit(RETENTION_BYTES).filter(|limit| excess > *limit);
 
@@ -103,10 +104,10 @@ mod tests {
     #[test]
     fn marker_is_recognized_and_ordinary_lags_are_not() {
         for marker in [Marker(0), Marker(u32::MAX)] {
-            assert_eq!(Marker::of(&while_restoring(&Config::new(), marker)), Some(marker));
+            assert_eq!(Marker::from_config(&while_restoring(&Config::new(), marker)), Some(marker));
         }
         for lag in ["0", "86400000", "9223372036854775807"] {
-            assert_eq!(Marker::of(&config(&[(COMPACTION_LAG, lag)])), None);
+            assert_eq!(Marker::from_config(&config(&[(COMPACTION_LAG, lag)])), None);
         }
     }
 

@@ -1,0 +1,187 @@
+//! DescribeGroups, ListGroups and DeleteGroups. Native groups are presented as classic consumer
+//! groups, so that Kafka's tools show both kinds.
+
+use std::collections::HashSet;
+
+use super::wire::{ProtocolError, Reader, Writer};
+use super::{Kafka, errors};
+use crate::error::BrokerError;
+use crate::groups::classic::consumer::{self, CONSUMER};
+use crate::groups::classic::{ClassicDescription, ClassicMember, Phase};
+use crate::groups::{DescribedGroup, GroupStatus};
+
+/// The authorized-operations value if the client did not request it, or the group has an error.
+const OPERATIONS_OMITTED: i32 = i32::MIN;
+/// The group type that is reported.
+const CLASSIC: &str = "classic";
+
+/// Returns Kafka's name for a group state.
+fn state(phase: Phase) -> &'static str {
+    match phase {
+        Phase::Empty => "Empty",
+        Phase::Preparing => "PreparingRebalance",
+        Phase::Completing => "CompletingRebalance",
+        Phase::Stable => "Stable",
+    }
+}
+
+fn phase(status: GroupStatus) -> Phase {
+    match status {
+        GroupStatus::Empty => Phase::Empty,
+        GroupStatus::Rebalancing => Phase::Preparing,
+        GroupStatus::Stable => Phase::Stable,
+    }
+}
+
+/// Describes any group in the terms of the classic protocol.
+fn as_classic(group: DescribedGroup) -> ClassicDescription {
+    if let Some(classic) = group.classic {
+        return classic;
+    }
+    let partitions = &group.partitions;
+    let member = |member: &crate::groups::DescribedMember| {
+        let owned = partitions.iter().filter(|it| it.member_id == member.member_id);
+        ClassicMember {
+            member_id: member.member_id.clone(),
+            instance_id: Some(member.static_id.clone()).filter(|id| !id.is_empty()),
+            client_id: member.client_id.clone(),
+            client_host: String::new(),
+            metadata: consumer::encode_subscription(member.topics.iter()),
+            assignment: consumer::encode_assignment(owned.map(|it| &it.topic_partition)),
+        }
+    };
+    ClassicDescription {
+        phase: phase(group.status),
+        protocol_type: CONSUMER.to_owned(),
+        protocol: if group.members.is_empty() { String::new() } else { "highwater".to_owned() },
+        members: group.members.iter().map(member).collect(),
+    }
+}
+
+impl Kafka {
+    pub(super) async fn describe_groups(
+        &self,
+        version: i16,
+        body: &mut Reader,
+        out: &mut Writer,
+    ) -> Result<(), ProtocolError> {
+        let names = body.list(Reader::string)?;
+        let wants_operations = version >= 3 && body.boolean()?;
+        let mut groups = Vec::with_capacity(names.len());
+        for name in names {
+            let described = self.service.describe_kafka_group(&self.caller, &name).await;
+            groups.push((name, described.map(as_classic)));
+        }
+        if version >= 1 {
+            out.i32(0);
+        }
+        out.list(groups, |out, (name, described)| {
+            let (code, message, state, it) = match described {
+                Ok(it) => (errors::NONE, None, state(it.phase), it),
+                // Before version 6, Kafka reports an unknown group as `Dead`, not as an error.
+                Err(BrokerError::UnknownGroup { .. }) if version < 6 => {
+                    (errors::NONE, None, "Dead", ClassicDescription::default())
+                }
+                Err(error) => {
+                    let message = Some(error.to_string());
+                    let is_unknown = matches!(error, BrokerError::UnknownGroup { .. });
+                    let state = if is_unknown { "Dead" } else { "" };
+                    (errors::code_for_group(&error), message, state, ClassicDescription::default())
+                }
+            };
+            out.i16(code);
+            if version >= 6 {
+                out.nullable_string(message.as_deref());
+            }
+            out.string(&name);
+            out.string(state);
+            // Subscriptions and assignments are final only once the rebalance has completed.
+            let is_stable = it.phase == Phase::Stable;
+            out.string(&it.protocol_type);
+            out.string(if is_stable { &it.protocol } else { "" });
+            out.list(&it.members, |out, member| {
+                out.string(&member.member_id);
+                if version >= 4 {
+                    out.nullable_string(member.instance_id.as_deref());
+                }
+                out.string(&member.client_id);
+                out.string(&member.client_host);
+                out.bytes(if is_stable { &member.metadata } else { &[] });
+                out.bytes(&member.assignment);
+                out.tags();
+            });
+            if version >= 3 {
+                out.i32(match wants_operations && code == errors::NONE {
+                    true => self.service.group_operations(&self.caller, &name),
+                    false => OPERATIONS_OMITTED,
+                });
+            }
+            out.tags();
+        });
+        Ok(())
+    }
+
+    pub(super) async fn list_groups(
+        &self,
+        version: i16,
+        body: &mut Reader,
+        out: &mut Writer,
+    ) -> Result<(), ProtocolError> {
+        let states = if version >= 4 { body.list(Reader::string)? } else { Vec::new() };
+        let kinds = if version >= 5 { body.list(Reader::string)? } else { Vec::new() };
+        let (code, listed) = match self.service.list_kafka_groups(&self.caller).await {
+            Ok(listed) => (errors::NONE, listed),
+            Err(error) => (errors::code_for_group(&error), Vec::new()),
+        };
+        let is_requested = |requested: &[String], value: &str| {
+            requested.is_empty() || requested.iter().any(|it| it.eq_ignore_ascii_case(value))
+        };
+        let rows = listed.into_iter().map(|it| match it.classic {
+            Some(classic) => (it.group, classic.protocol_type, state(classic.phase)),
+            None => (it.group, CONSUMER.to_owned(), state(phase(it.status))),
+        });
+        let rows = rows
+            .filter(|(.., state)| is_requested(&states, state) && is_requested(&kinds, CLASSIC));
+        if version >= 1 {
+            out.i32(0);
+        }
+        out.i16(code);
+        out.list(rows.collect::<Vec<_>>(), |out, (group, protocol_type, state)| {
+            out.string(&group);
+            out.string(&protocol_type);
+            if version >= 4 {
+                out.string(state);
+            }
+            if version >= 5 {
+                out.string(CLASSIC);
+            }
+            out.tags();
+        });
+        Ok(())
+    }
+
+    pub(super) async fn delete_groups(
+        &self,
+        body: &mut Reader,
+        out: &mut Writer,
+    ) -> Result<(), ProtocolError> {
+        let mut names = body.list(Reader::string)?;
+        let mut seen = HashSet::new();
+        names.retain(|name| seen.insert(name.clone()));
+        let mut outcomes = Vec::with_capacity(names.len());
+        for name in names {
+            let code = match self.service.delete_group(&self.caller, &name).await {
+                Ok(()) => errors::NONE,
+                Err(error) => errors::code_for_group(&error),
+            };
+            outcomes.push((name, code));
+        }
+        out.i32(0);
+        out.list(outcomes, |out, (name, code)| {
+            out.string(&name);
+            out.i16(code);
+            out.tags();
+        });
+        Ok(())
+    }
+}

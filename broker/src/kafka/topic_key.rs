@@ -1,0 +1,66 @@
+//! Topics by name or by ID: newer versions of the protocol send the ID, older ones the name.
+//!
+//! A topic that was deleted and created again has another ID, so the old one is unknown.
+
+use uuid::Uuid;
+
+use super::wire::{ProtocolError, Reader, Writer};
+use super::{Kafka, errors};
+use crate::service::TopicIdError;
+
+/// A topic's name or ID in a request. The response must use the same form.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct TopicKey {
+    /// Empty if the ID was not resolved.
+    pub(super) name: String,
+    pub(super) id: Option<Uuid>,
+    unresolved: Option<TopicIdError>,
+}
+
+impl TopicKey {
+    pub(super) fn write(&self, out: &mut Writer) {
+        match self.id {
+            Some(id) => out.uuid(id),
+            None => out.string(&self.name),
+        }
+    }
+
+    /// The error code for this topic: `code`, unless its ID was not resolved.
+    pub(super) fn code(&self, code: i16) -> i16 {
+        self.unresolved.map_or(code, code_of)
+    }
+}
+
+pub(super) fn code_of(error: TopicIdError) -> i16 {
+    match error {
+        TopicIdError::Unknown => errors::UNKNOWN_TOPIC_ID,
+        TopicIdError::Hidden => errors::TOPIC_AUTHORIZATION_FAILED,
+    }
+}
+
+impl Kafka {
+    /// Reads a topic's name or ID.
+    pub(super) fn read_topic_key(
+        &self,
+        by_id: bool,
+        body: &mut Reader,
+    ) -> Result<TopicKey, ProtocolError> {
+        if !by_id {
+            return Ok(TopicKey { name: body.string()?, ..TopicKey::default() });
+        }
+        let id = body.uuid()?;
+        Ok(match self.service.topic_name_by_id(&self.caller, id) {
+            Ok(name) => TopicKey { name, id: Some(id), unresolved: None },
+            Err(error) => TopicKey { name: String::new(), id: Some(id), unresolved: Some(error) },
+        })
+    }
+
+    /// Builds the key of a topic for a response, looking up its ID if `by_id` is set.
+    pub(super) fn topic_key(&self, by_id: bool, name: String) -> TopicKey {
+        let id = by_id.then(|| {
+            let topic = self.service.visible_topic(&self.caller, &name);
+            topic.and_then(|topic| Uuid::parse_str(&topic.id).ok()).unwrap_or_default()
+        });
+        TopicKey { name, id, unresolved: None }
+    }
+}

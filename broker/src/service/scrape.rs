@@ -1,0 +1,116 @@
+//! Collects the metrics that are computed at scrape time.
+
+use std::collections::HashMap;
+
+use litemap::LiteMap;
+
+use super::Service;
+use super::describe::DescribeFor;
+use crate::cluster::{GroupId, METADATA_GROUP};
+use crate::metrics::{ReplicaFigures, ScrapeFigures};
+use crate::replica::PartitionHandle;
+
+/// The `topic` label of the metadata group's metrics.
+const METADATA_TOPIC: &str = "__metadata";
+
+/// A partition's metric labels, and its target number of replicas.
+#[derive(Clone, Copy)]
+struct PartitionLabels<'a> {
+    topic: &'a str,
+    partition: u32,
+    replicas: usize,
+}
+
+impl Service {
+    /// Returns the current metrics of the node, its disk, its replicas and the consumer groups that
+    /// it coordinates.
+    pub(crate) async fn scrape_metrics(&self) -> ScrapeFigures {
+        let view = self.node.shared_view();
+        let group_lags = self.group_lags().await;
+        let (disk, is_disk_full) = self.node.disk();
+        self.metrics.forget_topics(|name| view.topics.contains_key(name));
+        self.metrics.set_access_unconfirmed(self.node.check_confirmed().is_err());
+        let alive = view.nodes.keys().filter(|&&id| self.node.is_alive(id)).count();
+        ScrapeFigures {
+            ready: self.node.ready_state().ready,
+            nodes_alive: alive as u64,
+            nodes: view.nodes.len() as u64,
+            service_instances: view.registry.len(),
+            replicas: self.replica_metrics().await,
+            disk,
+            is_disk_full,
+            group_lags,
+        }
+    }
+
+    /// Returns the metrics of each replica on this node.
+    async fn replica_metrics(&self) -> Vec<ReplicaFigures> {
+        let view = self.node.shared_view();
+        let mut names: HashMap<GroupId, PartitionLabels<'_>> = HashMap::new();
+        for topic in view.topics.values() {
+            for (placement, partition) in topic.partitions.iter().zip(0_u32..) {
+                let replicas = placement.replicas.len();
+                names.insert(
+                    placement.group,
+                    PartitionLabels { topic: &topic.name, partition, replicas },
+                );
+            }
+        }
+        let metadata = self.node.replica(METADATA_GROUP);
+        if let Some(handle) = &metadata {
+            let replicas = handle.members().voters.len();
+            names.insert(
+                METADATA_GROUP,
+                PartitionLabels { topic: METADATA_TOPIC, partition: 0, replicas },
+            );
+        }
+        let metadata = metadata.map(|handle| (METADATA_GROUP, handle));
+        let in_service: LiteMap<GroupId, PartitionHandle> =
+            metadata.into_iter().chain(self.node.replicas()).collect();
+        let led = self.led_partitions_here(in_service.keys().copied(), DescribeFor::Health).await;
+        let in_sync: HashMap<GroupId, usize> =
+            led.into_iter().map(|(group, state)| (group, state.in_sync.len())).collect();
+        // A Raft group without a topic is about to be deleted.
+        let figures = in_service.iter().filter_map(|(group, handle)| {
+            let labels = names.get(group)?;
+            let in_sync = in_sync.get(group).copied();
+            Some(replica_metrics(*labels, handle, in_sync))
+        });
+        let mut figures: Vec<ReplicaFigures> = figures.collect();
+        for (group, _) in self.node.quarantined_replicas() {
+            let Some(PartitionLabels { topic, partition, .. }) = names.get(&group) else {
+                continue;
+            };
+            if !in_service.contains_key(&group) {
+                figures.push(ReplicaFigures {
+                    topic: (*topic).to_owned(),
+                    partition: *partition,
+                    is_quarantined: true,
+                    ..Default::default()
+                });
+            }
+        }
+        figures
+    }
+}
+
+fn replica_metrics(
+    labels: PartitionLabels<'_>,
+    handle: &PartitionHandle,
+    in_sync: Option<usize>,
+) -> ReplicaFigures {
+    let status = handle.status();
+    ReplicaFigures {
+        topic: labels.topic.to_owned(),
+        partition: labels.partition,
+        is_leader: status.is_leader,
+        leader_epoch: status.leader_epoch,
+        log_start_offset: status.log_start_offset,
+        high_watermark: status.high_watermark,
+        log_end_offset: status.log_end_offset,
+        size_bytes: status.size_bytes,
+        is_quarantined: status.quarantined.is_some(),
+        follower_lag_entries: status.lag_entries,
+        replicas: in_sync.map(|in_sync| (labels.replicas, in_sync)),
+    }
+}

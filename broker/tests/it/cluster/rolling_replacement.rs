@@ -1,0 +1,170 @@
+//! Rolling replacement of machines and rolling upgrades under load lose no acknowledged event.
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use highwater_client::{Client, NewTopic};
+use highwater_testing::free_address;
+
+use super::processes::*;
+use crate::harness::*;
+
+const TOPIC: &str = "orders";
+
+/// The current nodes of a cluster whose membership changes.
+struct Members {
+    dir: PathBuf,
+    nodes: Vec<Member>,
+}
+
+struct Member {
+    id: u64,
+    internal: String,
+    process: Process,
+}
+
+impl Members {
+    /// Starts three nodes from `binary` and waits until they are ready.
+    async fn start(dir: &Path, binary: &Path) -> Self {
+        let seeds: Vec<String> = (0..3).map(|_| free_address()).collect();
+        let mut members = Self { dir: dir.to_owned(), nodes: Vec::new() };
+        for (internal, id) in seeds.iter().zip(1..) {
+            members.add(id, internal.clone(), &seeds, binary);
+        }
+        for member in &members.nodes {
+            member.process.ready().await;
+        }
+        members
+    }
+
+    fn add(&mut self, id: u64, internal: String, seeds: &[String], binary: &Path) {
+        let dir = self.dir.join(format!("node-{id}"));
+        let flags = [format!("--seeds={}", seeds.join(","))];
+        let mut process = Process::prepare(dir, &internal, &flags);
+        process.binary = binary.to_owned();
+        process.run();
+        self.nodes.push(Member { id, internal, process });
+    }
+
+    /// Adds a node that uses the current members as seeds.
+    async fn join(&mut self, id: u64) {
+        let seeds: Vec<String> = self.nodes.iter().map(|node| node.internal.clone()).collect();
+        self.add(id, free_address(), &seeds, Path::new(BROKER));
+        self.nodes.last().expect("the node was just added").process.ready().await;
+    }
+
+    async fn client(&self) -> Client {
+        let servers = self.nodes.iter().map(|node| &*node.process.client_address);
+        let servers: Vec<&str> = servers.collect();
+        let builder = Client::builder().servers(servers.join(","));
+        builder.request_timeout(Duration::from_secs(30)).connect().await.unwrap()
+    }
+}
+
+/// Publishes sequentially until `done` is set. Returns the acknowledged values.
+async fn publish(client: &Client, done: &AtomicBool) -> Vec<String> {
+    let producer = client.producer(TOPIC).build();
+    let mut acknowledged = Vec::new();
+    let mut number = 0;
+    while !done.load(Ordering::Acquire) {
+        number += 1;
+        let value = format!("event {number}");
+        let sending = producer.send((format!("key-{number}"), value.clone()));
+        let ticket = soon("room in the producer's buffer", sending).await.unwrap();
+        if soon("an outcome", ticket).await.is_ok() {
+            acknowledged.push(value);
+        }
+    }
+    acknowledged
+}
+
+/// Asserts that every acknowledged event is stored exactly once.
+async fn assert_stored_once(client: &Client, acknowledged: &[String]) {
+    assert!(acknowledged.len() > 100, "{}", acknowledged.len());
+    let read = read_all(client, TOPIC).await;
+    let mut found: Vec<&str> = read.iter().flatten().map(|(_, _, value)| value.as_str()).collect();
+    found.sort_unstable();
+    for value in acknowledged {
+        let at = found.partition_point(|other| *other < value.as_str());
+        assert_eq!(found.get(at), Some(&value.as_str()), "lost");
+        assert_ne!(found.get(at + 1), Some(&value.as_str()), "twice");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_machine_is_replaced_twice_under_load_and_no_event_is_missing() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut members = Members::start(dir.path(), Path::new(BROKER)).await;
+    let client = members.client().await;
+    client.admin().create_topic(NewTopic::new(TOPIC).partitions(3)).await.unwrap();
+    let done = AtomicBool::new(false);
+    let replacing = async {
+        for id in 4..=9 {
+            members.join(id).await;
+            let mut old = members.nodes.remove(0);
+            client.admin().remove_node(old.id).await.unwrap();
+            assert_eq!(old.process.wait_exit().await.code(), Some(2), "node {} has left", old.id);
+            healthy(&client).await;
+        }
+        // Replace a dead node, now that none of the original nodes is left.
+        let mut dead = members.nodes.remove(1);
+        dead.process.kill();
+        members.join(10).await;
+        client.admin().remove_node(dead.id).await.unwrap();
+        healthy(&client).await;
+        done.store(true, Ordering::Release);
+    };
+    let (acknowledged, ()) = tokio::join!(publish(&client, &done), replacing);
+    let ids: Vec<u64> = members.nodes.iter().map(|node| node.id).collect();
+    assert_eq!(ids, [7, 9, 10]);
+    assert_stored_once(&members.client().await, &acknowledged).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released binaries"]
+async fn rolling_upgrade_from_6109f82_loses_no_event() {
+    upgrade_under_load("6109f82").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released binaries"]
+async fn rolling_upgrade_from_6229031_loses_no_event() {
+    upgrade_under_load("6229031").await;
+}
+
+/// Starts three nodes of `release`, and upgrades them one at a time while a client publishes.
+async fn upgrade_under_load(release: &str) {
+    let releases = std::env::var_os("HIGHWATER_RELEASES")
+        .expect("set HIGHWATER_RELEASES to the directory that scripts/releases prints");
+    let old = Path::new(&releases).join(release).join("broker");
+    let dir = tempfile::tempdir().unwrap();
+    let mut members = Members::start(dir.path(), &old).await;
+    let client = members.client().await;
+    client.admin().create_topic(NewTopic::new(TOPIC).partitions(3)).await.unwrap();
+    let done = AtomicBool::new(false);
+    let upgrading = async {
+        for index in 0..3 {
+            let process = &mut members.nodes[index].process;
+            process.terminate();
+            assert_eq!(process.wait_exit().await.code(), Some(0));
+            process.binary = PathBuf::from(BROKER);
+            process.run();
+            process.ready().await;
+            healthy(&client).await;
+            if index == 0 {
+                // A new node can join while most nodes run the old version.
+                members.join(4).await;
+                healthy(&client).await;
+            }
+        }
+        done.store(true, Ordering::Release);
+    };
+    let (acknowledged, ()) = tokio::join!(publish(&client, &done), upgrading);
+    until("the feature level of this version", || async {
+        let info = client.admin().cluster_info().await;
+        info.is_ok_and(|info| info.broker.feature_level == highwater_broker::cluster::FEATURE_LEVEL)
+    })
+    .await;
+    assert_stored_once(&client, &acknowledged).await;
+}

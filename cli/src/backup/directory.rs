@@ -1,0 +1,319 @@
+//! A backup directory: its locks, its runs, and the order in which changes become durable.
+//!
+//! A run is committed when its manifest is renamed into `runs/`, after its data files are synced.
+//! `backup.json` is updated next, and can be rebuilt from `runs/`.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+
+use super::manifest::{self, DecodeError, FORMAT, Index, Run, RunFile, TOPICS};
+use super::staging::Staging;
+use super::{Damage, entries, sync_directory, with_path};
+use crate::args::RunChoice;
+use crate::failure::{Exit, Failure};
+
+const INDEX: &str = "backup.json";
+const RUNS: &str = "runs";
+
+/// How a command uses the directory. Readers may run concurrently with `Create`, which only adds
+/// files.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Access {
+    Read,
+    Create,
+    Prune,
+}
+
+/// An open, locked backup directory.
+pub(crate) struct BackupDir {
+    path: PathBuf,
+    index: Result<Index, Damage>,
+    /// The runs that `backup.json` lists or that have a file in `runs/`.
+    runs: BTreeSet<u64>,
+    _locks: Vec<File>,
+}
+
+impl BackupDir {
+    /// Opens and locks a backup. Fails unless it holds a run, or `access` is `Create` and it is
+    /// safe to start one.
+    pub(crate) fn open(path: &Path, access: Access) -> Result<Self, Failure> {
+        let no_backup = || {
+            Failure::new(Exit::NotFound, format!("{} holds no completed backup", path.display()))
+        };
+        if access == Access::Create {
+            create_durably(path)?;
+        } else if !path.try_exists().map_err(with_path(path))? {
+            return Err(no_backup());
+        }
+        let locks = lock(path, access)?;
+        // Read the index before `runs/`, so that a concurrent commit cannot look like a missing
+        // manifest.
+        let index_path = path.join(INDEX);
+        let text = fs::read(&index_path);
+        let has_no_index =
+            text.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+        let index = match text.map(|text| manifest::decode_index(&text)) {
+            Ok(Err(DecodeError::NewerFormat(format))) => {
+                let message = format!("{} has format {format}", index_path.display());
+                return Err(Failure::error(message).hint("use a newer broker-cli"));
+            }
+            Ok(Err(DecodeError::Corrupt(problem))) => Err(Damage::new(&index_path, problem)),
+            Ok(Ok(index)) => Ok(index),
+            Err(error) => Err(Damage::io(&index_path, &error)),
+        };
+        let number = |path: &PathBuf| {
+            let number: u64 = path.file_name()?.to_str()?.strip_suffix(".json")?.parse().ok()?;
+            Some(number).filter(|number| (1..u64::MAX).contains(number))
+        };
+        let runs = entries(&path.join(RUNS))?.iter().filter_map(number).collect();
+        let mut backup_dir = Self { path: path.to_owned(), index, runs, _locks: locks };
+        backup_dir.add_indexed_runs();
+        if !backup_dir.runs.is_empty() {
+            return Ok(backup_dir);
+        }
+        match &backup_dir.index {
+            Err(damage) if !has_no_index || !entries(&path.join(TOPICS))?.is_empty() => {
+                Err(Failure::from(damage.clone()).hint(
+                    "nothing was changed; restore a copy of that file, or use another directory",
+                ))
+            }
+            _ if access == Access::Create => Ok(backup_dir),
+            _ => Err(no_backup()),
+        }
+    }
+
+    fn add_indexed_runs(&mut self) {
+        let Ok(index) = &self.index else { return };
+        self.runs.extend(&index.runs);
+        if index.format != 1 {
+            return;
+        }
+        // A format 1 backup is a single run. If an upgrade was interrupted, that run already has a
+        // manifest, whose number is reused.
+        let is_same = |run: Run| run.created_at_ms == index.newest.created_at_ms;
+        let number = match self.runs.last() {
+            Some(last) if self.read_manifest(*last).is_ok_and(is_same) => *last,
+            last => last.map_or(1, |last| last + 1),
+        };
+        self.runs.insert(number);
+        if let Ok(index) = &mut self.index {
+            index.newest.number = number;
+        }
+    }
+
+    /// Returns the run numbers, oldest first. Callers load manifests one at a time to bound memory.
+    pub(crate) fn runs(&self) -> impl DoubleEndedIterator<Item = u64> + '_ {
+        self.runs.iter().copied()
+    }
+
+    pub(crate) fn resolve(&self, choice: RunChoice) -> Result<u64, Failure> {
+        let number = match choice {
+            RunChoice::Latest => self.runs.last(),
+            RunChoice::Number(number) => self.runs.get(&number),
+        };
+        number.copied().ok_or_else(|| {
+            let message = match choice {
+                RunChoice::Latest => format!("{} has no runs", self.path.display()),
+                RunChoice::Number(number) => format!("{} has no run {number}", self.path.display()),
+            };
+            Failure::new(Exit::NotFound, message).hint("'broker-cli backup list' shows the runs")
+        })
+    }
+
+    pub(crate) fn is_format_1(&self) -> bool {
+        self.index.as_ref().is_ok_and(|index| index.format == 1)
+    }
+
+    pub(crate) fn index_damage(&self) -> Option<&Damage> {
+        self.index.as_ref().err()
+    }
+
+    /// Loads a run from either copy of its manifest.
+    pub(crate) fn load(&self, number: u64) -> Result<Run, Damage> {
+        match self.indexed_run().filter(|run| run.number == number) {
+            Some(run) => Ok(run.clone()),
+            None => self.read_manifest(number),
+        }
+    }
+
+    /// Checks a run's file in `runs/`. [`Self::load`] skips that file if `backup.json` has a copy.
+    pub(crate) fn check_manifest(&self, number: u64) -> Result<(), Damage> {
+        if self.is_format_1() && self.runs.last() == Some(&number) {
+            return Ok(());
+        }
+        self.read_manifest(number).map(drop)
+    }
+
+    fn indexed_run(&self) -> Option<&Run> {
+        self.index.as_ref().ok().map(|index| &index.newest).filter(|run| run.number > 0)
+    }
+
+    fn manifest_path(&self, number: u64) -> PathBuf {
+        self.path.join(RUNS).join(format!("{number:06}.json"))
+    }
+
+    fn read_manifest(&self, number: u64) -> Result<Run, Damage> {
+        let path = self.manifest_path(number);
+        let text = fs::read(&path).map_err(|error| Damage::io(&path, &error))?;
+        let problem = match manifest::decode_run(&text) {
+            Ok(run) if run.number == number => return Ok(run),
+            Ok(run) => format!("it is the manifest of run {}", run.number),
+            Err(DecodeError::Corrupt(problem)) => problem,
+            Err(DecodeError::NewerFormat(format)) => format!("it has format {format}"),
+        };
+        Err(Damage::new(&path, problem))
+    }
+
+    fn last_run(&self) -> u64 {
+        let indexed = self.index.as_ref().map_or(0, |index| index.last_run);
+        self.runs.last().map_or(indexed, |last| indexed.max(*last))
+    }
+
+    /// Prepares the next run.
+    pub(crate) fn begin(&self) -> Result<Staging, Failure> {
+        if self.runs.is_empty() {
+            // An empty index distinguishes the data of an interrupted first run from data whose
+            // manifests were lost.
+            self.write_index(Run::default(), 0)?;
+        }
+        let topics = self.path.join(TOPICS);
+        fs::create_dir_all(&topics).map_err(with_path(&topics))?;
+        Staging::new(&self.path, self.last_run().saturating_add(1))
+    }
+
+    /// Makes a run durable and visible, atomically.
+    pub(crate) fn commit(&mut self, staging: Staging, run: &Run) -> Result<(), Failure> {
+        self.preserve_indexed_run()?;
+        staging.publish(run)?;
+        self.write_manifest(run)?;
+        self.runs.insert(run.number);
+        self.write_index(run.clone(), run.number)
+    }
+
+    /// Writes the manifest of a run that only `backup.json` describes, before that file is
+    /// replaced. This upgrades a format 1 backup, and repairs a damaged manifest.
+    fn preserve_indexed_run(&self) -> Result<(), Failure> {
+        let runs = self.path.join(RUNS);
+        fs::create_dir_all(&runs).map_err(with_path(&runs))?;
+        sync_directory(&self.path)?;
+        match self.indexed_run() {
+            Some(run) if self.read_manifest(run.number).is_err() => self.write_manifest(run),
+            _ => Ok(()),
+        }
+    }
+
+    fn write_manifest(&self, run: &Run) -> Result<(), Failure> {
+        let file = RunFile { format: FORMAT, run: run.clone() };
+        write_atomically(&self.manifest_path(run.number), &file)
+    }
+
+    fn write_index(&self, newest: Run, last_run: u64) -> Result<(), Failure> {
+        let index = Index { format: FORMAT, runs: self.runs().collect(), last_run, newest };
+        write_atomically(&self.path.join(INDEX), &index)
+    }
+
+    /// Returns the data files that are not in `used`, with their sizes.
+    pub(crate) fn unused_files(
+        &self,
+        used: &BTreeSet<String>,
+    ) -> Result<Vec<(PathBuf, u64)>, Failure> {
+        let used: BTreeSet<PathBuf> = used.iter().map(|path| self.path.join(path)).collect();
+        let mut unused = Vec::new();
+        for directory in entries(&self.path.join(TOPICS))?.iter().filter(|entry| entry.is_dir()) {
+            for path in entries(directory)? {
+                if path.extension().is_some_and(|extension| extension == "log")
+                    && !used.contains(&path)
+                {
+                    let bytes = path.metadata().map_err(with_path(&path))?.len();
+                    unused.push((path, bytes));
+                }
+            }
+        }
+        Ok(unused)
+    }
+
+    /// Deletes runs, then data files, so that an interruption leaves no run without its data.
+    pub(crate) fn prune(&mut self, runs: &[u64], files: &[(PathBuf, u64)]) -> Result<(), Failure> {
+        // A format 1 backup has only one run, which is always kept.
+        if !self.is_format_1() || !runs.is_empty() {
+            let last_run = self.last_run();
+            self.preserve_indexed_run()?;
+            self.runs.retain(|number| !runs.contains(number));
+            let newest = self.load(self.resolve(RunChoice::Latest)?)?;
+            self.write_index(newest, last_run)?;
+            runs.iter().try_for_each(|number| remove_file(&self.manifest_path(*number)))?;
+            sync_directory(&self.path.join(RUNS))?;
+        }
+        files.iter().try_for_each(|(path, _)| remove_file(path))?;
+        for directory in entries(&self.path.join(TOPICS))? {
+            // Succeeds only for a directory that is now empty.
+            let _ = fs::remove_dir(directory);
+        }
+        Staging::clear(&self.path)
+    }
+}
+
+/// Locks the backup directory to exclude other writers, including format 1 releases, and `topics/`
+/// to keep readers and `prune` apart. The operating system releases both locks when a process is
+/// killed.
+fn lock(backup_dir: &Path, access: Access) -> Result<Vec<File>, Failure> {
+    let busy = |by: &str| Failure::error(format!("{} is locked by {by}", backup_dir.display()));
+    let mut locks = Vec::new();
+    if access != Access::Read {
+        let file = File::open(backup_dir).map_err(with_path(backup_dir))?;
+        match file.try_lock() {
+            Ok(()) => locks.push(file),
+            Err(TryLockError::WouldBlock) => return Err(busy("another backup create or prune")),
+            Err(TryLockError::Error(error)) => return Err(with_path(backup_dir)(error)),
+        }
+    }
+    let topics = backup_dir.join(TOPICS);
+    let Ok(file) = File::open(&topics) else { return Ok(locks) };
+    match access {
+        Access::Create => {}
+        // A file system without locks can still be read; `prune` cannot run on it.
+        Access::Read => {
+            if matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {
+                return Err(busy("a backup prune"));
+            }
+        }
+        Access::Prune => match file.try_lock() {
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => return Err(busy("a backup restore, verify or list")),
+            Err(TryLockError::Error(error)) => return Err(with_path(&topics)(error)),
+        },
+    }
+    locks.push(file);
+    Ok(locks)
+}
+
+/// Creates a directory and its missing parents, and syncs each new entry.
+fn create_durably(path: &Path) -> Result<(), Failure> {
+    let path = std::path::absolute(path).map_err(with_path(path))?;
+    let missing = path.ancestors().take_while(|ancestor| !ancestor.exists()).count();
+    fs::create_dir_all(&path).map_err(with_path(&path))?;
+    path.ancestors().skip(1).take(missing).try_for_each(sync_directory)
+}
+
+fn write_atomically(path: &Path, manifest: &impl Serialize) -> Result<(), Failure> {
+    let temporary = path.with_extension("json.new");
+    let write = || {
+        let mut file = File::create(&temporary)?;
+        file.write_all(&manifest::encode(manifest)?)?;
+        file.sync_all()
+    };
+    write().map_err(with_path(&temporary))?;
+    fs::rename(&temporary, path).map_err(with_path(path))?;
+    path.parent().map_or(Ok(()), sync_directory)
+}
+
+fn remove_file(path: &Path) -> Result<(), Failure> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(with_path(path)(error)),
+        _ => Ok(()),
+    }
+}

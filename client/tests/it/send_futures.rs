@@ -1,0 +1,65 @@
+//! Compile-time check that the client's futures are `Send`, so that applications can spawn them.
+
+use highwater_client::ask::{Payload, ServiceError};
+use highwater_client::{Client, FetchOptions, NewInstance, NewTopic, Start};
+
+fn can_be_spawned<T: Send + 'static>(_: impl Future<Output = T> + Send + 'static) {}
+
+#[expect(dead_code, reason = "only needs to compile")]
+fn every_call(client: &Client) {
+    let handle = client.clone();
+    can_be_spawned(async move {
+        let service = handle.service("pricing");
+        service.ask::<String>(&String::new()).await?;
+        service.ask_raw(vec![1]).await?;
+        _ = service.ask_all::<String>("").await?;
+        service.ask_all_raw(vec![1]).await.map(drop)
+    });
+    let handle = client.clone();
+    can_be_spawned(async move {
+        let service = handle.service("pricing");
+        let answer = async |question: Payload| Ok::<_, ServiceError>(question);
+        service
+            .answer_raw(move |question| async move { answer(question).await })
+            .await?
+            .close()
+            .await
+    });
+    let handle = client.clone();
+    can_be_spawned(async move {
+        let registry = handle.registry();
+        registry.list(None).await?;
+        let announced = registry.announce("pricing", NewInstance::at("127.0.0.1:1")).await?;
+        registry.watch("pricing").await?.changed().await;
+        announced.close().await
+    });
+    let handle = client.clone();
+    can_be_spawned(async move {
+        let admin = handle.admin();
+        admin.create_topic(NewTopic::new("orders")).await?;
+        admin.update_topic("orders", [], []).await?;
+        admin.trim("orders", 0, Start::Latest).await?;
+        admin.fetch("orders", 0, FetchOptions::default()).await?;
+        let fetched = admin.fetch_batches("orders", 0, 0, 1).await?;
+        admin.restore_batches("orders", 0, 0, &fetched.batches, 1).await?;
+        admin.metadata(&["orders"]).await?;
+        admin.list_groups().await?;
+        admin.group_offsets("billing").await?;
+        admin.commit_group_offsets("billing", &[]).await?;
+        admin.reassign_partition("orders", 0, &[1], &[]).await?;
+        admin.check_health(None).await?;
+        admin.users().await?;
+        admin.quotas().await?;
+        admin.delete_topic("orders").await
+    });
+    let handle = client.clone();
+    can_be_spawned(async move {
+        let producer = handle.producer("orders").build();
+        producer.send("event").await.unwrap().await.unwrap();
+        producer.flush().await.unwrap();
+        _ = handle.consumer("orders").subscribe().await.unwrap().next_batch().await;
+        let mut events = handle.consumer("orders").group("billing").subscribe().await.unwrap();
+        _ = events.next_batch().await;
+        events.close().await;
+    });
+}

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use highwater_client::event::Event;
 use highwater_client::{Client, FetchOptions, NewTopic, Record, SendError, reason};
 use highwater_testing::{Broker, Cluster, FaultPoint, InjectedError, soon, until};
@@ -314,15 +314,47 @@ async fn stalled_broker_delays_events_but_loses_none() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_hundred_members_joining_concurrently_get_one_partition_each() {
+    const MEMBERS: usize = 200;
+    // Long enough that no request or session times out on a loaded machine. The test fails instead
+    // when one of its steps makes no progress for a minute.
+    const TIMEOUT: Duration = Duration::from_secs(1_200);
+
     let broker = Broker::start().await;
-    broker.create_topic(TOPIC, 200).await;
-    let client = broker.client().await;
-    let joins = (0..200).map(|_| client.consumer(TOPIC).group("billing").subscribe());
-    let members = soon("joining", join_all(joins)).await;
-    assert!(members.iter().all(Result::is_ok));
-    until("a partition for each", async || {
-        let group = client.admin().describe_group("billing").await.unwrap();
-        group.members.len() == 200 && group.members.iter().all(|member| member.partitions == 1)
+    let builder = Client::builder().servers(broker.servers());
+    let builder = builder.connect_timeout(TIMEOUT).request_timeout(TIMEOUT);
+    let client = soon("connecting", builder.connect()).await.unwrap();
+    let admin = client.admin();
+
+    let topic = NewTopic::new(TOPIC).partitions(u32::try_from(MEMBERS).unwrap());
+    until("creating the topic", async || match admin.create_topic(topic.clone()).await {
+        Ok(_) => true,
+        // An earlier attempt created it, but timed out in the broker.
+        Err(error) if error.reason() == reason::TOPIC_EXISTS => true,
+        Err(error) if error.is_retriable() => false,
+        Err(error) => panic!("cannot create the topic: {error}"),
     })
     .await;
+    until("a leader for every partition", async || admin.get_complete_topic(TOPIC).await.is_ok())
+        .await;
+
+    let member = client.consumer(TOPIC).group("billing").session_timeout(TIMEOUT);
+    let mut joins: FuturesUnordered<_> = (0..MEMBERS).map(|_| member.clone().subscribe()).collect();
+    let mut members = Vec::new();
+    while let Some(joined) = soon("the next join", joins.next()).await {
+        members.push(joined.expect("every member joins"));
+    }
+    assert_eq!(members.len(), MEMBERS);
+
+    for balanced_min in (20..=MEMBERS).step_by(20) {
+        until(format!("one partition each for {balanced_min} members"), async || {
+            let group = match admin.describe_group("billing").await {
+                Ok(group) => group,
+                Err(error) if error.is_retriable() => return false,
+                Err(error) => panic!("cannot describe the group: {error}"),
+            };
+            let balanced = group.members.iter().filter(|member| member.partitions == 1).count();
+            group.members.len() == MEMBERS && balanced >= balanced_min
+        })
+        .await;
+    }
 }

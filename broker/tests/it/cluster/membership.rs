@@ -1,7 +1,9 @@
 //! Membership changes: joining, removing a live or dead node, and readmitting a wiped one.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
+use highwater_broker::config::Config;
 use highwater_proto::v1;
 
 use super::nodes::*;
@@ -52,6 +54,31 @@ fn replica_nodes(nodes: &Nodes, index: usize) -> Vec<Vec<u64>> {
     let view = nodes.broker(index).node().view();
     let partitions = view.topics["orders"].partitions.iter();
     partitions.map(|p| p.replicas.iter().map(|(_, node)| *node).collect()).collect()
+}
+
+/// Waits until the preferred leader leads partition 0 and the replicas at `indexes` agree on its
+/// epoch. Returns that epoch.
+///
+/// A reassignment transfers leadership to the preferred leader after it has finished, so a healthy,
+/// idle cluster may still have that election ahead of it.
+async fn stable_epoch(nodes: &Nodes, indexes: &[usize], group: u64) -> u64 {
+    let preferred = replica_nodes(nodes, indexes[0])[0][0];
+    let leader = usize::try_from(preferred - 1).unwrap();
+    soon("all replicas following the preferred leader", async {
+        loop {
+            // The reassignment tries its transfer only once, so waiting alone is not enough.
+            nodes.transfer("orders", 0, leader).await;
+            let epoch = nodes.status(leader, group).leader_epoch;
+            let mut statuses = indexes.iter().map(|index| nodes.status(*index, group));
+            if statuses
+                .all(|status| (status.leader_node, status.leader_epoch) == (preferred, epoch))
+            {
+                return epoch;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    })
+    .await
 }
 
 /// Publishes to the leader of partition 0 until `done` is set. Returns the acknowledged values in
@@ -125,7 +152,7 @@ async fn new_node_joins_through_its_seeds_as_a_full_member() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_is_removed_under_load_across_leader_changes_and_cannot_return() {
-    let mut nodes = Nodes::start(|_| {}).await;
+    let mut nodes = Nodes::start(stable_leaders).await;
     create(&nodes, 3, 3).await;
     nodes.join_extra_node().await;
     let leaves = nodes.leader(nodes.groups("orders")[0]).await;
@@ -156,14 +183,14 @@ async fn node_is_removed_under_load_across_leader_changes_and_cannot_return() {
     let group = nodes.groups("orders")[0];
     nodes.stop(leaves).await;
     healthy(&nodes, stays[0]).await;
-    let epochs = || stays.iter().map(|at| nodes.status(*at, group).leader_epoch).max();
-    let before = epochs();
-    let mut nodes = nodes;
+    let before = stable_epoch(&nodes, &stays, group).await;
+    // The removed node gets the short election timeout, so that it campaigns as early as it can.
+    nodes.config(leaves).raft.election_ticks = Config::default().raft.election_ticks;
     nodes.run(leaves).await;
     let why = soon("the node exiting again", nodes.broker(leaves).wait_fatal()).await;
     assert!(why.contains("its id is never used again"), "{why}");
-    let epochs = || stays.iter().map(|at| nodes.status(*at, group).leader_epoch).max();
-    assert_eq!(epochs(), before, "the removed node must not cause an election");
+    let after = stays.iter().map(|at| nodes.status(*at, group).leader_epoch).max();
+    assert_eq!(after, Some(before), "the removed node must not cause an election");
     nodes.stop(leaves).await;
     // Its old id cannot be reused, even with an empty directory.
     nodes.wipe(leaves);

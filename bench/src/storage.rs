@@ -25,7 +25,7 @@ pub(crate) struct StorageArgs {
     /// Rounds of each case; the bare loop and the log alternate.
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Number of partitions in the group-sync case.
+    /// Number of partitions in the case that syncs many partitions together.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
     partitions: u32,
     /// Number of empty partitions to open; each needs a file descriptor.

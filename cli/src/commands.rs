@@ -116,8 +116,9 @@ impl Session {
         }
     }
 
-    /// Makes a change that may hit a broker limit. Retries until the timeout, unless the broker
-    /// marks the error as not retriable or the change may have been applied.
+    /// Sends a change that the broker may reject at its topic or partition limit. Retries until the
+    /// timeout, unless the broker marks the error as not retriable or the change may have been
+    /// applied.
     pub(crate) async fn change_with_retry<T>(
         &self,
         context: &str,

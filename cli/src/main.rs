@@ -43,7 +43,7 @@ fn main() -> ExitCode {
 fn run(cli: Cli) -> Result<(), Failure> {
     let Cli { global, output, command } = cli;
     match command {
-        // These need no cluster, hence no runtime.
+        // These commands need no cluster, and so no runtime.
         Command::Completion { shell } => output::print(&completion(shell)),
         Command::Version { out } => commands::version(out.format.or(output).unwrap_or_default()),
         Command::Profile(subcommand) => commands::profile::run(subcommand, global, output),

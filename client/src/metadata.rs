@@ -464,7 +464,7 @@ fn merge_view(
     let count = topic.partitions.len();
     leaders.resize(leaders.len().max(count), None);
     for partition in topic.partitions {
-        // Partition numbers are dense. Ignore one that is out of range.
+        // Partitions are numbered from 0 without gaps. Ignore one that is out of range.
         let Some(slot) = leaders.get_mut(partition.partition as usize) else { continue };
         let entry = before.and_then(|before| before.leaders.get(partition.partition as usize));
         let entry = entry.cloned().flatten();

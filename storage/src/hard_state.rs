@@ -30,12 +30,12 @@ const RECORD_MAGIC: u32 = u32::from_le_bytes(*b"HWhs");
 /// Record header layout, in bytes: magic 4, kind 1, zero 3, generation 8, sequence 8, durable
 /// sequence 8, count 4, checksum 4.
 const RECORD_HEADER_BYTES: usize = 40;
-/// The size of one state: group, term, vote and commit, 8 bytes each.
+/// The size of one state: Raft group ID, term, vote and commit, 8 bytes each.
 const STATE_BYTES: usize = 32;
 /// Initial size of both files.
 const FILE_BYTES_MIN: u64 = 1 << 20;
-/// A group's [`DurablePosition`] is stored as a pseudo-state under its ID with this bit set, so
-/// older releases preserve it.
+/// A Raft group's [`DurablePosition`] is stored as a pseudo-state under its ID with this bit set,
+/// so older releases preserve it.
 const DURABLE_POSITION_BIT: u64 = 1 << 62;
 /// A new live file is allocated at least this multiple of its snapshot's size.
 const CAPACITY_FACTOR: u64 = 4;
@@ -118,7 +118,7 @@ impl JournalSyncPoint {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RecordKind {
-    /// The states of all groups.
+    /// The states of all Raft groups.
     Snapshot = 1,
     Put = 2,
     Remove = 3,
@@ -131,7 +131,8 @@ impl RecordKind {
 }
 
 impl HardStateJournal {
-    /// Opens or creates the journal in `dir`, which must exist, and returns every group's state.
+    /// Opens or creates the journal in `dir`, which must exist, and returns the state of every Raft
+    /// group.
     ///
     /// The returned states are durable. A torn tail is ignored. Damage to durable records is
     /// `Corrupt`, because the node's votes are then unknown.
@@ -201,9 +202,9 @@ impl HardStateJournal {
         Ok(())
     }
 
-    /// Records the groups' commit indexes and durable log positions where they have advanced; not
-    /// yet durable. Terms and votes are unchanged. Groups without a hard state are skipped: they
-    /// have acknowledged nothing, or were removed.
+    /// Records the Raft groups' commit indexes and durable log positions where they have advanced;
+    /// not yet durable. Terms and votes are unchanged. Groups without a hard state are skipped:
+    /// they have acknowledged nothing, or were removed.
     pub fn record_progress(
         &mut self,
         progress: &[(u64, ReplicaProgress)],
@@ -230,7 +231,7 @@ impl HardStateJournal {
         self.record_progress(progress)
     }
 
-    /// Removes a group; not yet durable.
+    /// Removes a Raft group; not yet durable.
     pub fn remove(&mut self, group: u64) -> Result<(), StorageError> {
         let tombstones =
             [group, group | DURABLE_POSITION_BIT].map(|key| (key, HardState::default()));
@@ -244,12 +245,12 @@ impl HardStateJournal {
         Ok(())
     }
 
-    /// Returns a group's latest hard state, durable or not.
+    /// Returns a Raft group's latest hard state, durable or not.
     pub fn get(&self, group: u64) -> Option<HardState> {
         self.states.get(&group).copied()
     }
 
-    /// Returns a group's latest hard state and log position, durable or not.
+    /// Returns a Raft group's latest hard state and log position, durable or not.
     pub fn saved(&self, group: u64) -> SavedState {
         let promised = self.get(group | DURABLE_POSITION_BIT);
         let promised =

@@ -281,7 +281,7 @@ where
     }
 }
 
-/// Converts a quantile to nines: 0.9 is 1, and 0.99 is 2.
+/// Converts a quantile to its number of nines: 0.9 is 1, and 0.99 is 2.
 fn nines(quantile: f64) -> f64 {
     -(1.0 - quantile).max(1e-9).log10()
 }

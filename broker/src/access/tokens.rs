@@ -228,7 +228,7 @@ impl KeySet {
 }
 
 impl<'a> Token<'a> {
-    /// Decodes a token, and rejects it if no key of the provider could make it valid.
+    /// Decodes a token, and runs the checks that need no key: size, format, algorithm and issuer.
     pub(crate) fn parse(token: &'a str, expected: &ExpectedClaims) -> Result<Self, TokenError> {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(TokenError::TooLong(token.len()));

@@ -1,4 +1,4 @@
-//! Checks that the TLS and OIDC keys are consistent, without opening any files.
+//! Checks that the TLS and OIDC settings are consistent, without opening any files.
 
 use super::{Config, ConfigError, InternalTlsSection, OidcSection, TlsSection};
 

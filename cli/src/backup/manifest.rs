@@ -295,7 +295,7 @@ mod tests {
         decode_index(&text).unwrap();
         for at in 0..text.len() {
             assert!(matches!(decode_index(&text[..at]), Err(DecodeError::Corrupt(_))), "{at}");
-            // The mask 3 turns format 2 into format 1, which has no checksum.
+            // XOR with 3 turns format 2 into format 1, which has no checksum.
             for mask in [1, 2, 3, 4, 8, 16, 32, 64, 128] {
                 let mut changed = text.clone();
                 changed[at] ^= mask;

@@ -209,7 +209,7 @@ impl<'a> Planner<'a> {
                 let drops_denials = removed.iter().any(|acl| acl.is_deny);
                 Action::RemoveUser { name: user.name.clone(), kept, drops_denials }
             }
-            // The rules that this broker cannot list may be denials.
+            // This broker cannot list rules, and some of them may be deny rules.
             false => Action::Unsupported,
         };
         self.steps.push(Step::for_user(Change::Remove, &user.name, how.join("; "), action));

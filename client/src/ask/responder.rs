@@ -208,7 +208,8 @@ impl ResponderTask {
                 error = self.serve_stream(&mut stream) => error,
                 reply = &mut close_rx => {
                     if let Ok(reply) = reply {
-                        // Drain. If the stream breaks meanwhile, do not reconnect.
+                        // Finish the requests in progress. If the stream breaks meanwhile, do not
+                        // reconnect.
                         _ = stream.outgoing.send(serve_request(Outgoing::Leave(v1::ServeLeave {})));
                         self.serve_stream(&mut stream).await;
                         _ = reply.send(());

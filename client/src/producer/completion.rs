@@ -1,4 +1,4 @@
-//! The outcome of a batch, and the tickets through which its events' senders await it.
+//! The outcome of a batch, and the tickets that callers await, one for each event.
 
 use std::future::Future;
 use std::pin::Pin;

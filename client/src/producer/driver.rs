@@ -104,7 +104,7 @@ impl Drop for Driver {
 
 impl Driver {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        // Bounded in effect: there is one response for each request in flight.
+        // The channel needs no bound: it holds one response for each request in flight.
         let (inbound_tx, inbound) = mpsc::unbounded_channel();
         let refresher = Refresher::new(shared.client.clone(), shared.settings.topic.clone());
         Self {

@@ -26,8 +26,8 @@ pub(super) struct Attempts<'a> {
     pub(super) attempts: u32,
     /// The number of failures attributed to the event.
     pub(super) failures: u32,
-    /// The number of failures while the breaker was closed. Only these grow the backoff, so that
-    /// retries resume promptly after an outage.
+    /// The number of failures while the breaker was closed. Only such failures increase the
+    /// backoff, so that retries resume promptly after an outage.
     pub(super) backoff_steps: u32,
     /// When the breaker last counted a failure of this event. While other events succeed, it counts
     /// at most one such failure per window.

@@ -60,8 +60,8 @@ pub(super) async fn ensure_topic(client: &Client, topic: &str) -> Result<(), Adm
     }
 }
 
-/// Returns whether an event is another group's dead letter that was republished to its topic. This
-/// group has already handled the original.
+/// Returns whether an event is a dead letter of another group that was republished to its original
+/// topic. This group has already handled the original.
 pub(super) fn is_for_another_group(event: &Event, group: &str) -> bool {
     event.header_str(DEAD_LETTER_TOPIC) == Some(&*event.topic)
         && event.header_str(DEAD_LETTER_GROUP).is_some_and(|other| other != group)

@@ -1,6 +1,6 @@
 //! A deterministic in-memory file system that simulates data loss on a crash.
 //!
-//! Every file has a volatile image (what reads see) and a durable one (what survives). A crash
+//! Every file has a volatile copy (what reads see) and a durable one (what survives). A crash
 //! keeps any subset of the unsynced 4 KiB pages and of the unsynced directory changes. Pages may be
 //! torn at 512-byte sectors, with garbage in sectors that had never been written.
 
@@ -143,7 +143,7 @@ impl SimDisk {
         self.state.lock().used_bytes()
     }
 
-    /// Simulates corruption: flips the bits of `mask` in one byte of both images of a file.
+    /// Simulates corruption: flips the bits of `mask` in one byte of both copies of a file.
     pub fn flip(&self, path: &Path, offset: u64, mask: u8) -> io::Result<()> {
         let mut state = self.state.lock();
         let inode = state.file_at(path)?;
@@ -193,7 +193,7 @@ struct State {
 struct FileState {
     volatile: Image,
     durable: Image,
-    /// Pages that differ (or may) between the images.
+    /// Pages that may differ between `volatile` and `durable`.
     dirty: BTreeSet<u64>,
     /// Number of open handles.
     open: usize,
@@ -207,7 +207,7 @@ struct FileState {
 #[derive(Clone, Debug, Default)]
 struct Image {
     len: u64,
-    /// Shared with the file's other image while the two are equal: syncs and crashes copy no bytes.
+    /// Shared with the file's other copy while the two are equal: syncs and crashes copy no bytes.
     pages: BTreeMap<u64, Arc<[u8; PAGE]>>,
     /// Per page, a bitmap of the written sectors, since a written sector may hold zeroes.
     written: BTreeMap<u64, u8>,

@@ -7,7 +7,7 @@ fn state(term: u64) -> HardState {
     HardState { term, vote: term % 3, commit: term * 10 }
 }
 
-/// Returns states for ten groups, so that a few thousand records fill a file.
+/// Returns states for ten Raft groups, so that a few thousand records fill a file.
 fn ten_groups(term: u64) -> [(u64, HardState); 10] {
     std::array::from_fn(|group| (group as u64, state(term)))
 }

@@ -1,4 +1,4 @@
-//! The compacted part of a partition: immutable segments that precede the dense (uncompacted) log,
+//! The compacted part of a partition: immutable segments that precede the uncompacted log,
 //! and are replaced atomically.
 //!
 //! The `compacted` directory holds the segments and a manifest that lists them. Frames have the
@@ -145,7 +145,7 @@ impl Compacted {
         self.shared.state().manifest.clone()
     }
 
-    /// Returns where the dense log starts, or `None` if nothing was compacted.
+    /// Returns where the uncompacted log starts, or `None` if nothing was compacted.
     pub fn end(&self) -> Option<LogStart> {
         self.shared.state().manifest.as_ref().map(|manifest| manifest.end)
     }

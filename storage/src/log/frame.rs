@@ -189,7 +189,7 @@ fn is_valid_header(bytes: &[u8; FRAME_HEADER_BYTES], identity: u64) -> bool {
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SegmentHeader {
-    /// The same in all segments of a log.
+    /// Identifies the log. All of its segments have the same value.
     pub(super) log_identity: u64,
     /// Increases from segment to segment, and is never reused.
     pub(super) sequence: u64,

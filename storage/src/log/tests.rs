@@ -1,4 +1,4 @@
-//! Tests of the log as a whole, on the simulated disk except where they say otherwise.
+//! Tests of the log as a whole, on the simulated disk unless noted otherwise.
 
 mod model;
 mod read;

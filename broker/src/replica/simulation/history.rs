@@ -1,4 +1,4 @@
-//! The reference state machine for a group that replicates commands.
+//! The reference state machine for a Raft group that replicates commands.
 //!
 //! It applies every committed command once, in order, and never restarts. Replicas, which lose
 //! power, replay and install snapshots, must reach the same state, and clients must receive the
@@ -17,7 +17,7 @@ use crate::replica::core::Core;
 pub(crate) trait Subject {
     /// Creates the state machine as a starting process would.
     fn machine(&self) -> Box<dyn StateMachine>;
-    /// Returns the group's bootstrap snapshot.
+    /// Returns the Raft group's bootstrap snapshot.
     fn bootstrap_snapshot(&self) -> Bytes;
     /// Generates a client's next command, which is retried until it gets a response.
     fn next_command(&mut self, random: &mut SmallRng) -> Bytes;

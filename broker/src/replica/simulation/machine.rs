@@ -621,8 +621,8 @@ impl Machine {
         let Some(running) = &mut self.running else { return };
         running.worker.inbox.push(Input::Stop);
         running.worker.run_once(MaySync::No, true);
-        // Each step outlasts any disk operation, so it completes the running ones and starts their
-        // successors.
+        // Each step is longer than any disk operation, so it completes the running operations and
+        // starts the queued ones.
         for time in 1..=4 {
             running.run_disk_tasks(now + time * 1_000, false, false, random);
         }

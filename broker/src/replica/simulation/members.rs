@@ -21,7 +21,7 @@ pub(super) const REPLICAS_MAX: u64 = 120;
 /// The first token used for leadership confirmations.
 const CONFIRMATION_TOKEN_BASE: u64 = 1 << 62;
 
-/// The current and target placement of the group, as maps from replica ID to node.
+/// The current and target placement of the Raft group, as maps from replica ID to node.
 #[derive(Debug, Default)]
 pub(super) struct Placement {
     pub(super) replicas: BTreeMap<u64, u64>,

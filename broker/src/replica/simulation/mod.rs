@@ -1,5 +1,5 @@
-//! A deterministic simulation of one group's replicas over a simulated network, clock and disk,
-//! with fault injection.
+//! A deterministic simulation of one Raft group's replicas over a simulated network, clock and
+//! disk, with fault injection.
 //!
 //! It uses no threads, sockets or real clocks, so the same seed gives the same trace, byte for
 //! byte. Time advances in slices of 10 ms.
@@ -74,7 +74,7 @@ pub(super) struct World {
 }
 
 impl World {
-    /// Creates a world from a seed. Without a `subject`, the group replicates record batches.
+    /// Creates a world from a seed. Without a `subject`, the entries are record batches.
     fn new(
         seed: u64,
         subject: Option<Box<dyn Subject>>,
@@ -128,7 +128,7 @@ impl World {
         world
     }
 
-    /// Runs with faults for `seconds`, then heals all faults and checks that the group recovers.
+    /// Runs with faults for `seconds`, then heals all faults and checks that the replicas recover.
     fn run(&mut self, seconds: u64) {
         while self.now < seconds * SLICES_PER_SECOND {
             self.run_slice();

@@ -1,7 +1,7 @@
 //! Simulated operators, whose random commands may overlap or target dead machines.
 //!
-//! This module also models the safety checks that the cluster layer makes with a group's leader
-//! before it accepts a command.
+//! This module also models the safety checks that the cluster layer makes with a Raft group's
+//! leader before it accepts a command.
 
 use rand::Rng;
 use rand::seq::SliceRandom;
@@ -85,8 +85,8 @@ impl World {
                 || injected_bug == Some(InjectedBug::UncheckedReplacement))
     }
 
-    /// Returns whether, in the leader's view, the group has a majority of live, caught-up replicas
-    /// without `node`. Replicas that are being replaced are excluded.
+    /// Returns whether, in the leader's view, the Raft group has a majority of live, caught-up
+    /// replicas without `node`. Replicas that are being replaced are excluded.
     pub(super) fn has_quorum_without(&self, node: Option<u64>) -> bool {
         let leaders = self.machines.values().filter(|machine| machine.is_leader());
         let newest = leaders.max_by_key(|machine| {
@@ -125,7 +125,7 @@ impl World {
         }
         let free = self.nodes().into_iter().filter(|node| !nodes.contains(node) && !is_dead(node));
         let mut free: Vec<u64> = free.collect();
-        // The group shrinks if no spare machine is left.
+        // The Raft group shrinks if no spare machine is left.
         nodes.retain_mut(|node| !is_dead(node) || free.pop().map(|spare| *node = spare).is_some());
         self.set_target(&nodes, None);
     }

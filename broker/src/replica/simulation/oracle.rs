@@ -115,7 +115,7 @@ pub(super) struct Oracle {
     acknowledged: BTreeMap<(i64, i32), (u64, u64, u64)>,
     /// The highest end offset in `acknowledged`.
     acknowledged_end: u64,
-    /// Commands by index and term, if the group has a state machine.
+    /// Commands by index and term, if the Raft group has a state machine.
     commands: HashMap<(u64, u64), Bytes>,
     history: Option<History>,
 }

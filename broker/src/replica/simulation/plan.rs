@@ -1,12 +1,12 @@
-//! The parameters of a run (group kind, network quality, fault rates, injected bugs), and the
-//! counters of what happened in it.
+//! The parameters of a run (kind of Raft group, network quality, fault rates, injected bugs), and
+//! the counters of what happened in it.
 
 use std::collections::BTreeMap;
 
 use rand::Rng;
 use rand::rngs::SmallRng;
 
-/// The kind of entries that the group replicates.
+/// The kind of entries that the Raft group replicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum GroupKind {
     /// Record batches.
@@ -32,9 +32,9 @@ pub(super) enum InjectedBug {
     UnconfirmedRead,
     /// Consumers receive uncommitted entries.
     ReadAhead,
-    /// An operator can replace a replica that the group needs for a caught-up majority.
+    /// An operator can replace a replica that the Raft group needs for a caught-up majority.
     UncheckedReplacement,
-    /// An operator can move a group to dead machines.
+    /// An operator can move a Raft group to dead machines.
     MoveToDeadNodes,
 }
 
@@ -136,7 +136,7 @@ impl FaultEvent {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counters(BTreeMap<&'static str, u64>);
 
-/// Expected events per simulated hour, for every kind of group.
+/// Expected events per simulated hour, for every kind of Raft group.
 pub(super) const EXPECTED: &[(&str, u64)] = &[
     ("client retries", 3_000),
     ("elections started", 200),

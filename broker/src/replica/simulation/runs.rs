@@ -13,7 +13,7 @@ const SECONDS: u64 = 60;
 /// Minimum runs for checking event frequencies. Fewer may miss a kind of fault by chance.
 const FREQUENCY_CHECK_RUNS_MIN: u64 = 10;
 
-/// A kind of group to simulate.
+/// A kind of Raft group to simulate.
 pub(crate) struct Runs {
     /// The value for `scripts/simulate --group`.
     pub(crate) group: &'static str,

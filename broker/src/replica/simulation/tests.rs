@@ -46,7 +46,7 @@ fn offset_reuse_after_truncation_is_detected() {
 
 #[test]
 fn group_that_stays_asleep_without_a_leader_is_detected() {
-    // Other faults would wake the group.
+    // Other faults would wake the Raft group.
     PARTITION.assert_detects_replication_bug(InjectedBug::NeverWake, Some(FaultEvent::Idle), 20);
 }
 

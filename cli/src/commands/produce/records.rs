@@ -82,7 +82,7 @@ fn from_json(line: &[u8]) -> Result<Record, String> {
             }
             "headers" => record.headers = headers(value)?,
             "timestamp_ms" => record.timestamp_ms = timestamp(&value)?,
-            // These describe the source record, and do not affect the destination.
+            // These fields describe the source record, and do not affect the destination.
             "topic" | "partition" | "offset" => {}
             other => {
                 let name: String = other.chars().take(40).collect();

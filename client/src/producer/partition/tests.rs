@@ -13,7 +13,7 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// A batch's id, and either success or its error reason and whether it may have been written.
 type BatchResult = (u64, Result<(), (String, bool)>);
 
-/// A partition, with helpers that play the driver and the leader.
+/// A partition, with helpers that act as the driver and the leader.
 struct Fixture {
     partition: Partition,
     now: Instant,

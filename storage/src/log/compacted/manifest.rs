@@ -1,6 +1,6 @@
-//! The manifest, which lists the files of a compacted part and where the dense log starts.
+//! The manifest, which lists a log's compacted segments and where the uncompacted log starts.
 //!
-//! Replacing the manifest atomically replaces the segments.
+//! A new manifest switches to a new set of segments in one atomic step.
 
 use std::path::Path;
 
@@ -28,7 +28,7 @@ pub struct CompactedSegment {
     pub base_offset: u64,
     /// The offset after its last entry.
     pub end_offset: u64,
-    /// Length of the file in use, header included.
+    /// The number of bytes of the file that are used, including the header.
     pub bytes: u64,
     /// CRC-32 of those bytes.
     pub checksum: u32,

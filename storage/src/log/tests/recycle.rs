@@ -78,7 +78,7 @@ fn stale_frames_are_never_recovered_after_a_crash() {
         (lost, kept) = (lost + entries.len() - found.len(), kept + log.last_index() - durable);
         cut += u64::from(report.cut_from.is_some());
         assert!(files(&disk, "spare").is_empty(), "spares do not outlive a restart");
-        // Continue through another drop, roll and crash.
+        // Continue through another prefix truncation, roll and crash.
         fill_until_roll(&mut log);
         sync(&mut log);
         log.truncate_prefix(log.last_index()).unwrap();

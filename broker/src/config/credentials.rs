@@ -44,14 +44,14 @@ impl Config {
         if self.oidc.token_file.is_some() && (issuer.is_none() || jwks_file.is_some()) {
             return conflict(
                 "auth.oidc.token_file",
-                "is only used to fetch keys: set auth.oidc.issuer, and no auth.oidc.jwks_file",
+                "is only used to fetch keys: set auth.oidc.issuer and unset auth.oidc.jwks_file",
             );
         }
         match (issuer, audience) {
             (Some(issuer), _) if !issuer.starts_with("https://") && jwks_file.is_none() => {
                 conflict(
                     "auth.oidc.issuer",
-                    "must be an https:// address, because keys are fetched from it; for another issuer set auth.oidc.jwks_file",
+                    "must be an https:// address, because keys are fetched from it; to read them from a file instead, set auth.oidc.jwks_file",
                 )
             }
             (Some(_), None) => conflict(

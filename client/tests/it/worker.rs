@@ -292,7 +292,7 @@ async fn layers_wrap_each_attempt() {
         .layer(limited.into_inner());
     let worker = start(builder).await;
     case.handled(2).await;
-    until("counting", async || worker.stats().done == 2).await;
+    until("both events counted as done", async || worker.stats().done == 2).await;
     assert_eq!(worker.stats().retried, 1, "the attempt that took too long");
 }
 
@@ -400,7 +400,7 @@ async fn trace_propagates_to_events_that_a_handler_publishes() {
     assert_eq!(billed.order, "a");
     let trace = case.broker.records("bills").await[0].trace().unwrap();
     assert_eq!(trace.trace_id(), attributes.trace.unwrap().trace_id());
-    assert_eq!(trace.parent_id(), attributes.trace.unwrap().parent_id(), "the last one recorded");
+    assert_eq!(trace.parent_id(), attributes.trace.unwrap().parent_id(), "the publisher's span");
     assert!(trace.is_sampled());
 }
 

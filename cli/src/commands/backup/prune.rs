@@ -109,7 +109,7 @@ impl PruneReport {
             (count(self.deleted_files, "data file"), human_bytes(self.deleted_bytes));
         match self.deleted_topics.join("', '").as_str() {
             "" => format!("{runs} and {files} ({size})"),
-            topics => format!("{runs} and {files} ({size}), with the last copy of '{topics}'"),
+            topics => format!("{runs} and {files} ({size}), including the last copy of '{topics}'"),
         }
     }
 }

@@ -212,8 +212,8 @@ async fn run_cluster(session: &Session, subcommand: Cluster) -> Result<(), Failu
         }
         Cluster::Health { wait, out, .. } => health::health(session, wait, out).await,
         Cluster::Recover { topic, partition, from, out, .. } => {
-            let lost = topic.as_deref().zip(partition);
-            recover::run(session, lost, from, out).await
+            let lost_partition = topic.as_deref().zip(partition);
+            recover::run(session, lost_partition, from, out).await
         }
         Cluster::Members { out } => cluster::members(session, out).await,
         Cluster::TransferLeader { topic, partition, to, out } => {

@@ -289,15 +289,15 @@ mod tests {
         let disk = sim(1);
         let path = Path::new("d/f");
         write_small_file(&disk, path, MAGIC, 1, b"some body").unwrap();
-        let whole = disk.open(path, 0).unwrap().read(0, 29).unwrap();
+        let original = disk.open(path, 0).unwrap().read(0, 29).unwrap();
         for bit in 0..29 * 8 {
             disk.flip(path, bit / 8, 1 << (bit % 8)).unwrap();
             assert!(read_small_file(&disk, path, MAGIC, 1).unwrap_err().is_corrupt(), "bit {bit}");
             disk.flip(path, bit / 8, 1 << (bit % 8)).unwrap();
         }
-        for len in 0..whole.len() {
+        for len in 0..original.len() {
             disk.remove_file(path).unwrap();
-            disk.create(path, 0).unwrap().write_at(0, &[&whole[..len]]).unwrap();
+            disk.create(path, 0).unwrap().write_at(0, &[&original[..len]]).unwrap();
             assert!(read_small_file(&disk, path, MAGIC, 1).unwrap_err().is_corrupt(), "{len}");
         }
     }

@@ -344,7 +344,7 @@ mod tests {
 
     const NOW_MS: i64 = 1_800_000_000_000;
 
-    fn text(bytes: impl AsRef<[u8]>) -> String {
+    fn encode_base64(bytes: impl AsRef<[u8]>) -> String {
         BASE64_URL_SAFE_NO_PAD.encode(bytes)
     }
 
@@ -381,14 +381,18 @@ mod tests {
         }
 
         fn keys(&self) -> KeySet {
-            let x = text(self.pair.public_key());
+            let x = encode_base64(self.pair.public_key());
             let key = json!({"kty": "OKP", "crv": "Ed25519", "kid": "one", "x": x, "use": "sig"});
             KeySet::parse(json!({ "keys": [{"kty": "oct"}, key] }).to_string().as_bytes()).unwrap()
         }
 
         fn token(&self, header: &Value, claims: &Value) -> String {
-            let signed = format!("{}.{}", text(header.to_string()), text(claims.to_string()));
-            format!("{signed}.{}", text(self.pair.sign(signed.as_bytes())))
+            let signed = format!(
+                "{}.{}",
+                encode_base64(header.to_string()),
+                encode_base64(claims.to_string())
+            );
+            format!("{signed}.{}", encode_base64(self.pair.sign(signed.as_bytes())))
         }
 
         fn check(&self, header: &Value, claims: &Value) -> Result<Identity, TokenError> {
@@ -526,11 +530,15 @@ mod tests {
         let document = EcdsaKeyPair::generate_pkcs8(algorithm, &random).unwrap();
         let pair = EcdsaKeyPair::from_pkcs8(algorithm, document.as_ref(), &random).unwrap();
         let point = pair.public_key().as_ref();
-        let key = json!({"kty": "EC", "crv": "P-256", "alg": "ES256", "x": text(&point[1..33]), "y": text(&point[33..])});
+        let key = json!({"kty": "EC", "crv": "P-256", "alg": "ES256", "x": encode_base64(&point[1..33]), "y": encode_base64(&point[33..])});
         let keys = KeySet::parse(json!({ "keys": [key] }).to_string().as_bytes()).unwrap();
-        let signed = format!("{}.{}", text(r#"{"alg":"ES256"}"#), text(claims().to_string()));
+        let signed = format!(
+            "{}.{}",
+            encode_base64(r#"{"alg":"ES256"}"#),
+            encode_base64(claims().to_string())
+        );
         let signature = pair.sign(&random, signed.as_bytes()).unwrap();
-        let token = format!("{signed}.{}", text(signature));
+        let token = format!("{signed}.{}", encode_base64(signature));
         assert_eq!(check(&keys, &token, &expected()).unwrap().user, "shop");
         for unusable in [r#"{"keys": []}"#, r#"{"keys": [{"kty": "oct", "k": "AA"}]}"#, "[]", ""] {
             assert!(KeySet::parse(unusable.as_bytes()).is_err(), "{unusable}");

@@ -141,14 +141,14 @@ impl Stream {
     }
 
     pub(crate) async fn next(&mut self) -> SseEvent {
-        let mut sent = SseEvent::default();
+        let mut event = SseEvent::default();
         loop {
             let line = self.line().await;
             match line.split_once(": ") {
-                Some(("id", id)) => sent.id = id.to_owned(),
-                Some(("event", event)) => sent.event = event.to_owned(),
-                Some(("data", data)) => sent.data = data.to_owned(),
-                _ if line.is_empty() && sent != SseEvent::default() => return sent,
+                Some(("id", id)) => event.id = id.to_owned(),
+                Some(("event", kind)) => event.event = kind.to_owned(),
+                Some(("data", data)) => event.data = data.to_owned(),
+                _ if line.is_empty() && event != SseEvent::default() => return event,
                 _ => {}
             }
         }
@@ -157,10 +157,10 @@ impl Stream {
     /// Returns the id and value of the next event that has data.
     pub(crate) async fn event(&mut self) -> (String, String) {
         loop {
-            let sent = self.next().await;
-            if !sent.data.is_empty() {
-                let event: Value = serde_json::from_str(&sent.data).unwrap();
-                return (sent.id, event["value"].as_str().unwrap_or_default().to_owned());
+            let event = self.next().await;
+            if !event.data.is_empty() {
+                let data: Value = serde_json::from_str(&event.data).unwrap();
+                return (event.id, data["value"].as_str().unwrap_or_default().to_owned());
             }
         }
     }
@@ -273,9 +273,9 @@ async fn cursor_before_the_log_start_gets_a_reset() {
     clients.topics().trim(trim).await.unwrap();
     let mut stream = site.follow(EVENTS, &last).await;
     let reset = loop {
-        let sent = stream.next().await;
-        if !sent.event.is_empty() {
-            break sent;
+        let event = stream.next().await;
+        if !event.event.is_empty() {
+            break event;
         }
     };
     assert_eq!(
@@ -401,25 +401,25 @@ async fn group_resumes_at_its_committed_cursor() {
 async fn service_reply_is_proxied_as_an_attachment() {
     let site = WebBroker::start().await;
     let client = site.rust_client().await;
-    let response = |request: Payload| async move {
-        let page = vec![Header::new("content-type", "text/html")];
+    let handler = |request: Payload| async move {
+        let html_headers = vec![Header::new("content-type", "text/html")];
         match &request.value[..] {
             b"fail" => Err(ServiceError::new("OUT_OF_STOCK", "no <b>tea</b>")),
-            _ => Ok(Payload { value: request.value, headers: page }),
+            _ => Ok(Payload { value: request.value, headers: html_headers }),
         }
     };
-    let answering = client.service("pricing").answer_raw(response).await.unwrap();
+    let responder = client.service("pricing").answer_raw(handler).await.unwrap();
     let path = "/v1/services/pricing/ask";
     let reply = site.send_request("POST", path, "content-type: text/plain\r\n", "<script>").await;
     assert_eq!((reply.code, reply.body.as_str()), (200, "<script>"));
     assert_eq!(reply.header("content-type"), Some("text/html"));
     assert_eq!(reply.header("content-disposition"), Some("attachment"));
-    assert_eq!(reply.header("highwater-instance"), Some(answering.id()));
+    assert_eq!(reply.header("highwater-instance"), Some(responder.id()));
     let failed = site.send_request("POST", path, "", "fail").await;
     assert_eq!(failed.reason(), (502, "SERVICE_ERROR".to_owned()));
     assert_eq!(failed.json()["service_reason"], "OUT_OF_STOCK");
     let all = site.send_request("POST", &format!("{path}?all=true"), "", "tea").await;
-    let expected = json!({ "instance": answering.id(), "value": "tea" });
+    let expected = json!({ "instance": responder.id(), "value": "tea" });
     let line = all.body.lines().find_map(|line| line.strip_prefix("data: ")).unwrap();
     assert_eq!(serde_json::from_str::<Value>(line).unwrap(), expected);
     assert!(all.body.contains("event: end\ndata: {\"silent\":[]}"), "{}", all.body);

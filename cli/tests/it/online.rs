@@ -54,9 +54,9 @@ fn topic_is_created_described_altered_and_deleted() {
     assert!(stderr(&fewer).contains("cannot be reduced"), "{}", stderr(&fewer));
 
     cluster.run_ok(&["topic", "delete", "orders", "--yes"]);
-    let gone = cluster.cli(&["topic", "describe", "orders"]);
-    assert_eq!(gone.status.code(), Some(3), "{}", stderr(&gone));
-    assert!(stderr(&gone).contains("hint: "), "{}", stderr(&gone));
+    let described = cluster.cli(&["topic", "describe", "orders"]);
+    assert_eq!(described.status.code(), Some(3), "{}", stderr(&described));
+    assert!(stderr(&described).contains("hint: "), "{}", stderr(&described));
 }
 
 #[test]
@@ -175,8 +175,8 @@ fn group_resumes_shows_lag_and_can_be_reset_and_deleted() {
     cluster.json(&[&reset[..], &["--execute"]].concat());
     assert_eq!(cluster.run_ok(&["consume", "orders", "-g", "billing", "-n", "2"]), "b\nc\n");
     cluster.run_ok(&["group", "delete", "billing", "--yes"]);
-    let gone = cluster.cli(&["group", "describe", "billing"]);
-    assert_eq!(gone.status.code(), Some(3), "{}", stderr(&gone));
+    let described = cluster.cli(&["group", "describe", "billing"]);
+    assert_eq!(described.status.code(), Some(3), "{}", stderr(&described));
 }
 
 #[test]

@@ -344,15 +344,15 @@ impl World {
     /// Injects a random fault, then clears it.
     async fn inject_fault(&self, rng: &mut Rng) {
         let (broker, faults) = (&self.broker, self.broker.faults());
-        let what = rng.below(14);
-        match what {
+        let fault = rng.below(14);
+        match fault {
             0 => faults.cut(),
             1 => faults.delay(Duration::from_millis(rng.below(100))),
             2 => faults.refuse(),
             3 => faults.stall(),
             4 => faults.drop_responses(),
             5..=7 => {
-                let call = match what {
+                let call = match fault {
                     5 => FaultPoint::Publish,
                     6 => FaultPoint::Commit,
                     _ => FaultPoint::Read,
@@ -381,7 +381,7 @@ impl World {
             }
             _ => {
                 let _publishers_paused = self.topic_lock.write().await;
-                if what == 12 {
+                if fault == 12 {
                     let admin = broker.client().await.admin();
                     self.retry_until_ok("deleting the topic", || async {
                         match admin.delete_topic(TOPIC).await {
@@ -414,7 +414,7 @@ impl World {
             "topic recreated",
             "broker lost its data",
         ];
-        self.count(NAMES[usize::try_from(what).expect("the value fits")]);
+        self.count(NAMES[usize::try_from(fault).expect("the value fits")]);
         rng.sleep(1_000).await;
         faults.clear();
         broker.clear_errors();

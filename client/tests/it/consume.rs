@@ -195,9 +195,9 @@ async fn out_of_range_offset_ends_the_partition_until_a_seek() {
     let client = fake.client().await;
     let consumer = client.consumer(TOPIC).start_at(0, Start::Offset(2));
     let mut events = subscribe(consumer.start(Start::Offset(9))).await;
-    let ended = soon(events.next()).await.unwrap().unwrap_err();
-    assert_eq!(ended.reason(), "OFFSET_OUT_OF_RANGE");
-    assert!(!ended.is_retriable());
+    let error = soon(events.next()).await.unwrap().unwrap_err();
+    assert_eq!(error.reason(), "OFFSET_OUT_OF_RANGE");
+    assert!(!error.is_retriable());
     assert_eq!(events.ended(), [0]);
     events.seek(0, Start::Earliest).unwrap();
     check(&take(&mut events, 3).await, 6..9);
@@ -214,8 +214,8 @@ async fn stream_ends_when_all_its_partitions_have_ended() {
     fake.world.lock().topic_id = "topic-2".into();
     fake.kill(0);
     fake.revive(0).await;
-    let ended = soon(events.next()).await.unwrap().unwrap_err();
-    assert_eq!(ended.reason(), "TOPIC_ID_MISMATCH");
+    let error = soon(events.next()).await.unwrap().unwrap_err();
+    assert_eq!(error.reason(), "TOPIC_ID_MISMATCH");
     assert!(soon(events.next()).await.is_none());
 }
 

@@ -116,13 +116,16 @@ impl Log {
         if header.producer_epoch < known.epoch {
             return Err(detail("PRODUCER_FENCED", false, false));
         }
-        let same = header.producer_epoch == known.epoch;
-        let found = known.batches.iter().find(|(first, ..)| same && *first == header.base_sequence);
+        let is_same_epoch = header.producer_epoch == known.epoch;
+        let found = known
+            .batches
+            .iter()
+            .find(|(first, ..)| is_same_epoch && *first == header.base_sequence);
         if let Some((_, _, base)) = found {
             return Ok(Some(*base));
         }
         let expected = match known.batches.back() {
-            Some((_, last, _)) if same => sequence_add(*last, 1),
+            Some((_, last, _)) if is_same_epoch => sequence_add(*last, 1),
             _ => 0,
         };
         if header.base_sequence == expected {

@@ -492,7 +492,7 @@ async fn admin_calls_and_unary_fetches_work_on_three_nodes() {
     let id = soon(admin.delete_topic(TOPIC)).await.unwrap();
     assert_eq!(id, created.id);
     // The deletion reaches the nodes at different times.
-    let gone = async {
+    let lookup_error = async {
         loop {
             match admin.get_topic(TOPIC).await {
                 Ok(_still_there) => tokio::time::sleep(Duration::from_millis(20)).await,
@@ -500,7 +500,7 @@ async fn admin_calls_and_unary_fetches_work_on_three_nodes() {
             }
         }
     };
-    assert_eq!(soon(gone).await.reason(), "UNKNOWN_TOPIC");
+    assert_eq!(soon(lookup_error).await.reason(), "UNKNOWN_TOPIC");
     let orphan = async { producer.send("late").await?.await };
     let orphan = soon(orphan).await.unwrap_err();
     assert_eq!(orphan.reason(), "UNKNOWN_TOPIC");

@@ -18,9 +18,9 @@ fn every_call(client: &Client) {
     let handle = client.clone();
     can_be_spawned(async move {
         let service = handle.service("pricing");
-        let answer = async |question: Payload| Ok::<_, ServiceError>(question);
+        let handler = async |request: Payload| Ok::<_, ServiceError>(request);
         service
-            .answer_raw(move |question| async move { answer(question).await })
+            .answer_raw(move |request| async move { handler(request).await })
             .await?
             .close()
             .await

@@ -37,13 +37,13 @@ struct OrderBilled {
 
 /// The event numbers that handlers saw for each order.
 #[derive(Default)]
-struct Log {
+struct HandlerState {
     seen: Mutex<BTreeMap<String, Vec<u32>>>,
     is_down: AtomicBool,
     calls: AtomicU32,
 }
 
-impl Log {
+impl HandlerState {
     fn note(&self, event: &OrderPlaced) {
         self.seen.lock().entry(event.order.clone()).or_default().push(event.number);
     }
@@ -60,7 +60,7 @@ impl Log {
 struct Fixture {
     broker: Broker,
     client: Client,
-    log: Arc<Log>,
+    state: Arc<HandlerState>,
 }
 
 impl Fixture {
@@ -68,7 +68,7 @@ impl Fixture {
         let broker = Broker::start().await;
         broker.create_topic(TOPIC, 3).await;
         let client = broker.client().await;
-        Self { broker, client, log: Arc::default() }
+        Self { broker, client, state: Arc::default() }
     }
 
     /// Publishes an event for each number and order, interleaving the orders.
@@ -83,15 +83,15 @@ impl Fixture {
         soon("publishing", producer.flush()).await.unwrap();
     }
 
-    fn builder(&self) -> WorkerBuilder<Log> {
-        self.client.worker("billing", Arc::clone(&self.log)).topic(TOPIC).retry(RetryPolicy {
+    fn builder(&self) -> WorkerBuilder<HandlerState> {
+        self.client.worker("billing", Arc::clone(&self.state)).topic(TOPIC).retry(RetryPolicy {
             backoff_first: Duration::from_millis(1),
             backoff_max: Duration::from_millis(10),
         })
     }
 
-    async fn handled(&self, count: usize) {
-        until(format_args!("{count} events handled"), async || self.log.count() >= count).await;
+    async fn wait_until_handled(&self, count: usize) {
+        until(format_args!("{count} events handled"), async || self.state.count() >= count).await;
     }
 
     async fn lag(&self) -> i64 {
@@ -100,11 +100,11 @@ impl Fixture {
     }
 }
 
-async fn start(builder: WorkerBuilder<Log>) -> Worker {
+async fn start(builder: WorkerBuilder<HandlerState>) -> Worker {
     soon("starting a worker", builder.start()).await.unwrap()
 }
 
-async fn note(event: OrderPlaced, context: Context<Log>) {
+async fn note(event: OrderPlaced, context: Context<HandlerState>) {
     context.state.note(&event);
 }
 
@@ -113,7 +113,7 @@ async fn events_with_the_same_key_are_handled_in_order_despite_retries() {
     let case = Fixture::start().await;
     let orders = ["a", "b", "c", "d", "e", "f", "g"];
     case.publish(&orders, 0..30).await;
-    let handler = |event: OrderPlaced, context: Context<Log>| async move {
+    let handler = |event: OrderPlaced, context: Context<HandlerState>| async move {
         // Odd events are faster, so without per-key ordering they would overtake earlier ones.
         let pause = if event.number.is_multiple_of(2) { 3 } else { 0 };
         tokio::time::sleep(Duration::from_millis(pause)).await;
@@ -125,9 +125,9 @@ async fn events_with_the_same_key_are_handled_in_order_despite_retries() {
         Ok(())
     };
     let worker = start(case.builder().on(handler)).await;
-    case.handled(orders.len() * 30).await;
+    case.wait_until_handled(orders.len() * 30).await;
     for order in orders {
-        assert_eq!(case.log.numbers_of(order), (0..30).collect::<Vec<_>>(), "{order}");
+        assert_eq!(case.state.numbers_of(order), (0..30).collect::<Vec<_>>(), "{order}");
     }
     let retried = worker.stats().retried;
     assert_eq!(retried, 4 * 7, "events 3, 10, 17 and 24 of each key are retried");
@@ -141,20 +141,20 @@ async fn handlers_stay_within_the_concurrency_limit() {
     let orders: Vec<String> = (0..60).map(|number| format!("o-{number}")).collect();
     let orders: Vec<&str> = orders.iter().map(String::as_str).collect();
     case.publish(&orders, 0..1).await;
-    let (running, most) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
-    let (now, peak) = (Arc::clone(&running), Arc::clone(&most));
-    let handler = move |event: OrderPlaced, context: Context<Log>| {
-        let (now, peak) = (Arc::clone(&now), Arc::clone(&peak));
+    let (running, peak) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
+    let handler_peak = Arc::clone(&peak);
+    let handler = move |event: OrderPlaced, context: Context<HandlerState>| {
+        let (running, peak) = (Arc::clone(&running), Arc::clone(&handler_peak));
         async move {
-            peak.fetch_max(now.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+            peak.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
             tokio::time::sleep(Duration::from_millis(5)).await;
-            now.fetch_sub(1, Ordering::SeqCst);
+            running.fetch_sub(1, Ordering::SeqCst);
             context.state.note(&event);
         }
     };
     let worker = start(case.builder().concurrency(4).on(handler)).await;
-    case.handled(60).await;
-    assert!((2..=4).contains(&most.load(Ordering::SeqCst)), "{most:?}");
+    case.wait_until_handled(60).await;
+    assert!((2..=4).contains(&peak.load(Ordering::SeqCst)), "{peak:?}");
     assert!(worker.stats().in_progress() <= 8);
 }
 
@@ -174,7 +174,7 @@ async fn failed_events_are_dead_lettered_with_the_reason() {
     }
     soon("publishing", producer.send(record)).await.unwrap().await.unwrap();
 
-    let handler = |event: OrderPlaced, context: Context<Log>| async move {
+    let handler = |event: OrderPlaced, context: Context<HandlerState>| async move {
         match event.order.as_str() {
             "refused" => return Outcome::DeadLetter("no such customer".into()),
             "failing" => return Outcome::Retry(format!("try {}", context.attempt)),
@@ -220,7 +220,7 @@ async fn failed_events_are_dead_lettered_with_the_reason() {
 }
 
 #[tokio::test]
-async fn returned_dead_letter_is_handled_only_by_its_original_group() {
+async fn republished_dead_letter_is_handled_only_by_its_original_group() {
     let case = Fixture::start().await;
     let placed = OrderPlaced { order: "a".into(), number: 7 };
     let record = Record::of(&placed, &Attributes::new("1", "/t")).unwrap();
@@ -228,11 +228,11 @@ async fn returned_dead_letter_is_handled_only_by_its_original_group() {
         record.with_header(DEAD_LETTER_TOPIC, TOPIC).with_header(DEAD_LETTER_GROUP, "billing");
     let producer = case.client.producer(TOPIC).build();
     soon("publishing", producer.send(record)).await.unwrap().await.unwrap();
-    let others = Arc::new(Log::default());
+    let others = Arc::new(HandlerState::default());
     let shipping = case.client.worker("shipping", Arc::clone(&others)).topic(TOPIC);
     let (billing, shipping) =
         (start(case.builder().on(note)).await, start(shipping.on(note)).await);
-    case.handled(1).await;
+    case.wait_until_handled(1).await;
     until("the other group skipping the event", async || shipping.stats().skipped == 1).await;
     assert_eq!((others.count(), billing.stats().skipped), (0, 0));
 }
@@ -241,7 +241,7 @@ async fn returned_dead_letter_is_handled_only_by_its_original_group() {
 async fn fatal_outcome_stops_the_worker_and_the_event_is_redelivered() {
     let case = Fixture::start().await;
     case.publish(&["a"], 0..3).await;
-    let handler = |event: OrderPlaced, context: Context<Log>| async move {
+    let handler = |event: OrderPlaced, context: Context<HandlerState>| async move {
         if event.number == 1 {
             return Outcome::Fatal("the licence has expired".into());
         }
@@ -255,8 +255,8 @@ async fn fatal_outcome_stops_the_worker_and_the_event_is_redelivered() {
     assert!(!error.is_retriable());
 
     let worker = start(case.builder().on(note)).await;
-    case.handled(3).await;
-    assert_eq!(case.log.numbers_of("a"), [0, 1, 2], "completed events must not be redelivered");
+    case.wait_until_handled(3).await;
+    assert_eq!(case.state.numbers_of("a"), [0, 1, 2], "completed events must not be redelivered");
     soon("shutting down", worker.shutdown(DRAIN_TIMEOUT)).await.unwrap();
 }
 
@@ -270,7 +270,7 @@ async fn duplicates_are_not_handled_again_with_an_inbox() {
         .await;
     assert_eq!(worker.stats().duplicates, 15);
     for order in ["a", "b", "c"] {
-        assert_eq!(case.log.numbers_of(order), [0, 1, 2, 3, 4]);
+        assert_eq!(case.state.numbers_of(order), [0, 1, 2, 3, 4]);
     }
 }
 
@@ -278,7 +278,7 @@ async fn duplicates_are_not_handled_again_with_an_inbox() {
 async fn layers_wrap_each_attempt() {
     let case = Fixture::start().await;
     case.publish(&["slow", "quick"], 0..1).await;
-    let handler = |event: OrderPlaced, context: Context<Log>| async move {
+    let handler = |event: OrderPlaced, context: Context<HandlerState>| async move {
         if event.order == "slow" && context.attempt == 1 {
             std::future::pending::<()>().await;
         }
@@ -291,7 +291,7 @@ async fn layers_wrap_each_attempt() {
         .layer(TimeoutLayer::new(Duration::from_millis(50)))
         .layer(limited.into_inner());
     let worker = start(builder).await;
-    case.handled(2).await;
+    case.wait_until_handled(2).await;
     until("both events counted as done", async || worker.stats().done == 2).await;
     assert_eq!(worker.stats().retried, 1, "the attempt that took too long");
 }
@@ -300,20 +300,20 @@ async fn layers_wrap_each_attempt() {
 async fn worker_shutdown_finishes_events_in_progress_and_leaves_the_rest() {
     let case = Fixture::start().await;
     case.publish(&["a", "b", "c", "d"], 0..100).await;
-    let handler = |event: OrderPlaced, context: Context<Log>| async move {
+    let handler = |event: OrderPlaced, context: Context<HandlerState>| async move {
         tokio::time::sleep(Duration::from_millis(2)).await;
         context.state.note(&event);
     };
     let worker = start(case.builder().on(handler)).await;
-    case.handled(20).await;
+    case.wait_until_handled(20).await;
     soon("shutting down", worker.shutdown(DRAIN_TIMEOUT)).await.unwrap();
-    let first = case.log.count();
+    let first = case.state.count();
     assert!(first < 400, "the remaining events are left for the next worker");
     let worker = start(case.builder().on(handler)).await;
-    case.handled(400).await;
+    case.wait_until_handled(400).await;
     for order in ["a", "b", "c", "d"] {
         assert_eq!(
-            case.log.numbers_of(order),
+            case.state.numbers_of(order),
             (0..100).collect::<Vec<_>>(),
             "nothing twice, nothing lost"
         );
@@ -325,27 +325,27 @@ async fn worker_shutdown_finishes_events_in_progress_and_leaves_the_rest() {
 async fn hung_handler_is_cancelled_at_shutdown_and_its_event_redelivered() {
     let case = Fixture::start().await;
     case.publish(&["stuck", "fine"], 0..1).await;
-    let handler = |event: OrderPlaced, context: Context<Log>| async move {
+    let handler = |event: OrderPlaced, context: Context<HandlerState>| async move {
         if event.order == "stuck" {
             std::future::pending::<()>().await;
         }
         context.state.note(&event);
     };
     let worker = start(case.builder().on(handler)).await;
-    case.handled(1).await;
+    case.wait_until_handled(1).await;
     soon("shutting down", worker.shutdown(Duration::from_millis(50))).await.unwrap();
     let worker = start(case.builder().on(note)).await;
-    case.handled(2).await;
-    assert_eq!((case.log.numbers_of("stuck"), case.log.numbers_of("fine")), (vec![0], vec![0]));
+    case.wait_until_handled(2).await;
+    assert_eq!((case.state.numbers_of("stuck"), case.state.numbers_of("fine")), (vec![0], vec![0]));
     drop(worker);
 }
 
 #[tokio::test]
 async fn database_outage_loses_no_events() {
     let case = Fixture::start().await;
-    case.log.is_down.store(true, Ordering::SeqCst);
+    case.state.is_down.store(true, Ordering::SeqCst);
     case.publish(&["a", "b", "c", "d", "e"], 0..20).await;
-    let handler = |event: OrderPlaced, context: Context<Log>| async move {
+    let handler = |event: OrderPlaced, context: Context<HandlerState>| async move {
         context.state.calls.fetch_add(1, Ordering::SeqCst);
         if context.state.is_down.load(Ordering::SeqCst) {
             return Err("connection refused");
@@ -364,13 +364,13 @@ async fn database_outage_loses_no_events() {
     let mut states = worker.breaker().unwrap();
     soon("opening", states.wait_for(|state| *state == BreakerState::Open)).await.unwrap();
     // Let the breaker cycle between open and half-open several times.
-    until("more calls", async || case.log.calls.load(Ordering::SeqCst) > 20).await;
-    assert_eq!((case.log.count(), worker.stats().dead_lettered), (0, 0));
-    case.log.is_down.store(false, Ordering::SeqCst);
-    case.handled(100).await;
+    until("more calls", async || case.state.calls.load(Ordering::SeqCst) > 20).await;
+    assert_eq!((case.state.count(), worker.stats().dead_lettered), (0, 0));
+    case.state.is_down.store(false, Ordering::SeqCst);
+    case.wait_until_handled(100).await;
     soon("closing", states.wait_for(|state| *state == BreakerState::Closed)).await.unwrap();
     for order in ["a", "b", "c", "d", "e"] {
-        assert_eq!(case.log.numbers_of(order), (0..20).collect::<Vec<_>>());
+        assert_eq!(case.state.numbers_of(order), (0..20).collect::<Vec<_>>());
     }
     soon("shutting down", worker.shutdown(DRAIN_TIMEOUT)).await.unwrap();
     assert_eq!(case.broker.records(DEAD_LETTERS).await.len(), 0);
@@ -388,7 +388,7 @@ async fn trace_propagates_to_events_that_a_handler_publishes() {
     let producer = case.client.producer(TOPIC).build();
     soon("publishing", producer.send(record)).await.unwrap().await.unwrap();
     let bills = case.client.producer("bills").build();
-    let handler = move |event: OrderPlaced, _: Context<Log>| {
+    let handler = move |event: OrderPlaced, _: Context<HandlerState>| {
         let bills = bills.clone();
         async move {
             bills.publish(&OrderBilled { order: event.order }).await?.await?;
@@ -407,12 +407,12 @@ async fn trace_propagates_to_events_that_a_handler_publishes() {
 #[tokio::test]
 async fn invalid_worker_configuration_is_rejected() {
     let case = Fixture::start().await;
-    let misconfigured = async |builder: WorkerBuilder<Log>| {
+    let misconfigured = async |builder: WorkerBuilder<HandlerState>| {
         let error = soon("refusing", builder.start()).await.unwrap_err();
         assert!(matches!(error, WorkerError::Misconfigured { .. }), "{error}");
         error.to_string()
     };
-    let worker = || case.client.worker("billing", Arc::clone(&case.log));
+    let worker = || case.client.worker("billing", Arc::clone(&case.state));
     assert!(misconfigured(worker().on(note)).await.contains("no topic"));
     assert!(misconfigured(worker().topic(TOPIC)).await.contains("no handler"));
     let twice = misconfigured(case.builder().on(note).on(note)).await;

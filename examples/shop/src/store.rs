@@ -57,21 +57,21 @@ impl Store {
         };
         let mut rows = Vec::new();
         for row in table.iter()? {
-            let (name, value) = row?;
-            rows.push((name.value().to_owned(), serde_json::from_slice(value.value())?));
+            let (key, value) = row?;
+            rows.push((key.value().to_owned(), serde_json::from_slice(value.value())?));
         }
         Ok(rows)
     }
 
     /// Reads one row.
-    pub fn row<T: DeserializeOwned>(&self, table: Rows, name: &str) -> Result<Option<T>> {
+    pub fn row<T: DeserializeOwned>(&self, table: Rows, key: &str) -> Result<Option<T>> {
         let reading = self.database.begin_read()?;
         let table = match reading.open_table(table) {
             Ok(table) => table,
             Err(redb::TableError::TableDoesNotExist(_)) => return Ok(None),
             Err(error) => return Err(error.into()),
         };
-        let row = table.get(name)?;
+        let row = table.get(key)?;
         row.map(|row| Ok(serde_json::from_slice(row.value())?)).transpose()
     }
 }
@@ -81,22 +81,22 @@ pub struct Transaction(WriteTransaction);
 
 impl Transaction {
     /// Reads a row.
-    pub fn get<T: DeserializeOwned>(&self, table: Rows, name: &str) -> Result<Option<T>> {
+    pub fn get<T: DeserializeOwned>(&self, table: Rows, key: &str) -> Result<Option<T>> {
         let table = self.0.open_table(table)?;
-        let row = table.get(name)?;
+        let row = table.get(key)?;
         row.map(|row| Ok(serde_json::from_slice(row.value())?)).transpose()
     }
 
     /// Writes a row.
-    pub fn put(&self, table: Rows, name: &str, row: &impl Serialize) -> Result<()> {
+    pub fn put(&self, table: Rows, key: &str, row: &impl Serialize) -> Result<()> {
         let bytes = serde_json::to_vec(row)?;
-        self.0.open_table(table)?.insert(name, bytes.as_slice())?;
+        self.0.open_table(table)?.insert(key, bytes.as_slice())?;
         Ok(())
     }
 
     /// Removes a row.
-    pub fn remove(&self, table: Rows, name: &str) -> Result<()> {
-        self.0.open_table(table)?.remove(name)?;
+    pub fn remove(&self, table: Rows, key: &str) -> Result<()> {
+        self.0.open_table(table)?.remove(key)?;
         Ok(())
     }
 
@@ -111,7 +111,7 @@ impl Transaction {
     pub fn add_to_inbox(&self, event: Option<&EventId>) -> Result<bool> {
         let event =
             event.context("the event has no id: its producer must set CloudEvents attributes")?;
-        let name = format!("{} {}", event.source, event.id);
-        Ok(self.0.open_table(INBOX)?.insert(name.as_str(), ())?.is_none())
+        let key = format!("{} {}", event.source, event.id);
+        Ok(self.0.open_table(INBOX)?.insert(key.as_str(), ())?.is_none())
     }
 }

@@ -32,12 +32,12 @@ fn expand_use_tree(tree: &str, above: &[String], found: &mut Vec<(Path, String)>
     };
     let (path, name) = path.split_once(" as ").unwrap_or((path, ""));
     let parts = path.split("::").map(str::trim).filter(|part| !["", "self"].contains(part));
-    let mut whole = above.to_vec();
-    whole.extend(parts.map(str::to_owned));
+    let mut full_path = above.to_vec();
+    full_path.extend(parts.map(str::to_owned));
     let Some(inner) = inner else {
-        let own = whole.last().cloned().unwrap_or_default();
+        let own = full_path.last().cloned().unwrap_or_default();
         let name = if name.is_empty() { own } else { name.to_owned() };
-        return found.push((whole, name));
+        return found.push((full_path, name));
     };
     let (mut depth, mut from) = (0, 0);
     for (at, letter) in inner.char_indices().chain([(inner.len(), ',')]) {
@@ -47,7 +47,7 @@ fn expand_use_tree(tree: &str, above: &[String], found: &mut Vec<(Path, String)>
             ',' if depth == 0 => {
                 let part = inner[from..at].trim();
                 if !part.is_empty() {
-                    expand_use_tree(part, &whole, found);
+                    expand_use_tree(part, &full_path, found);
                 }
                 from = at + 1;
             }
@@ -148,11 +148,15 @@ fn cycles(sources: &[(&str, &str)]) -> Vec<String> {
 
 fn sources<'a>(files: &'a [File], name: &str) -> Vec<(&'a str, &'a str)> {
     let directory = format!("{name}/src/");
-    let ours = files.iter().filter_map(|file| Some((file.path.strip_prefix(&directory)?, file)));
+    let crate_files =
+        files.iter().filter_map(|file| Some((file.path.strip_prefix(&directory)?, file)));
     // Test-only code may import anything.
     let is_product =
         |path: &str| !["test", "simulation", "fuzzing"].iter().any(|word| path.contains(word));
-    ours.filter(|(path, _)| is_product(path)).map(|(path, file)| (path, &*file.text)).collect()
+    crate_files
+        .filter(|(path, _)| is_product(path))
+        .map(|(path, file)| (path, &*file.text))
+        .collect()
 }
 
 #[test]

@@ -149,10 +149,10 @@ impl SimDisk {
         let inode = state.file_at(path)?;
         let file = state.files.get_mut(&inode).ok_or(io::ErrorKind::NotFound)?;
         check_range(offset, 1, file.volatile.len)?;
-        for image in [&mut file.volatile, &mut file.durable] {
+        for contents in [&mut file.volatile, &mut file.durable] {
             let mut byte = [0];
-            image.read(offset, &mut byte);
-            image.write(offset, &[byte[0] ^ mask]);
+            contents.read(offset, &mut byte);
+            contents.write(offset, &[byte[0] ^ mask]);
         }
         Ok(())
     }
@@ -191,8 +191,8 @@ struct State {
 
 #[derive(Debug, Default)]
 struct FileState {
-    volatile: Image,
-    durable: Image,
+    volatile: FileContents,
+    durable: FileContents,
     /// Pages that may differ between `volatile` and `durable`.
     dirty: BTreeSet<u64>,
     /// Number of open handles.
@@ -205,7 +205,7 @@ struct FileState {
 
 /// A file's content. Pages that were never written are not kept; they read as zeroes.
 #[derive(Clone, Debug, Default)]
-struct Image {
+struct FileContents {
     len: u64,
     /// Shared with the file's other copy while the two are equal: syncs and crashes copy no bytes.
     pages: BTreeMap<u64, Arc<[u8; PAGE]>>,
@@ -213,7 +213,7 @@ struct Image {
     written: BTreeMap<u64, u8>,
 }
 
-impl Image {
+impl FileContents {
     fn mark_written(&mut self, offset: u64, len: usize) {
         for_each_page(offset, len, |page, at, range| {
             let sectors = at / SECTOR..=(at + range.len() - 1) / SECTOR;

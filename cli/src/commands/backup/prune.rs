@@ -87,20 +87,20 @@ pub(super) fn run(session: &Session, arguments: &Prune) -> Result<(), Failure> {
     pruned.deleted_files = files.len();
     pruned.deleted_bytes = files.iter().map(|(_, bytes)| bytes).sum();
 
-    let loss = pruned.loss();
+    let deletions = pruned.describe_deletions();
     if !arguments.dry_run {
         if !pruned.deleted_runs.is_empty() || !files.is_empty() {
-            output::confirm(session.yes, &format!("deletes {loss}"))?;
+            output::confirm(session.yes, &format!("deletes {deletions}"))?;
         }
         backup_dir.prune(&pruned.deleted_runs, &files)?;
     }
     let verb = if arguments.dry_run { "would delete" } else { "deleted" };
-    let summary = format!("{verb} {loss}; {} left", count(pruned.kept_runs.len(), "run"));
+    let summary = format!("{verb} {deletions}; {} left", count(pruned.kept_runs.len(), "run"));
     report(session, arguments.out, &pruned, &summary)
 }
 
 impl PruneReport {
-    fn loss(&self) -> String {
+    fn describe_deletions(&self) -> String {
         let runs = match self.deleted_runs.as_slice() {
             [] => "no run".to_owned(),
             runs => format!("run {}", output::list(runs)),

@@ -150,10 +150,11 @@ fn the_tutorial_shows_this_code() {
         let code = piece.split_once('\n').and_then(|(_, rest)| rest.split("// end\n").next());
         code.expect("a piece ends")
     });
-    let shown = tutorial.split("```rust\n").skip(1).map(|rest| rest.split("```").next().unwrap());
-    let (pieces, shown) = (pieces.collect::<Vec<_>>(), shown.collect::<Vec<_>>());
+    let page_blocks =
+        tutorial.split("```rust\n").skip(1).map(|rest| rest.split("```").next().unwrap());
+    let (pieces, page_blocks) = (pieces.collect::<Vec<_>>(), page_blocks.collect::<Vec<_>>());
     assert_eq!(pieces.len(), 5);
-    assert_eq!(pieces, shown, "all of the page's code, in its order");
+    assert_eq!(pieces, page_blocks, "all of the page's code, in its order");
 }
 
 // piece: tests

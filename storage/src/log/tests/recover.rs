@@ -52,11 +52,11 @@ fn log_shortened_below_its_saved_durable_position_is_corrupt() {
     let saved_floor = |log: &Log| DurableFloor { committed: 0, promised: log.durable_position() };
     let (floor, newest) = (saved_floor(&log), files(&disk, "log").pop().unwrap());
     drop(log);
-    let whole = disk.open(&newest, 0).unwrap().read(0, 1024).unwrap();
+    let original = disk.open(&newest, 0).unwrap().read(0, 1024).unwrap();
     let shorten = |to: usize| {
         disk.remove_file(&newest).unwrap();
         let file = disk.create(&newest, 0).unwrap();
-        file.write_at(0, &[&whole[..to]]).unwrap();
+        file.write_at(0, &[&original[..to]]).unwrap();
         file.sync().unwrap();
     };
     // Keep the header and three frames of 184 bytes.
@@ -68,7 +68,7 @@ fn log_shortened_below_its_saved_durable_position_is_corrupt() {
         4,
     );
     // A deliberate truncation voids the recorded position.
-    shorten(whole.len());
+    shorten(original.len());
     let mut log = try_open(&disk, floor).unwrap().0;
     log.truncate_suffix(3).unwrap();
     drop(log);

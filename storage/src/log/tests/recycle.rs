@@ -147,7 +147,7 @@ fn file_is_recycled_only_when_no_slice_refers_to_it() {
 }
 
 #[test]
-fn reading_a_recycled_segment_returns_compacted() {
+fn reading_a_recycled_segment_fails_as_no_longer_retained() {
     let (_, disk) = sim(1);
     let mut log = create(&disk);
     fill_until_roll(&mut log);

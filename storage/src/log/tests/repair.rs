@@ -166,14 +166,14 @@ fn torn_tail_needs_no_repair() {
     let (sim, disk, _) = identical_logs(5);
     let mut log = open(&disk).0;
     fill(&mut log, 4, 2);
-    let whole = all(&log);
+    let original = all(&log);
     drop(log);
     damage(&sim, &newest, position + 100);
     let mut repair = begin(&disk, 43).unwrap();
     assert_eq!(repair.gap(), Some(Gap { first_index: 42, end_index: 43 }));
     let origin = Origin { last_term: Some(2), end_term: Some(2), committed: 0 };
-    repair.supply(&whole[41..42], origin).unwrap();
-    assert_eq!(all(&try_open(&disk, 43).unwrap().0), whole);
+    repair.supply(&original[41..42], origin).unwrap();
+    assert_eq!(all(&try_open(&disk, 43).unwrap().0), original);
 }
 
 /// Applies random damage and repairs it, with crashes during the repair.

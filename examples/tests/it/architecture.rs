@@ -220,8 +220,11 @@ fn broker_layers(file: &File) -> Vec<String> {
         );
         let copies =
             [".view()", ".member_view()", ".watch_view()"].map(|call| code(line).contains(call));
+        // A replica has a view of its own, and cannot reach the node's.
+        let may_copy =
+            ["main.rs", "cluster/copied_view.rs"].contains(&path) || path.starts_with("replica/");
         forbid(
-            copies.contains(&true) && !["main.rs", "cluster/copied_view.rs"].contains(&path),
+            copies.contains(&true) && !may_copy,
             "this copies all topics and leaders; use the shared view",
         );
         let is_unescaped = is_http && has_word(code(line), "PreEscaped");

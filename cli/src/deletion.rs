@@ -72,10 +72,13 @@ pub(crate) fn confirm_or_warn(yes: bool, loss: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Warns about a setting that looks like a number of days without its unit.
+/// Warns about a setting that looks like a number of days without its unit, or like 0 for "no limit".
 pub(crate) fn warn_if_unit_is_missing(topic: &str, key: &str, value: &str) {
     let is_tiny =
         value.parse::<u64>().is_ok_and(|ms| (1..PLAUSIBLE_RETENTION_MS_MIN).contains(&ms));
+    if matches!(key, "retention.ms" | "retention.bytes") && value == "0" {
+        notice(&format!("warning: {key}=0 keeps no records of '{topic}'; for no limit, write -1"));
+    }
     if key == "retention.ms" && is_tiny {
         notice(&format!(
             "warning: retention.ms={value} keeps the records of '{topic}' for {value} milliseconds; for days, write {value}d"

@@ -198,7 +198,7 @@ pub(crate) fn human_duration_ms(ms: u64) -> String {
 /// `67108864 (64.0 MiB)`, `-1 (no limit)`.
 pub(crate) fn human_setting(key: &str, value: &str) -> String {
     let meaning = match value.parse::<i64>() {
-        Ok(-1) => Some("no limit".to_owned()),
+        Ok(-1 | i64::MAX) => Some("no limit".to_owned()),
         Ok(number) => u64::try_from(number).ok().and_then(|number| match key.rsplit('.').next() {
             Some("ms") => Some(human_duration_ms(number)),
             Some("bytes") => Some(human_bytes(number)),

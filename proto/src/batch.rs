@@ -39,6 +39,7 @@ mod restore;
 mod split;
 #[cfg(test)]
 mod tests;
+mod timestamps;
 mod validate;
 mod varint;
 mod view;
@@ -50,6 +51,7 @@ pub use normalize::validate_and_normalize;
 pub use record::RecordView;
 pub use restore::{check_stored, gap, prepare_restore};
 pub use split::BatchPart;
+pub use timestamps::{check_timestamps, stamp_append_time};
 pub use validate::{BatchLimits, ValidateDepth, validate};
 pub use view::{BatchView, Records};
 #[expect(deprecated, reason = "released names stay exported")]
@@ -207,6 +209,20 @@ pub enum BatchError {
         timestamp_ms: i64,
         /// The batch's base timestamp.
         base_timestamp_ms: i64,
+    },
+    /// A record's timestamp is further from the broker's clock than its topic allows.
+    #[error(
+        "record {index} has timestamp {timestamp_ms}, but {} allows none {} {limit_ms}",
+        if .timestamp_ms < .limit_ms { "message.timestamp.before.max.ms" } else { "message.timestamp.after.max.ms" },
+        if .timestamp_ms < .limit_ms { "before" } else { "after" }
+    )]
+    TimestampNotAllowed {
+        /// Position of the record in the batch, from 0.
+        index: u32,
+        /// The record's timestamp.
+        timestamp_ms: i64,
+        /// The allowed timestamp that is nearest to it.
+        limit_ms: i64,
     },
     /// A record is larger than the limit.
     #[error("record {index} has {bytes} bytes, more than the {bytes_max} allowed")]

@@ -26,6 +26,8 @@ pub struct Deletion {
     /// Whether compaction may remove superseded records or tombstones sooner. The counts exclude
     /// such records.
     pub compacts_sooner: bool,
+    /// Whether the change turns compaction on. `compacts_sooner` is then set too.
+    pub starts_compaction: bool,
 }
 
 impl Deletion {
@@ -49,7 +51,10 @@ impl Deletion {
             (0, _) => format!("deletes {unknown}"),
             _ => format!("deletes {counted}, plus {unknown}"),
         });
-        let compaction = "lets compaction delete superseded records or tombstones sooner";
+        let compaction = match self.starts_compaction {
+            true => "lets compaction delete all but the last record of each key",
+            false => "lets compaction delete superseded records or tombstones sooner",
+        };
         let compaction = self.compacts_sooner.then(|| compaction.to_owned());
         [retention, compaction].into_iter().flatten().reduce(|a, b| format!("{a} and {b}"))
     }
@@ -68,6 +73,7 @@ impl Deletion {
             unknown_partitions: number("unknown_partitions")?.try_into().ok()?,
             is_compacted: number("is_compacted")? != 0,
             compacts_sooner: number("compacts_sooner")? != 0,
+            starts_compaction: number("starts_compaction").is_some_and(|number| number != 0),
         })
     }
 }
@@ -81,6 +87,7 @@ impl fmt::Display for Deletion {
             ("unknown_partitions", self.unknown_partitions.into()),
             ("is_compacted", self.is_compacted.into()),
             ("compacts_sooner", self.compacts_sooner.into()),
+            ("starts_compaction", self.starts_compaction.into()),
         ];
         f.write_str(&pairs.map(|(name, number)| format!("{name}={number}")).join(","))
     }
@@ -98,7 +105,8 @@ mod tests {
             records_total: 9,
             unknown_partitions: 2,
             is_compacted: true,
-            compacts_sooner: false,
+            compacts_sooner: true,
+            starts_compaction: true,
         };
         assert_eq!(Deletion::parse(&format!("{deletion},later=x")), Some(deletion));
         assert_eq!(Deletion::parse("lowers_retention=1"), None);

@@ -219,6 +219,34 @@ def settings(move):
 
 
 @case
+def timestamp_settings(move):
+    """They would reject or overwrite the old timestamps, so they are left for after the copy."""
+    source = move.source
+    source.create()
+    source.write(range(10))
+    source.alter("message.timestamp.before.max.ms", "1")
+    source.alter("message.timestamp.type", "LogAppendTime")
+    source.write(range(10, 20))
+    move.succeeds()
+    move.assert_same(0)
+    assert "-c message.timestamp.type=LogAppendTime -c message.timestamp.before.max.ms=1" in move.log.read_text()
+    move.target.alter("message.timestamp.type", "LogAppendTime")
+    move.fails("would replace its timestamps")
+
+
+@case
+def compaction_turned_on(move):
+    move.source.create()
+    move.source.write(range(10), key=str)
+    move.succeeds()
+    move.source.alter("cleanup.policy", "compact")
+    move.source.alter("max.compaction.lag.ms", "86400000")
+    move.succeeds()
+    found = move.target.settings()
+    assert (found["cleanup.policy"], found["max.compaction.lag.ms"]) == ("compact", "86400000"), found
+
+
+@case
 def additions(move):
     source = move.source
     source.create()

@@ -13,7 +13,7 @@ use highwater_proto::internal::{
 use prost::Message;
 
 use super::log_history::LOG_HISTORY_LEVEL;
-use super::metadata::{CHECKED_COMMANDS_LEVEL, REQUEST_EXPIRED};
+use super::metadata::{CHECKED_COMMANDS_LEVEL, REJECTED_TOPICS_LEVEL, REQUEST_EXPIRED};
 use super::names::check_topic_name;
 use super::node::Node;
 use super::peer::PeerError;
@@ -168,20 +168,59 @@ impl Node {
         replication_factor: u32,
         config: BTreeMap<String, String>,
     ) -> Result<Arc<TopicView>, BrokerError> {
+        let create = self.place_topic(name, partitions, replication_factor)?;
+        self.propose_topic(internal::CreateTopic { config, ..create }).await
+    }
+
+    /// Creates a topic on first use, with the default settings. Fails with `UnknownTopic` after
+    /// [`Self::reject_topic`].
+    pub(crate) async fn auto_create_topic(
+        &self,
+        name: &str,
+        partitions: u32,
+    ) -> Result<Arc<TopicView>, BrokerError> {
+        // The state machine decides. This only keeps a client's retries out of its log.
+        if self.metadata().rejected_topics.contains_key(name) {
+            return Err(BrokerError::UnknownTopic { topic: name.to_owned() });
+        }
+        let create = self.place_topic(name, partitions, 0)?;
+        self.propose_topic(internal::CreateTopic { is_automatic: true, ..create }).await
+    }
+
+    /// Prevents a topic from being created on first use, until it has been created explicitly.
+    pub(crate) async fn reject_topic(&self, name: &str) -> Result<(), BrokerError> {
+        let reject = internal::RejectTopic { name: name.to_owned() };
+        self.propose_metadata(command(Command::RejectTopic(reject))).await.map(drop)
+    }
+
+    async fn propose_topic(
+        &self,
+        create: internal::CreateTopic,
+    ) -> Result<Arc<TopicView>, BrokerError> {
+        let name = create.name.clone();
+        self.propose_metadata(command(Command::CreateTopic(create))).await?;
+        self.wait_for_leaders(&name).await
+    }
+
+    /// Validates a new topic and chooses the nodes of its replicas.
+    fn place_topic(
+        &self,
+        name: &str,
+        partitions: u32,
+        replication_factor: u32,
+    ) -> Result<internal::CreateTopic, BrokerError> {
         let partitions = partitions.max(1);
         let replication_factor = self.check_new_topic(name, partitions, replication_factor)?;
         let metadata = self.metadata();
         let nodes = self.eligible_nodes(&metadata);
         let loads = Loads::new(&nodes, &metadata.topics);
         let placed = placement::place(&nodes, loads, partitions, replication_factor);
-        let create = internal::CreateTopic {
+        Ok(internal::CreateTopic {
             name: name.to_owned(),
             id: uuid::Uuid::new_v4().to_string(),
             placements: placed.into_iter().map(|nodes| PartitionPlacement { nodes }).collect(),
-            config,
-        };
-        self.propose_metadata(command(Command::CreateTopic(create))).await?;
-        self.wait_for_leaders(name).await
+            ..Default::default()
+        })
     }
 
     /// Validates a new topic and returns its replication factor. 0 selects the default.
@@ -350,6 +389,7 @@ fn needed_level(command: &Command) -> u32 {
         Command::ForgetTopics(_) => 5,
         Command::RecordRecovery(_) => LOG_HISTORY_LEVEL,
         Command::EditAccess(_) => CHECKED_COMMANDS_LEVEL,
+        Command::RejectTopic(_) => REJECTED_TOPICS_LEVEL,
     }
 }
 

@@ -163,6 +163,7 @@ impl Node {
     fn start_tasks(&self, pulls: mpsc::UnboundedReceiver<SegmentTransfer>, is_restart: bool) {
         let tasks = &self.inner.deps.tasks;
         tasks.spawn(self.clone().view_loop());
+        tasks.spawn(self.clone().settings_loop(self.engine().settings_requests()));
         tasks.spawn(self.clone().reconcile_loop());
         tasks.spawn(self.clone().ping_loop());
         tasks.spawn(self.clone().join_loop(is_restart));

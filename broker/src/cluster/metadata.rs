@@ -6,6 +6,7 @@
 mod checks;
 mod nodes;
 mod recovery;
+mod rejected_topics;
 mod requests;
 #[cfg(test)]
 mod simulation;
@@ -25,10 +26,12 @@ use tokio::sync::watch;
 
 use super::log_history::{LOG_HISTORY_LEVEL, LogHistory};
 use super::registry::Registry;
+use super::topic_config;
 use super::topics::Topics;
 use super::view::{PartitionView, TopicView};
 use super::{GroupId, NodeId, ReplicaId};
 use crate::access::Access;
+use crate::error::BrokerError;
 use crate::replica::StateMachine;
 use crate::shared_map::SharedMap;
 
@@ -37,6 +40,7 @@ pub(crate) use nodes::{
     MetadataTarget, STALE_DIRECTORY_REASON, removed_message, too_old_message, was_removed,
 };
 pub(crate) use recovery::RECOVERY_LEVEL;
+pub(crate) use rejected_topics::REJECTED_TOPICS_LEVEL;
 pub(crate) use requests::REQUEST_EXPIRED;
 use requests::Requests;
 
@@ -58,6 +62,8 @@ pub(crate) struct Metadata {
     /// Tombstones, kept until every node has removed the data and `CreateTopic` can no longer be
     /// retried (see `tombstones`).
     pub(crate) deleted_topic_ids: SharedMap<String, ()>,
+    /// Names that are not created on first use, each with the index of its last rejection.
+    pub(crate) rejected_topics: SharedMap<String, u64>,
     pub(crate) next_group_id: GroupId,
     pub(crate) next_replica_id: ReplicaId,
     pub(crate) next_producer_id: i64,
@@ -105,6 +111,7 @@ impl Metadata {
         let limits = command.limits.as_ref();
         match &command.command {
             Some(Command::CreateTopic(create)) => self.create_topic(create, limits),
+            Some(Command::RejectTopic(reject)) => self.reject_topic(index, &reject.name),
             Some(Command::UpdateTopic(update)) => self.update_topic(update),
             Some(Command::DeleteTopic(delete)) => self.delete_topic(delete),
             Some(Command::NodeStarted(started)) => self.node_started(started),
@@ -156,6 +163,9 @@ impl Metadata {
             }
             return rejected("TOPIC_EXISTS", &format!("topic '{}' already exists", create.name));
         }
+        if create.is_automatic && self.rejected_topics.contains_key(&create.name) {
+            return unknown_topic(&create.name);
+        }
         if let Some(rejection) = self.over_limit(limits, 1, create.placements.len()) {
             return rejection;
         }
@@ -170,6 +180,7 @@ impl Metadata {
             config: create.config.clone(),
         };
         self.topics.insert(topic);
+        self.rejected_topics.remove(&create.name);
         MetadataOutcome::default()
     }
 
@@ -240,10 +251,15 @@ impl Metadata {
         let Some(config) = self.topics.config_mut(&update.name) else {
             return unknown_topic(&update.name);
         };
-        for key in &update.unset {
-            config.remove(key);
+        let changed = topic_config::changed(config, &update.set, &update.unset);
+        // Two concurrent updates may each be valid, and still contradict each other.
+        if self.feature_level >= CHECKED_COMMANDS_LEVEL
+            && let Err(BrokerError::InvalidArgument { field, why }) =
+                topic_config::check_combination(&changed)
+        {
+            return checks::invalid(&field, &why);
         }
-        config.extend(update.set.clone());
+        *config = changed;
         MetadataOutcome::default()
     }
 
@@ -404,6 +420,7 @@ impl Metadata {
             access: self.access.to_image(),
             log_history: self.log_history.to_image(),
             requests: self.requests.to_image(),
+            rejected_topics: self.rejected_topics.iter().cloned().collect(),
         }
     }
 
@@ -420,6 +437,7 @@ impl Metadata {
             removed_addresses: image.removed_node_addresses,
             topics: image.topics.into_iter().map(topic).collect(),
             deleted_topic_ids: image.deleted_topic_ids.into_iter().map(|id| (id, ())).collect(),
+            rejected_topics: image.rejected_topics.into_iter().collect(),
             next_group_id: image.next_group_id,
             next_replica_id: image.next_replica_id,
             next_producer_id: image.next_producer_id,
@@ -571,7 +589,7 @@ mod tests {
             name: name.into(),
             id: id.into(),
             placements: vec![internal::PartitionPlacement { nodes: nodes.to_vec() }],
-            config: BTreeMap::new(),
+            ..Default::default()
         })
     }
 

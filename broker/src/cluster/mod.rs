@@ -35,6 +35,7 @@ mod node;
 mod node_health;
 mod options;
 mod out_of_service;
+mod partition_settings;
 pub mod peer;
 mod peers;
 mod placement;

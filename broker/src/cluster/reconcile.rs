@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::metadata::Metadata;
 use super::node::Node;
-use super::topic_config::TopicConfig;
+use super::partition_settings::partition_settings;
 use super::view::{PartitionView, TopicView};
 use super::{GroupId, METADATA_GROUP, ReplicaId};
 use crate::open_files;
@@ -124,7 +124,7 @@ impl Node {
         for topic in topics {
             let earlier = before.and_then(|before| before.topics.get(&topic.name));
             let is_same = earlier.is_some_and(|earlier| Arc::ptr_eq(earlier, topic));
-            let settings = LazyCell::new(|| partition_settings(&TopicConfig::read(&topic.config)));
+            let settings = LazyCell::new(|| partition_settings(topic));
             for (number, partition) in (0u32..).zip(&topic.partitions) {
                 if self.inner.cancel.is_cancelled() {
                     return false;
@@ -141,6 +141,7 @@ impl Node {
         if self.is_caught_up() {
             self.create(missing);
         }
+        topics.iter().for_each(|topic| self.set_compaction_triggers(topic));
         topics.iter().flat_map(|topic| &topic.partitions).all(|partition| {
             let Some(assigned) = partition.assigned_to(self.id()) else { return true };
             // A superseded replica does not count.
@@ -299,7 +300,7 @@ impl Node {
             return self.engine().open(group, PartitionSettings::default(), None).map(drop);
         };
         let Some(replica) = partition.assigned_to(self.id()) else { return Ok(()) };
-        let settings = partition_settings(&TopicConfig::read(&topic.config));
+        let settings = partition_settings(topic);
         match self.open_or_missing(topic, number, partition, replica, settings)? {
             None => Ok(()),
             Some(new) => self.engine().create(new, None).map(drop),
@@ -386,20 +387,6 @@ fn may_delete(
     match partition {
         Some(partition) => replica.is_some_and(|replica| partition.removed.contains(&replica)),
         None => topic_id.is_some_and(|id| metadata.deleted_topic_ids.contains_key(id)),
-    }
-}
-
-/// Derives replica settings from a topic's configuration.
-fn partition_settings(config: &TopicConfig) -> PartitionSettings {
-    let signed = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
-    PartitionSettings {
-        retention_ms: config.retention_ms.filter(|_| config.delete).map(signed),
-        retention_bytes: config.retention_bytes.filter(|_| config.delete),
-        segment_bytes: config.segment_bytes,
-        segment_ms: Some(signed(config.segment_ms)),
-        compact: config.compact,
-        delete_retention_ms: signed(config.delete_retention_ms),
-        min_compaction_lag_ms: signed(config.min_compaction_lag_ms),
     }
 }
 

@@ -3,7 +3,10 @@
 //! Topic creation, updates, `options` and the replicas all read this one table. The key names
 //! deliberately match Kafka's.
 
+mod describe;
 mod kafka;
+mod rules;
+mod timestamps;
 
 use std::collections::BTreeMap;
 
@@ -11,6 +14,9 @@ use highwater_proto::batch::{Compression, RECORD_BYTES_MAX};
 use highwater_proto::quantity::Quantity;
 use highwater_proto::typed::excerpt;
 
+pub(crate) use self::describe::{Setting, ValueKind, settings};
+pub(crate) use self::rules::{adapt_to_level, check_combination, check_replicas};
+pub(crate) use self::timestamps::TimestampPolicy;
 use crate::error::{Argument, BrokerError};
 
 /// A topic configuration key.
@@ -34,35 +40,45 @@ enum Kind {
     Number { min: i64, max: i64 },
     /// A limit of at least 1. Values above `max` are clamped.
     Limit { max: i64 },
-    /// A positive integer, or -1 for no limit.
-    NumberOrUnlimited,
-    /// One of a fixed set of words. Those in `unsupported` are recognized but not supported yet.
-    Word { accepted: &'static [&'static str], unsupported: &'static [&'static str] },
+    /// A fraction from 0 to 1.
+    Ratio,
+    /// One of a fixed set of words.
+    Word(&'static [&'static str]),
+    /// `true` or `false`.
+    Boolean,
+    /// A list of cleanup policies, in the user's order. It may be empty.
+    Policies,
+    /// `*`, or a list of `PARTITION:NODE` pairs.
+    Replicas,
+    /// Any text.
+    Text,
 }
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const DELETE: &str = "delete";
 const COMPACT: &str = "compact";
-const COMPACT_DELETE: &str = "compact,delete";
+const MAX_COMPACTION_LAG: &str = "max.compaction.lag.ms";
+const MIN_COMPACTION_LAG: &str = "min.compaction.lag.ms";
+const DIRTY_RATIO: &str = "min.cleanable.dirty.ratio";
+const INT_MAX: i64 = i32::MAX as i64;
+/// The value with which Kafka writes "no limit" where -1 is not allowed.
+const LONG_MAX: &str = "9223372036854775807";
 
 /// Every key, sorted by name.
 pub const TOPIC_KEYS: &[TopicKey] = &[
     TopicKey {
         name: CLEANUP_POLICY,
         default_value: "delete",
-        bounds: "delete, compact or compact,delete (whether it is compacted is fixed when the topic is created)",
+        bounds: "delete, compact or compact,delete (empty to keep every record)",
         description: "What happens to old records: delete drops whole segments by age and size, compact keeps the last record of each key.",
-        kind: Kind::Word { accepted: &[DELETE, COMPACT, COMPACT_DELETE], unsupported: &[] },
+        kind: Kind::Policies,
     },
     TopicKey {
         name: "compression.type",
         default_value: "producer",
         bounds: "producer, none, gzip, snappy, lz4, zstd",
         description: "Codec that batches are stored with; producer keeps the publisher's.",
-        kind: Kind::Word {
-            accepted: &["producer", "none", "gzip", "snappy", "lz4", "zstd"],
-            unsupported: &[],
-        },
+        kind: Kind::Word(&["producer", "none", "gzip", "snappy", "lz4", "zstd"]),
     },
     TopicKey {
         name: "delete.retention.ms",
@@ -72,6 +88,13 @@ pub const TOPIC_KEYS: &[TopicKey] = &[
         kind: Kind::Number { min: 0, max: i64::MAX },
     },
     TopicKey {
+        name: MAX_COMPACTION_LAG,
+        default_value: LONG_MAX,
+        bounds: "1.. (milliseconds)",
+        description: "Age at which records of a compacted topic are compacted, however few they are.",
+        kind: Kind::Number { min: 1, max: i64::MAX },
+    },
+    TopicKey {
         name: "max.message.bytes",
         default_value: "1048576",
         bounds: "1..1048576 (bytes; larger values are capped)",
@@ -79,14 +102,35 @@ pub const TOPIC_KEYS: &[TopicKey] = &[
         kind: Kind::Limit { max: RECORD_BYTES_MAX as i64 },
     },
     TopicKey {
-        name: "message.timestamp.type",
-        default_value: "CreateTime",
-        bounds: "CreateTime (LogAppendTime is not supported yet)",
-        description: "Source of a record's timestamp: CreateTime uses the publisher's clock.",
-        kind: Kind::Word { accepted: &["CreateTime"], unsupported: &["LogAppendTime"] },
+        name: timestamps::AFTER_MAX,
+        default_value: LONG_MAX,
+        bounds: "0.. (milliseconds)",
+        description: "How far a record's timestamp may lie ahead of the broker's clock.",
+        kind: Kind::Number { min: 0, max: i64::MAX },
     },
     TopicKey {
-        name: "min.compaction.lag.ms",
+        name: timestamps::BEFORE_MAX,
+        default_value: LONG_MAX,
+        bounds: "0.. (milliseconds)",
+        description: "How far a record's timestamp may lie behind the broker's clock.",
+        kind: Kind::Number { min: 0, max: i64::MAX },
+    },
+    TopicKey {
+        name: timestamps::TYPE,
+        default_value: "CreateTime",
+        bounds: "CreateTime or LogAppendTime",
+        description: "Source of a record's timestamp: CreateTime uses the publisher's clock, LogAppendTime the broker's.",
+        kind: Kind::Word(&["CreateTime", timestamps::LOG_APPEND_TIME]),
+    },
+    TopicKey {
+        name: DIRTY_RATIO,
+        default_value: "0.5",
+        bounds: "0..1",
+        description: "Share of a partition's bytes that must be uncompacted before it is compacted again.",
+        kind: Kind::Ratio,
+    },
+    TopicKey {
+        name: MIN_COMPACTION_LAG,
         default_value: "0",
         bounds: "0.. (milliseconds)",
         description: "Minimum age at which records of a compacted topic may be compacted away.",
@@ -95,30 +139,31 @@ pub const TOPIC_KEYS: &[TopicKey] = &[
     TopicKey {
         name: "retention.bytes",
         default_value: "-1",
-        bounds: "-1 (no limit) or 1.. (bytes for each partition)",
+        bounds: "-1 (no limit) or 0.. (bytes for each partition)",
         description: "Size above which a partition's oldest segments are deleted.",
-        kind: Kind::NumberOrUnlimited,
+        // As in Kafka, every negative size means no limit.
+        kind: Kind::Number { min: i64::MIN, max: i64::MAX },
     },
     TopicKey {
         name: "retention.ms",
         default_value: "604800000",
-        bounds: "-1 (no limit) or 1.. (milliseconds)",
+        bounds: "-1 (no limit) or 0.. (milliseconds)",
         description: "Age at which a partition's segments are deleted.",
-        kind: Kind::NumberOrUnlimited,
+        kind: Kind::Number { min: -1, max: i64::MAX },
     },
     TopicKey {
         name: "segment.bytes",
         default_value: "67108864",
-        bounds: "1048576..1073741824 (bytes)",
+        bounds: "1048576..2147483647 (bytes)",
         description: "Size at which a partition starts a new segment; only whole segments are deleted.",
-        kind: Kind::Number { min: 1 << 20, max: 1 << 30 },
+        kind: Kind::Number { min: 1 << 20, max: INT_MAX },
     },
     TopicKey {
         name: "segment.ms",
         default_value: "604800000",
-        bounds: "1000.. (milliseconds)",
+        bounds: "1.. (milliseconds)",
         description: "Age at which a partition starts a new segment even if the current one is not full.",
-        kind: Kind::Number { min: 1_000, max: i64::MAX },
+        kind: Kind::Number { min: 1, max: i64::MAX },
     },
 ];
 
@@ -154,18 +199,11 @@ impl TopicConfig {
     /// Applies a topic's overrides to the defaults. Invalid values, which a validated topic never
     /// has, are ignored.
     pub fn read(config: &BTreeMap<String, String>) -> Self {
-        let word = |name: &str| {
-            let key = find(name);
-            let stored = config.get(name).map(String::as_str);
-            match (stored, key) {
-                (Some(text), Some(key)) if key.is_stored_form(text) => text,
-                (_, Some(key)) => key.default_value,
-                (_, None) => "",
-            }
-        };
+        let word = |name: &str| effective(config, name);
         let number = |name: &str| word(name).parse::<i64>().unwrap_or_default();
         let limit = |name: &str| u64::try_from(number(name)).ok();
         let compression = word("compression.type");
+        let policies = word(CLEANUP_POLICY);
         Self {
             retention_ms: limit("retention.ms"),
             retention_bytes: limit("retention.bytes"),
@@ -173,29 +211,35 @@ impl TopicConfig {
             segment_ms: limit("segment.ms").unwrap_or_default(),
             record_bytes_max: u32::try_from(number("max.message.bytes")).unwrap_or_default(),
             compression: Compression::ALL.into_iter().find(|codec| codec.name() == compression),
-            compact: word(CLEANUP_POLICY) != DELETE,
-            delete: word(CLEANUP_POLICY) != COMPACT,
+            compact: policies.contains(COMPACT),
+            delete: policies.contains(DELETE),
             delete_retention_ms: limit("delete.retention.ms").unwrap_or_default(),
-            min_compaction_lag_ms: limit("min.compaction.lag.ms").unwrap_or_default(),
+            min_compaction_lag_ms: limit(MIN_COMPACTION_LAG).unwrap_or_default(),
         }
     }
 }
 
-impl TopicKey {
-    /// Whether `value` is valid and in its stored form.
-    fn is_stored_form(&self, value: &str) -> bool {
-        let number =
-            |min, max| value.parse::<i64>().is_ok_and(|number| (min..=max).contains(&number));
-        match self.kind {
-            Kind::Number { min, max } => number(min, max),
-            Kind::Limit { max } => number(1, max),
-            Kind::NumberOrUnlimited => number(-1, -1) || number(1, i64::MAX),
-            Kind::Word { accepted, .. } => accepted.contains(&value),
-        }
-    }
+/// Returns `max.compaction.lag.ms`, or `None` if there is no limit.
+pub(crate) fn max_compaction_lag_ms(config: &BTreeMap<String, String>) -> Option<i64> {
+    effective(config, MAX_COMPACTION_LAG).parse().ok().filter(|lag_ms| *lag_ms < i64::MAX)
+}
 
-    /// Converts user input, possibly with units or in Kafka's spelling, to the stored form. The
-    /// error is human-readable.
+/// Returns `min.cleanable.dirty.ratio`.
+pub(crate) fn dirty_ratio_min(config: &BTreeMap<String, String>) -> f64 {
+    effective(config, DIRTY_RATIO).parse().unwrap_or_default()
+}
+
+/// Returns a key's stored value, or its default if that is missing or invalid.
+fn effective<'a>(config: &'a BTreeMap<String, String>, name: &str) -> &'a str {
+    match (config.get(name), find(name)) {
+        (Some(text), Some(key)) if key.kind.is_stored_form(text) => text,
+        (_, Some(key)) => key.default_value,
+        (_, None) => "",
+    }
+}
+
+impl TopicKey {
+    /// Converts user input to the stored form. The error is human-readable.
     fn read(&self, value: &str) -> Result<String, String> {
         if value.len() > VALUE_BYTES_MAX {
             return Err(format!(
@@ -203,47 +247,75 @@ impl TopicKey {
                 value.len()
             ));
         }
-        if self.is_stored_form(value) {
-            return Ok(value.to_owned());
-        }
-        let normalized = match self.kind {
-            Kind::Word { accepted, unsupported } => {
-                let word = normalize_word(value);
-                if unsupported.iter().any(|unsupported| normalize_word(unsupported) == word) {
-                    return Err(format!("'{}' is not supported yet", excerpt(value)));
-                }
-                let known = accepted.iter().find(|known| known.eq_ignore_ascii_case(&word));
-                known.map(|known| (*known).to_owned())
-            }
-            Kind::Limit { max } => {
-                self.number(value).map(|number| number.min(max.unsigned_abs()).to_string())
-            }
-            Kind::Number { .. } | Kind::NumberOrUnlimited => {
-                self.number(value).map(|number| number.to_string())
-            }
-        };
-        normalized.filter(|normalized| self.is_stored_form(normalized)).ok_or_else(|| {
+        self.kind.read(self.name, value).ok_or_else(|| {
             let example = Quantity::of(self.name).example();
             format!("'{}' is not valid; expected {}{example}", excerpt(value), self.bounds)
         })
     }
+}
 
-    fn number(&self, value: &str) -> Option<u64> {
-        Quantity::of(self.name).read(value)
+impl Kind {
+    /// Whether `value` is valid and in its stored form.
+    fn is_stored_form(&self, value: &str) -> bool {
+        let number =
+            |min, max| value.parse::<i64>().is_ok_and(|number| (min..=max).contains(&number));
+        let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+        let is_replica =
+            |item: &str| item.split_once(':').is_some_and(|(a, b)| is_digits(a) && is_digits(b));
+        match *self {
+            Self::Number { min, max } => number(min, max),
+            Self::Limit { max } => number(1, max),
+            Self::Ratio => value.parse::<f64>().is_ok_and(|ratio| (0.0..=1.0).contains(&ratio)),
+            Self::Word(accepted) => accepted.contains(&value),
+            Self::Boolean => matches!(value, "true" | "false"),
+            Self::Policies => {
+                matches!(value, DELETE | COMPACT | "compact,delete" | "delete,compact" | "")
+            }
+            Self::Replicas => matches!(value, "" | "*") || value.split(',').all(is_replica),
+            Self::Text => true,
+        }
+    }
+
+    /// Converts the value of the key `name`, possibly with units or in Kafka's spelling, to the
+    /// stored form. Returns `None` if it is invalid.
+    fn read(&self, name: &str, value: &str) -> Option<String> {
+        let value = value.trim();
+        if self.is_stored_form(value) {
+            return Some(value.to_owned());
+        }
+        let number = || Quantity::of(name).read(value);
+        let normalized = match *self {
+            Self::Number { .. } => number()?.to_string(),
+            Self::Limit { max } => number()?.min(max.unsigned_abs()).to_string(),
+            Self::Word(accepted) => {
+                let word = normalize_words(value);
+                // Kafka spells this 'uncompressed' for topics and 'none' for producers.
+                let word = if word == "uncompressed" { "none" } else { &word };
+                (*accepted.iter().find(|known| known.eq_ignore_ascii_case(word))?).to_owned()
+            }
+            Self::Boolean | Self::Policies | Self::Replicas => normalize_words(value),
+            Self::Ratio | Self::Text => return None,
+        };
+        self.is_stored_form(&normalized).then_some(normalized)
     }
 }
 
-/// Normalizes a word or list of words: lowercase, sorted, and without the brackets that Kafka
-/// prints.
-fn normalize_word(value: &str) -> String {
-    let value = value.trim().trim_start_matches('[').trim_end_matches(']').to_ascii_lowercase();
-    let mut words: Vec<&str> = value.split(',').map(str::trim).collect();
-    words.sort_unstable();
-    match words[..] {
-        // Kafka spells this 'uncompressed' for topics and 'none' for producers.
-        ["uncompressed"] => "none".to_owned(),
-        _ => words.join(","),
+/// Normalizes a word or list of words: lowercase, and without spaces, repetitions or the brackets
+/// that Kafka prints.
+fn normalize_words(value: &str) -> String {
+    let value = value.trim_start_matches('[').trim_end_matches(']').to_ascii_lowercase();
+    let mut words = Vec::new();
+    for word in value.split(',').map(str::trim) {
+        if !words.contains(&word) {
+            words.push(word);
+        }
     }
+    words.join(",")
+}
+
+/// Returns the error for a key or its value.
+fn invalid(name: &str, why: String) -> BrokerError {
+    BrokerError::InvalidArgument { field: Argument::TopicConfig.with_value(excerpt(name)), why }
 }
 
 fn find(name: &str) -> Option<&'static TopicKey> {
@@ -254,54 +326,50 @@ fn find(name: &str) -> Option<&'static TopicKey> {
 fn find_or_error(name: &str) -> Result<&'static TopicKey, BrokerError> {
     find(name).ok_or_else(|| {
         let names: Vec<&str> = TOPIC_KEYS.iter().map(|key| key.name).collect();
-        BrokerError::InvalidArgument {
-            field: Argument::TopicConfig.with_value(excerpt(name)),
-            why: format!("no such key; valid keys are {}", names.join(", ")),
-        }
+        invalid(name, format!("no such key; valid keys are {}", names.join(", ")))
     })
 }
 
 /// Checks keys and values before they are proposed.
 pub fn check(config: &BTreeMap<String, String>) -> Result<(), BrokerError> {
-    check_and_normalize(&mut config.clone())
+    let mut config = config.clone();
+    check_and_normalize(&mut config)?;
+    check_combination(&config)
 }
 
-/// Validates keys and values, and converts each value to its stored form. Kafka-only settings are
-/// kept as given, because clients read them back.
+/// Validates each key and value on its own, and converts the value to its stored form.
 pub(crate) fn check_and_normalize(
     config: &mut BTreeMap<String, String>,
 ) -> Result<(), BrokerError> {
-    for (name, value) in std::mem::take(config) {
-        let rejected = |why| BrokerError::InvalidArgument {
-            field: Argument::TopicConfig.with_value(excerpt(&name)),
-            why,
+    for (name, value) in config {
+        let read = match kafka::find(name) {
+            Some(key) => key.read(value),
+            None => find_or_error(name)?.read(value),
         };
-        let value = match kafka::find(&name) {
-            Some(key) => key.read(value).map_err(rejected)?,
-            None => find_or_error(&name)?.read(&value).map_err(rejected)?,
-        };
-        config.insert(name, value);
+        *value = read.map_err(|why| invalid(name, why))?;
     }
     Ok(())
 }
 
-/// Rejects a change that turns compaction on or off: compacted records cannot be restored, and
-/// records without keys cannot be compacted. Deletion by age and size may be toggled.
+/// Rejects a change after which a topic's settings would contradict each other.
 pub fn check_change(
     current: &BTreeMap<String, String>,
     set: &BTreeMap<String, String>,
     unset: &[String],
 ) -> Result<(), BrokerError> {
+    check_combination(&changed(current, set, unset))
+}
+
+/// Returns the configuration after a change.
+pub(crate) fn changed(
+    current: &BTreeMap<String, String>,
+    set: &BTreeMap<String, String>,
+    unset: &[String],
+) -> BTreeMap<String, String> {
     let mut changed = current.clone();
-    changed.extend(set.iter().map(|(name, value)| (name.clone(), value.clone())));
     changed.retain(|name, _| !unset.contains(name));
-    if TopicConfig::read(current).compact == TopicConfig::read(&changed).compact {
-        return Ok(());
-    }
-    Err(BrokerError::InvalidArgument {
-        field: Argument::TopicConfig.with_value(CLEANUP_POLICY),
-        why: "is fixed when the topic is created; create another topic".to_owned(),
-    })
+    changed.extend(set.clone());
+    changed
 }
 
 /// Validates the names of keys to reset to their defaults.
@@ -312,7 +380,7 @@ pub fn check_names(names: &[String]) -> Result<(), BrokerError> {
 
 /// Returns every key that a topic can set, including the Kafka-only ones.
 pub(crate) fn key_names() -> impl Iterator<Item = &'static str> {
-    TOPIC_KEYS.iter().map(|key| key.name).chain(kafka::all().map(|(name, ..)| name))
+    TOPIC_KEYS.iter().map(|key| key.name).chain(kafka::KEYS.iter().map(|key| key.name))
 }
 
 /// Returns every key with its value, defaults included.
@@ -320,56 +388,6 @@ pub fn complete(config: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let defaults = TOPIC_KEYS.iter().map(|key| (key.name.to_owned(), key.default_value.to_owned()));
     let mut all: BTreeMap<String, String> = defaults.collect();
     all.extend(config.iter().map(|(name, value)| (name.clone(), value.clone())));
-    all
-}
-
-/// A setting's type, as reported to Kafka clients.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ValueKind {
-    Boolean,
-    Text,
-    Int,
-    Long,
-    Double,
-    List,
-}
-
-/// A setting as reported to Kafka clients.
-#[derive(Debug)]
-pub(crate) struct Setting {
-    pub(crate) name: String,
-    pub(crate) value: String,
-    pub(crate) default_value: &'static str,
-    pub(crate) is_set: bool,
-    pub(crate) kind: ValueKind,
-    pub(crate) description: &'static str,
-}
-
-/// Returns a topic's settings for Kafka clients, including the Kafka-only ones, which have no
-/// effect.
-pub(crate) fn settings(config: &BTreeMap<String, String>) -> Vec<Setting> {
-    let own = TOPIC_KEYS.iter().map(|key| {
-        let kind = match (key.name, &key.kind) {
-            (CLEANUP_POLICY, _) => ValueKind::List,
-            (_, Kind::Word { .. }) => ValueKind::Text,
-            ("max.message.bytes" | "segment.bytes", _) => ValueKind::Int,
-            _ => ValueKind::Long,
-        };
-        (key.name, Some(key.default_value), kind, key.description)
-    });
-    let all = own.chain(kafka::all()).filter_map(|(name, default_value, kind, description)| {
-        let value = config.get(name);
-        Some(Setting {
-            name: name.to_owned(),
-            value: value.map(String::as_str).or(default_value)?.to_owned(),
-            default_value: default_value.unwrap_or_default(),
-            is_set: value.is_some(),
-            kind,
-            description,
-        })
-    });
-    let mut all: Vec<Setting> = all.collect();
-    all.sort_by(|a, b| a.name.cmp(&b.name));
     all
 }
 
@@ -432,13 +450,18 @@ mod tests {
         let error = checked(one("retention.hours", "1")).unwrap_err().to_string();
         assert!(error.contains("'retention.hours'") && error.contains("retention.ms"), "{error}");
         for (name, value) in [
-            ("retention.ms", "0"),
-            ("retention.bytes", "-2"),
+            ("retention.ms", "-2"),
+            ("segment.ms", "0"),
+            ("segment.bytes", "2147483648"),
+            ("max.compaction.lag.ms", "0"),
+            ("message.timestamp.before.max.ms", "-1"),
+            ("min.cleanable.dirty.ratio", "1.5"),
+            ("min.cleanable.dirty.ratio", "NaN"),
             ("segment.bytes", "1"),
             ("max.message.bytes", "0"),
             ("max.message.bytes", "1e3"),
             ("compression.type", "brotli"),
-            ("cleanup.policy", ""),
+            ("cleanup.policy", "compact,archive"),
             ("retention.ms", "7w"),
             ("segment.bytes", "1KiB"),
         ] {
@@ -460,7 +483,11 @@ mod tests {
             ("max.message.bytes", "1048588", "1048576"),
             ("cleanup.policy", "[compact]", "compact"),
             ("cleanup.policy", "DELETE", "delete"),
-            ("cleanup.policy", "[delete, compact]", "compact,delete"),
+            ("cleanup.policy", "[delete, compact]", "delete,compact"),
+            ("cleanup.policy", "compact,compact", "compact"),
+            ("retention.ms", " -1 ", "-1"),
+            ("preallocate", "TRUE", "true"),
+            ("leader.replication.throttled.replicas", "0:1, 1:2", "0:1,1:2"),
             ("compression.type", "uncompressed", "none"),
             ("message.timestamp.type", "createtime", "CreateTime"),
             // Release 6109f82 accepted leading zeros and stored them unchanged.
@@ -493,11 +520,11 @@ mod tests {
         let normalized = checked(given.clone()).unwrap();
         assert!(normalized.keys().eq(given.keys()), "Kafka-only keys are kept too");
         assert!(
-            settings(&normalized)
+            settings(&normalized, 1)
                 .iter()
                 .all(|setting| setting.is_set && normalized[&setting.name] == setting.value)
         );
-        let defaults = settings(&BTreeMap::new());
+        let defaults = settings(&BTreeMap::new(), 1);
         assert!(
             defaults.iter().all(|setting| !setting.is_set && given.contains_key(&setting.name))
         );
@@ -506,11 +533,12 @@ mod tests {
 
     #[test]
     fn unsupported_kafka_value_is_rejected_with_a_reason() {
-        let kept = one("min.insync.replicas", "2");
-        assert_eq!(checked(kept.clone()).unwrap(), kept);
         for (name, value, why) in [
-            ("min.insync.replicas", "3", "majority"),
-            ("unclean.leader.election.enable", "true", "never elected"),
+            ("min.insync.replicas", "0", "from 1"),
+            ("compression.gzip.level", "0", "1 to 9"),
+            ("flush.messages", "often", "from 1"),
+            ("follower.replication.throttled.replicas", "all", "PARTITION:NODE"),
+            ("unclean.leader.election.enable", "True", "never elected"),
             ("remote.storage.enable", "true", "tiered storage"),
         ] {
             let error = checked(one(name, value)).unwrap_err().to_string();
@@ -527,30 +555,25 @@ mod tests {
     }
 
     #[test]
-    fn cleanup_policy_is_fixed_at_creation() {
-        let (plain, compacted) = (BTreeMap::new(), one("cleanup.policy", "compact"));
-        assert!(TopicConfig::read(&compacted).compact);
-        check_change(&compacted, &one("delete.retention.ms", "5"), &[]).unwrap();
-        check_change(&compacted, &compacted, &[]).unwrap();
-        check_change(&plain, &one("cleanup.policy", "delete"), &[]).unwrap();
-        let both = one("cleanup.policy", "compact,delete");
-        check_change(&compacted, &both, &[]).unwrap();
-        check_change(&both, &compacted, &[]).unwrap();
-        check_change(&plain, &both, &[]).unwrap_err();
-        let unset = ["cleanup.policy".to_owned()];
-        let delete = one("cleanup.policy", "delete");
-        for rejected in [
-            check_change(&plain, &compacted, &[]),
-            check_change(&compacted, &delete, &[]),
-            check_change(&compacted, &plain, &unset),
-        ] {
-            assert!(rejected.unwrap_err().to_string().contains("create another topic"));
+    fn extremes_of_kafka_ranges_are_accepted_and_take_effect() {
+        let read = |name, value| TopicConfig::read(&checked(one(name, value)).unwrap());
+        assert_eq!(read("retention.ms", "0").retention_ms, Some(0));
+        assert_eq!(read("retention.bytes", "0").retention_bytes, Some(0));
+        assert_eq!(read("retention.bytes", "-2").retention_bytes, None);
+        assert_eq!(read("segment.ms", "1").segment_ms, 1);
+        assert_eq!(read("segment.bytes", "2147483647").segment_bytes, (1 << 31) - 1);
+        for (policies, expected) in [("delete,compact", (true, true)), ("", (false, false))] {
+            let config = read("cleanup.policy", policies);
+            assert_eq!((config.compact, config.delete), expected, "{policies}");
         }
     }
 
     #[test]
-    fn log_append_time_is_rejected_as_not_supported_yet() {
-        let error = checked(one("message.timestamp.type", "LogAppendTime")).unwrap_err();
-        assert!(error.to_string().contains("not supported yet"), "{error}");
+    fn change_must_leave_the_compaction_lags_in_order() {
+        let (min, max) = (one(MIN_COMPACTION_LAG, "10"), one(MAX_COMPACTION_LAG, "9"));
+        let error = check_change(&min, &max, &[]).unwrap_err().to_string();
+        assert!(error.contains(MIN_COMPACTION_LAG) && error.contains(MAX_COMPACTION_LAG));
+        check_change(&min, &max, &[MIN_COMPACTION_LAG.to_owned()]).unwrap();
+        check_change(&min, &one(MAX_COMPACTION_LAG, "10"), &[]).unwrap();
     }
 }

@@ -16,12 +16,15 @@ const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
-/// Config sources: a per-topic override, or the default.
+/// Config sources: a per-topic override, a node's configuration, or the default.
 const DYNAMIC_TOPIC_CONFIG: i8 = 1;
+const STATIC_BROKER_CONFIG: i8 = 4;
 const DEFAULT: i8 = 5;
 
 /// An error code and its message.
 type Failure = (i16, String);
+
+const DUPLICATE_KEY: &str = "a config key appears more than once";
 
 /// One resource of an alter request, with its changes.
 #[derive(Default)]
@@ -37,13 +40,14 @@ fn config_type(kind: ValueKind) -> i8 {
         ValueKind::Boolean => 1,
         ValueKind::Text => 2,
         ValueKind::Int => 3,
+        ValueKind::Short => 4,
         ValueKind::Long => 5,
         ValueKind::Double => 6,
         ValueKind::List => 7,
     }
 }
 
-/// Returns Kafka's config source for a setting.
+/// Returns Kafka's config source for a topic's setting.
 pub(super) fn source(setting: &Setting) -> i8 {
     if setting.is_set { DYNAMIC_TOPIC_CONFIG } else { DEFAULT }
 }
@@ -89,24 +93,31 @@ impl Kafka {
                 Err((code, message)) => (*code, Some(message.clone())),
             };
             let mut settings = found.unwrap_or_default();
-            settings.retain(|it| keys.as_ref().is_none_or(|keys| keys.contains(&it.name)));
+            // An empty list selects all keys, as a null one does.
+            if let Some(keys) = keys.filter(|keys| !keys.is_empty()) {
+                settings.retain(|it| keys.contains(&it.name));
+            }
             out.i16(code);
             out.nullable_string(message.as_deref());
             out.i8(kind);
             out.string(&name);
             out.list(settings, |out, setting| {
+                let (is_read_only, is_sensitive) = (kind == BROKER, false);
+                let source = match kind {
+                    BROKER if setting.is_set => STATIC_BROKER_CONFIG,
+                    _ => source(&setting),
+                };
                 out.string(&setting.name);
                 out.nullable_string(Some(&setting.value));
-                out.boolean(kind == BROKER);
-                out.i8(source(&setting));
-                out.boolean(false);
+                out.boolean(is_read_only);
+                out.i8(source);
+                out.boolean(is_sensitive);
                 // The synonyms: the value from every source, highest precedence first.
-                let topic_override =
-                    setting.is_set.then_some((setting.value.as_str(), DYNAMIC_TOPIC_CONFIG));
-                let values = topic_override.into_iter().chain([(setting.default_value, DEFAULT)]);
-                let values: Vec<_> = values.filter(|_| with_synonyms).collect();
-                out.list(values, |out, (value, source)| {
-                    out.string(&setting.name);
+                let set = setting.is_set.then_some((&*setting.name, &setting.value, source));
+                let default = setting.default.as_ref().map(|(name, value)| (*name, value, DEFAULT));
+                let synonyms = set.into_iter().chain(default).filter(|_| with_synonyms);
+                out.list(synonyms.collect::<Vec<_>>(), |out, (name, value, source)| {
+                    out.string(name);
                     out.nullable_string(Some(value));
                     out.i8(source);
                     out.tags();
@@ -142,8 +153,11 @@ impl Kafka {
                 body.tags().map(|()| pair)
             })?;
             body.tags()?;
+            let keys: BTreeSet<&String> = pairs.iter().map(|(key, _)| key).collect();
+            let rejection =
+                (keys.len() < pairs.len()).then_some((errors::INVALID_REQUEST, DUPLICATE_KEY));
             let set = pairs.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
-            Ok(ResourceChange { kind, name, config: ConfigChange::replacing(set), rejection: None })
+            Ok(ResourceChange { kind, name, config: ConfigChange::replacing(set), rejection })
         })?;
         self.apply_config_changes(changes, body, out).await
     }
@@ -160,8 +174,7 @@ impl Kafka {
             body.list(|body| {
                 let (key, operation, value) = (body.string()?, body.i8()?, body.nullable_string()?);
                 if !seen.insert(key.clone()) {
-                    change.rejection =
-                        Some((errors::INVALID_REQUEST, "a config key appears more than once"));
+                    change.rejection = Some((errors::INVALID_REQUEST, DUPLICATE_KEY));
                 }
                 match (operation, value) {
                     (0, Some(value)) => _ = change.config.set.insert(key, value),

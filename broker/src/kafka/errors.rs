@@ -31,6 +31,7 @@ pub(super) const INVALID_GROUP_ID: i16 = 24;
 pub(super) const UNKNOWN_MEMBER_ID: i16 = 25;
 pub(super) const INVALID_SESSION_TIMEOUT: i16 = 26;
 const REBALANCE_IN_PROGRESS: i16 = 27;
+const INVALID_TIMESTAMP: i16 = 32;
 pub(super) const UNSUPPORTED_VERSION: i16 = 35;
 pub(super) const TOPIC_ALREADY_EXISTS: i16 = 36;
 pub(super) const INVALID_PARTITIONS: i16 = 37;
@@ -133,6 +134,7 @@ fn code_for_batch(error: &BatchError) -> i16 {
     match error {
         // Corrupted in transit, so a retry can succeed. A batch that is too short would fail again.
         BatchError::ChecksumMismatch { .. } => CORRUPT_MESSAGE,
+        BatchError::TimestampNotAllowed { .. } => INVALID_TIMESTAMP,
         BatchError::UnknownCompression(_) => UNSUPPORTED_COMPRESSION_TYPE,
         BatchError::ForbiddenAttributes(bits) if bits & ATTRIBUTE_CONTROL == 0 => INVALID_TXN_STATE,
         // The client splits the batch and resends the parts.
@@ -144,9 +146,9 @@ fn code_for_batch(error: &BatchError) -> i16 {
 /// Returns the index of the invalid record, so that the client can fail only that one.
 pub(super) fn invalid_record(error: &BrokerError) -> Option<i32> {
     match error {
-        BrokerError::InvalidBatch(BatchError::InvalidRecord { index, .. }) => {
-            i32::try_from(*index).ok()
-        }
+        BrokerError::InvalidBatch(
+            BatchError::InvalidRecord { index, .. } | BatchError::TimestampNotAllowed { index, .. },
+        ) => i32::try_from(*index).ok(),
         _ => None,
     }
 }

@@ -54,7 +54,14 @@ struct PendingPartition {
 struct PartitionResponse {
     index: i32,
     log_start_offset: i64,
-    written: Result<i64, Rejection>,
+    written: Result<Written, Rejection>,
+}
+
+/// Where and when a batch was appended; for a retry, its original.
+struct Written {
+    base_offset: i64,
+    /// `None` if the records keep the producer's timestamps.
+    log_append_time_ms: Option<i64>,
 }
 
 /// Enqueues the request's batches in order, and returns a future that waits for their results.
@@ -174,9 +181,14 @@ async fn finish(
                     Err(rejection) => Err(rejection),
                     Ok(enqueued) => {
                         let partition = u32::try_from(entry.index).unwrap_or(u32::MAX);
+                        let is_stamped = enqueued.stamps_append_time();
                         let ack =
                             kafka.service.wait_for_append(enqueued, 0, topic, partition).await;
-                        ack.map(|ack| ack.base_offset).map_err(|error| kafka.rejection(&error))
+                        let written = ack.map(|ack| Written {
+                            base_offset: ack.base_offset,
+                            log_append_time_ms: is_stamped.then_some(ack.append_time_ms),
+                        });
+                        written.map_err(|error| kafka.rejection(&error))
                     }
                 };
                 if let (Ok(_), Some(batch)) = (&written, entry.received) {
@@ -207,8 +219,9 @@ async fn finish(
     out.list(topics, |out, (topic, outcomes)| {
         topic.write(out);
         out.list(outcomes, |out, PartitionResponse { index, log_start_offset, written }| {
+            let log_append_time_ms = written.as_ref().ok().and_then(|it| it.log_append_time_ms);
             let (code, base_offset, message, invalid_record) = match written {
-                Ok(base_offset) => (errors::NONE, base_offset, None, None),
+                Ok(Written { base_offset, .. }) => (errors::NONE, base_offset, None, None),
                 Err(Rejection { code, message, invalid_record }) => {
                     (code, -1, Some(message), invalid_record)
                 }
@@ -216,8 +229,7 @@ async fn finish(
             out.i32(index);
             out.i16(code);
             out.i64(base_offset);
-            // `log_append_time_ms`: -1, because records keep the producer's timestamp.
-            out.i64(-1);
+            out.i64(log_append_time_ms.unwrap_or(-1));
             if version >= 5 {
                 out.i64(log_start_offset);
             }

@@ -117,9 +117,24 @@ impl Kafka {
         requested: CreatableTopic,
         validate_only: bool,
     ) -> Result<CreatedTopic, (i16, String)> {
-        let CreatableTopic { name, partitions, replicas, mut assignments, config } = requested;
+        let name = requested.name.clone();
         let creation = self.service.begin_topic_creation(&self.caller, &name).await;
         let creation = creation.map_err(|error| failure(&error))?;
+        let request = self.new_topic(requested);
+        if let (Err((_, why)), false) = (&request, validate_only) {
+            creation.reject(why).await;
+        }
+        let topic = match validate_only {
+            true => creation.plan(request?),
+            false => creation.create(request?).await.map(|topic| summary(&topic)),
+        };
+        let topic = topic.map_err(|error| failure(&error))?;
+        Ok(CreatedTopic { topic, may_describe_configs: creation.may_describe_configs() })
+    }
+
+    /// Validates the partition count, replication factor and assignment of a request.
+    fn new_topic(&self, requested: CreatableTopic) -> Result<NewTopic, (i16, String)> {
+        let CreatableTopic { partitions, replicas, mut assignments, config, .. } = requested;
         let mut request = NewTopic { config, ..NewTopic::default() };
         if assignments.is_empty() {
             request.partitions = count_or_default(partitions, errors::INVALID_PARTITIONS)?;
@@ -139,12 +154,7 @@ impl Kafka {
             request.replication_factor =
                 self.check_assignments(assignments.iter().map(|it| &it.1))?;
         }
-        let topic = match validate_only {
-            true => creation.plan(request),
-            false => creation.create(request).await.map(|topic| summary(&topic)),
-        };
-        let topic = topic.map_err(|error| failure(&error))?;
-        Ok(CreatedTopic { topic, may_describe_configs: creation.may_describe_configs() })
+        Ok(request)
     }
 
     pub(super) async fn create_topics(
@@ -156,6 +166,11 @@ impl Kafka {
         let requested = body.list(read_creatable_topic)?;
         let (_timeout, validate_only) = (body.i32()?, body.boolean()?);
         let (requested, mut outcomes) = split_duplicates(requested, |it| &it.name);
+        for (name, _) in outcomes.iter().filter(|_| !validate_only) {
+            if let Ok(creation) = self.service.begin_topic_creation(&self.caller, name).await {
+                creation.reject(DUPLICATE_TOPIC).await;
+            }
+        }
         for requested in requested {
             outcomes.push((requested.name.clone(), self.create(requested, validate_only).await));
         }
@@ -391,7 +406,7 @@ fn write_created(created: Option<CreatedTopic>, out: &mut Writer) {
     };
     out.i32(i32::try_from(topic.partitions).unwrap_or(i32::MAX));
     out.i16(i16::try_from(topic.replication_factor).unwrap_or(i16::MAX));
-    out.list(topic_config::settings(&topic.config), |out, setting| {
+    out.list(topic_config::settings(&topic.config, topic.replication_factor), |out, setting| {
         out.string(&setting.name);
         out.nullable_string(Some(&setting.value));
         out.boolean(false);

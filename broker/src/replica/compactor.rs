@@ -7,6 +7,9 @@
 //! A pass collects the keys from `cleaned_to` onwards until the key map is full, then copies all
 //! records that those keys do not supersede. Batches that keep all their records are copied byte
 //! for byte.
+//!
+//! A partition keeps its compacted part when compaction is turned off. Passes then only drop what
+//! lies below the log start offset, because no other code can shorten that part.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +21,7 @@ use highwater_storage::{SegmentInfo, StagedCompaction, StorageError, StoredEntry
 use tokio::sync::oneshot;
 
 use super::background::StopSignal;
+use super::compaction_policy::{CompactionTriggers, SettingsSource};
 use super::handle::PartitionHandle;
 use super::input::{Input, Queue};
 use super::key_map::KeyMap;
@@ -44,6 +48,13 @@ pub(super) struct CompactorConfig {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) wall_clock: Arc<WallClock>,
     pub(super) metrics: Arc<Metrics>,
+    pub(super) settings_source: SettingsSource,
+}
+
+impl PartitionHandle {
+    pub(crate) fn set_compaction_triggers(&self, triggers: CompactionTriggers) {
+        *self.shared.compaction_triggers.lock() = triggers;
+    }
 }
 
 /// Runs the compactor thread. `replicas` returns the replicas in service, or `None` once the engine
@@ -89,32 +100,36 @@ fn compact_if_due(
     stopping: &StopSignal,
 ) -> Result<(), PassError> {
     let settings = *replica.shared.settings.lock();
-    if !settings.compact || replica.quarantined().is_some() {
+    let reader = &replica.shared.reader;
+    let was_compacted = reader.compacted.end_offset() > 0;
+    if !(settings.compact || was_compacted) || replica.quarantined().is_some() {
         return Ok(());
     }
-    let reader = &replica.shared.reader;
     // Read this before the segments: entries up to it can no longer be truncated.
     let durable_applied = replica.shared.durable_applied_index();
     let log = reader.log.segments();
     let sealed = &log[..log.len().saturating_sub(1)];
+    let sealed = &sealed[..sealed.partition_point(|it| it.end_index <= durable_applied + 1)];
     // A snapshot may replace the log concurrently, in which case the staged result is dropped.
     // Tombstones expire by age, so skip compaction while the clock is not trusted.
     let Some(now_ms) = config.wall_clock.now_ms() else { return Ok(()) };
-    let is_old_enough = |segment: &SegmentInfo| {
-        let age_ms = now_ms.saturating_sub(segment.last_append_time_ms);
-        settings.min_compaction_lag_ms == 0 || age_ms >= settings.min_compaction_lag_ms
-    };
-    let is_eligible =
-        |segment: &&SegmentInfo| segment.end_index <= durable_applied + 1 && is_old_enough(segment);
-    let count = sealed.iter().take_while(is_eligible).count();
+    let triggers = *replica.shared.compaction_triggers.lock();
     let log_start = replica.log_start_offset();
-    let plan = CompactionPlan::if_due(reader, &sealed[..count], log_start, now_ms);
+    let plan = CompactionPlan::if_due(reader, sealed, &settings, triggers, log_start, now_ms)?;
     let Some(plan) = plan else { return Ok(()) };
+    let group = replica.shared.group;
+    if settings.compact && !config.settings_source.confirms(group, &settings, stopping) {
+        return Ok(());
+    }
     let secret = [config.seed ^ passes.rotate_left(32), config.seed.rotate_left(17)];
     let mut throttle = Throttle { config, stopping, since: config.clock.monotonic() };
     let (staged, report) =
-        plan.execute(reader, &settings, config.map_bytes_max, secret, &mut || throttle.sleep())?;
-    let (group, cleaned_to) = (replica.shared.group, staged.manifest().cleaned_to);
+        plan.execute(reader, config.map_bytes_max, secret, &mut || throttle.sleep())?;
+    if *replica.shared.settings.lock() != settings {
+        // A pass can take minutes, and the user may have just asked to keep what it dropped.
+        return Ok(());
+    }
+    let cleaned_to = staged.manifest().cleaned_to;
     let (done, installed) = oneshot::channel();
     replica.inbox.push(Input::Compacted { group, staged, done });
     // A dropped sender means that the replica was removed.
@@ -159,62 +174,104 @@ pub(super) struct PassStats {
 pub(super) struct CompactionPlan<'a> {
     /// Segments of the log that may be compacted.
     sealed: &'a [SegmentInfo],
+    settings: &'a PartitionSettings,
     /// The current end of the compacted part.
     end_offset: u64,
     cleaned_to: u64,
+    next_horizon_ms: i64,
     /// The log start offset. Records below it are dropped.
     log_start: u64,
     now_ms: i64,
 }
 
 impl<'a> CompactionPlan<'a> {
-    /// Plans a pass over the compacted part and `sealed`. Returns `None` unless at least half of
-    /// the bytes are dirty, at least half are below the log start offset, or tombstones have
-    /// expired.
+    /// Plans a pass over the compacted part and `sealed`. Returns `None` unless one of `triggers`
+    /// fires, tombstones have expired, or at least half of the bytes are below the log start offset.
     pub(super) fn if_due(
         reader: &PartitionReader,
         sealed: &'a [SegmentInfo],
+        settings: &'a PartitionSettings,
+        triggers: CompactionTriggers,
         log_start: u64,
         now_ms: i64,
-    ) -> Option<Self> {
+    ) -> Result<Option<Self>, StorageError> {
         let manifest = reader.compacted.manifest();
+        if manifest.is_none() && !settings.compact {
+            return Ok(None);
+        }
         let end_offset = manifest.as_ref().map_or(0, |manifest| manifest.end.next_offset);
         let cleaned_to = manifest.as_ref().map_or(0, |manifest| manifest.cleaned_to);
+        let next_horizon_ms = manifest.as_ref().map_or(i64::MAX, |it| it.next_horizon_ms);
+        let is_eligible = |segment: &&SegmentInfo| {
+            let lag_ms = settings.min_compaction_lag_ms;
+            let is_old_enough =
+                lag_ms == 0 || now_ms.saturating_sub(segment.last_append_time_ms) >= lag_ms;
+            segment.end_offset <= log_start || (settings.compact && is_old_enough)
+        };
         // Skip segments that are already compacted and about to leave the log.
-        let already_compacted = sealed.partition_point(|segment| segment.end_offset <= end_offset);
-        let sealed = &sealed[already_compacted..];
-        let log_bytes: u64 = sealed.iter().map(|segment| segment.bytes).sum();
-        let segments = manifest.as_ref().map_or(&[][..], |manifest| &manifest.segments);
-        let unclean = segments.iter().filter(|segment| segment.end_offset > cleaned_to);
-        let dirty = log_bytes + unclean.map(|segment| segment.bytes).sum::<u64>();
-        let total = log_bytes + segments.iter().map(|segment| segment.bytes).sum::<u64>();
-        let horizon_ms = manifest.as_ref().map(|manifest| manifest.next_horizon_ms);
-        let horizon_passed = horizon_ms.is_some_and(|horizon_ms| horizon_ms <= now_ms);
-        let has_new = sealed.last().map_or(end_offset, |last| last.end_offset) > cleaned_to;
-        let deleted_log_segments = sealed.iter().filter(|segment| segment.end_offset <= log_start);
-        let deleted = segments.iter().filter(|segment| segment.end_offset <= log_start);
-        let deleted = deleted.map(|segment| segment.bytes).sum::<u64>()
-            + deleted_log_segments.map(|segment| segment.bytes).sum::<u64>();
-        let is_worthwhile =
-            (has_new && dirty >= total - dirty) || (deleted > 0 && deleted >= total - deleted);
-        let due = is_worthwhile || horizon_passed;
-        due.then_some(Self { sealed, end_offset, cleaned_to, log_start, now_ms })
+        let sealed = &sealed[sealed.partition_point(|segment| segment.end_offset <= end_offset)..];
+        let sealed = &sealed[..sealed.iter().take_while(is_eligible).count()];
+        let plan =
+            Self { sealed, settings, end_offset, cleaned_to, next_horizon_ms, log_start, now_ms };
+
+        let compacted = manifest.iter().flat_map(|manifest| &manifest.segments);
+        let segments = compacted
+            .map(|segment| (segment.end_offset, segment.bytes))
+            .chain(sealed.iter().map(|segment| (segment.end_offset, segment.bytes)));
+        let bytes_after = |offset: u64| -> u64 {
+            segments.clone().filter(|(end, _)| *end > offset).map(|(_, bytes)| bytes).sum()
+        };
+        let (total, retained, dirty) =
+            (bytes_after(0), bytes_after(log_start), bytes_after(cleaned_to));
+        let is_mostly_deleted = total > retained && total - retained >= retained;
+        if is_mostly_deleted || !settings.compact {
+            return Ok(is_mostly_deleted.then_some(plan));
+        }
+        let has_new = plan.last_offset() > cleaned_to;
+        let is_dirty = has_new && dirty as f64 >= triggers.dirty_ratio_min * total as f64;
+        let is_due = is_dirty
+            || next_horizon_ms <= now_ms
+            || plan.is_overdue(reader, triggers.lag_ms_max)?;
+        Ok(is_due.then_some(plan))
+    }
+
+    /// Returns the offset up to which the pass may read.
+    fn last_offset(&self) -> u64 {
+        self.sealed.last().map_or(self.end_offset, |segment| segment.end_offset)
+    }
+
+    /// Whether the oldest record that no pass has seen is at least `lag_ms_max` old.
+    fn is_overdue(
+        &self,
+        reader: &PartitionReader,
+        lag_ms_max: Option<i64>,
+    ) -> Result<bool, StorageError> {
+        let (from, to) = (self.cleaned_to.max(self.log_start), self.last_offset());
+        let Some(lag_ms_max) = lag_ms_max.filter(|_| from < to) else { return Ok(false) };
+        let oldest = reader.read_offsets(from, to, 0)?.entries.into_iter().next();
+        Ok(oldest
+            .is_some_and(|it| self.now_ms.saturating_sub(it.meta.append_time_ms) >= lag_ms_max))
     }
 
     /// Stages the new compacted part, calling `throttle` between steps.
     pub(super) fn execute(
         &self,
         reader: &PartitionReader,
-        settings: &PartitionSettings,
         map_bytes_max: u64,
         secret: [u64; 2],
         throttle: &mut dyn FnMut() -> Result<(), PassError>,
     ) -> Result<(StagedCompaction, PassStats), PassError> {
+        let settings = self.settings;
         // Create the writer first, so that installation detects any replacement from now on.
         let mut writer = reader.compacted.writer(settings.segment_bytes);
         let mut report = PassStats::default();
-        let last = self.sealed.last().map_or(self.end_offset, |segment| segment.end_offset);
-        let mut map = KeyMap::new(last - self.cleaned_to, map_bytes_max, secret);
+        // With compaction off, keys are not collected, so that a later pass still sees them.
+        let last = match settings.compact {
+            true => self.last_offset(),
+            false => self.cleaned_to.max(self.log_start.min(self.last_offset())),
+        };
+        let keys_max = last.saturating_sub(self.cleaned_to.max(self.log_start));
+        let mut map = KeyMap::new(keys_max, map_bytes_max, secret);
         let cleaned_to = self.build_key_map(reader, &mut map, last, &mut report, throttle)?;
         // Include only the segments whose keys were at least partly collected.
         let included = self.sealed.partition_point(|segment| segment.base_offset < cleaned_to);
@@ -225,11 +282,11 @@ impl<'a> CompactionPlan<'a> {
         let Some(end) = end else { return Err(log_replaced(reader)) };
         let mut cleaner = Cleaner {
             map: &map,
-            cleaned_to,
+            cleaned_to: if settings.compact { cleaned_to } else { 0 },
             end_offset: end.next_offset,
             now_ms: self.now_ms,
             delete_horizon_ms: self.now_ms.saturating_add(settings.delete_retention_ms),
-            next_horizon_ms: i64::MAX,
+            next_horizon_ms: if settings.compact { i64::MAX } else { self.next_horizon_ms },
         };
         let mut from = self.log_start;
         while from < end.next_offset {
@@ -336,7 +393,7 @@ fn offset_of(entry: &StoredEntry, record: CompactRecord<'_>) -> u64 {
 /// Decides which records to keep.
 struct Cleaner<'a> {
     map: &'a KeyMap,
-    /// Keys at or after this offset were not collected.
+    /// Records at or after this offset are kept as they are.
     cleaned_to: u64,
     /// The record just before this offset is always kept, so that a consumer reading to the end
     /// finds one.

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_proto::batch::{BatchBuilder, BatchView, Compression};
 use highwater_storage::{
-    Compacted, Disk, EntryMeta, Log, LogOptions, LogStart, OpenSealed, SimDisk,
+    Compacted, Disk, EntryMeta, Log, LogOptions, LogStart, OpenSealed, SegmentInfo, SimDisk,
 };
 
+use super::compaction_policy::CompactionTriggers;
 use super::compactor::{CompactionPlan, PassStats};
 use super::envelope;
 use super::options::PartitionSettings;
@@ -25,6 +26,8 @@ struct Partition {
     disk: Arc<dyn Disk>,
     log: Log,
     part: Compacted,
+    settings: PartitionSettings,
+    triggers: CompactionTriggers,
     map_bytes_max: u64,
     log_start: u64,
     term: u64,
@@ -37,7 +40,13 @@ impl Partition {
         let log = Log::create(Arc::clone(&disk), Path::new(DIR), START, options).unwrap();
         let part =
             Compacted::open(Arc::clone(&disk), Path::new(DIR), OpenSealed::default()).unwrap();
-        Self { disk, log, part, map_bytes_max: 1 << 20, log_start: 0, term: 5 }
+        let settings = PartitionSettings {
+            compact: true,
+            delete_retention_ms: RETENTION_MS,
+            ..PartitionSettings::default()
+        };
+        let triggers = CompactionTriggers::default();
+        Self { disk, log, part, settings, triggers, map_bytes_max: 1 << 20, log_start: 0, term: 5 }
     }
 
     fn reader(&self) -> PartitionReader {
@@ -64,24 +73,22 @@ impl Partition {
         self.log.append(&meta, &[&stamp, &batch[stamp.len()..]]).unwrap();
     }
 
-    fn is_due(&self, now_ms: i64) -> bool {
-        let segments = self.log.segments();
+    fn plan<'a>(&'a self, segments: &'a [SegmentInfo], now_ms: i64) -> Option<CompactionPlan<'a>> {
+        let Self { settings, triggers, log_start, .. } = self;
         let sealed = &segments[..segments.len() - 1];
-        CompactionPlan::if_due(&self.reader(), sealed, self.log_start, now_ms).is_some()
+        CompactionPlan::if_due(&self.reader(), sealed, settings, *triggers, *log_start, now_ms)
+            .unwrap()
+    }
+
+    fn is_due(&self, now_ms: i64) -> bool {
+        self.plan(&self.log.segments(), now_ms).is_some()
     }
 
     fn pass(&mut self, now_ms: i64) -> PassStats {
         let (reader, segments) = (self.reader(), self.log.segments());
-        let sealed = &segments[..segments.len() - 1];
-        let plan =
-            CompactionPlan::if_due(&reader, sealed, self.log_start, now_ms).expect("a pass is due");
-        let settings = PartitionSettings {
-            compact: true,
-            delete_retention_ms: RETENTION_MS,
-            ..PartitionSettings::default()
-        };
+        let plan = self.plan(&segments, now_ms).expect("a pass is due");
         let (mut staged, report) =
-            plan.execute(&reader, &settings, self.map_bytes_max, [1, 2], &mut || Ok(())).unwrap();
+            plan.execute(&reader, self.map_bytes_max, [1, 2], &mut || Ok(())).unwrap();
         self.part.install(&mut staged).unwrap();
         self.log.truncate_prefix(self.part.end().unwrap().first_index).unwrap();
         report
@@ -311,4 +318,23 @@ fn an_epoch_ends_at_the_first_remaining_record_of_a_later_one() {
     assert_eq!(partition.offsets(), [0, 1, 3, 5, 6, 7]);
     let compacted = [(4, 0), (5, 3), (6, 3), (7, 5), (9, 5), (12, 7), (12, 7), (14, 8), (14, 8)];
     assert_eq!(ends(&partition), compacted);
+}
+
+#[test]
+fn little_new_data_is_compacted_at_its_deadline_or_with_a_lower_ratio() {
+    let mut partition = Partition::new();
+    partition.append(Compression::None, 0, &[("a", Some("1")), ("b", Some(&"x".repeat(5_000)))]);
+    partition.log.roll().unwrap();
+    partition.pass(100);
+    partition.append(Compression::None, 200, &[("a", Some("2"))]);
+    partition.append(Compression::None, 900, &[("c", Some("1"))]);
+    partition.log.roll().unwrap();
+    assert!(!partition.is_due(1 << 60));
+    partition.triggers.dirty_ratio_min = 0.01;
+    assert!(partition.is_due(900));
+    partition.triggers = CompactionTriggers { dirty_ratio_min: 1.0, lag_ms_max: Some(1_000) };
+    assert!(!partition.is_due(1_199), "the deadline counts from the oldest new record");
+    partition.pass(1_200);
+    assert_eq!(partition.offsets(), [1, 2, 3]);
+    assert!(!partition.is_due(1 << 60));
 }

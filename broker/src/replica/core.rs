@@ -489,12 +489,7 @@ impl Core {
     fn check_snapshot(&self, message: &Message) -> Result<(), String> {
         let checkpoint = decode_snapshot(message.get_snapshot())?;
         let Some(manifest) = checkpoint.compacted.as_ref().map(convert::manifest_from_wire) else {
-            return match self.compacted.end() {
-                Some(_) => {
-                    Err("the snapshot has no compacted segments, but this replica does".into())
-                }
-                None => Ok(()),
-            };
+            return Ok(());
         };
         let end = LogStart {
             first_index: checkpoint.index + 1,

@@ -21,6 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::background::BackgroundThread;
 use super::checkpoint::ReplicaFiles;
+use super::compaction_policy::{SettingsRequest, SettingsSource};
 use super::compactor::{self, CompactorConfig};
 use super::convert;
 use super::core::{Core, CoreConfig, Quarantine, StateMachine, durable_floor};
@@ -132,6 +133,7 @@ pub(super) struct Inner {
     file_threads: Mutex<Vec<JoinHandle<()>>>,
     scrubber: BackgroundThread,
     compactor: BackgroundThread,
+    settings_source: SettingsSource,
     journal_flusher: BackgroundThread,
 }
 
@@ -195,6 +197,7 @@ impl Engine {
             file_threads: Mutex::new(file_threads),
             scrubber: BackgroundThread::default(),
             compactor: BackgroundThread::default(),
+            settings_source: SettingsSource::default(),
             journal_flusher: BackgroundThread::default(),
         };
         let engine = Self { inner: Arc::new(inner) };
@@ -239,6 +242,7 @@ impl Engine {
             clock: Arc::clone(&config.clock),
             wall_clock: Arc::clone(&self.inner.wall_clock),
             metrics: Arc::clone(&config.metrics),
+            settings_source: self.inner.settings_source.clone(),
         };
         let replicas = replicas(Arc::downgrade(&self.inner));
         self.inner.compactor.start("compact", move |stopping| {
@@ -435,6 +439,11 @@ impl Engine {
                 worker.inbox.push(Input::FeatureLevel(level));
             }
         }
+    }
+
+    /// Makes the compactor ask for a partition's current settings before each pass.
+    pub(crate) fn settings_requests(&self) -> tokio::sync::mpsc::Receiver<SettingsRequest> {
+        self.inner.settings_source.connect()
     }
 
     /// Updates a replica's settings.

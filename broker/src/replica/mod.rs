@@ -21,6 +21,9 @@
 
 mod background;
 mod checkpoint;
+#[cfg(test)]
+mod cleanup_model_tests;
+mod compaction_policy;
 mod compactor;
 #[cfg(test)]
 mod compactor_tests;
@@ -63,6 +66,7 @@ mod worker_replica;
 
 pub use self::core::{Appended, Quarantine, StateMachine};
 pub(crate) use self::core::{Conditions, FirstSequence};
+pub(crate) use compaction_policy::{CompactionTriggers, SettingsRequest};
 #[expect(deprecated, reason = "re-exports the names of the first release")]
 pub use engine::{
     Engine, EngineConfig, NewReplica, Outbox, PartitionSettings, PeerSender, Pull, ReplicaError,

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
+use super::compaction_policy::CompactionTriggers;
 use super::core::{Quarantine, ReplicaView};
 use super::members::{Follower, Members};
 use super::options::PartitionSettings;
@@ -24,6 +25,7 @@ pub(crate) struct SharedState {
     pub(crate) members: RankedLock<RwLock<Arc<Members>>>,
     pub(crate) reader: PartitionReader,
     pub(crate) settings: RankedLock<Mutex<PartitionSettings>>,
+    pub(crate) compaction_triggers: RankedLock<Mutex<CompactionTriggers>>,
     /// The last entry that is applied and durable here.
     pub(crate) durable_applied: AtomicU64,
     pub(crate) view: watch::Sender<ReplicaView>,

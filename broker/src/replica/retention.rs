@@ -131,8 +131,8 @@ fn segments(core: &mut Core, log_start: u64) -> Vec<RetentionSegment> {
     compacted.chain(log.map(from_log)).collect()
 }
 
-/// Returns whether the active segment's first record is older than `segment_ms` or `retention_ms`.
-/// Records cannot be deleted while their segment is active.
+/// Returns whether the active segment's first record is older than `segment_ms` or `retention_ms`,
+/// or no bytes may be retained. Records cannot be deleted while their segment is active.
 fn should_roll(
     core: &mut Core,
     settings: &PartitionSettings,
@@ -141,12 +141,14 @@ fn should_roll(
 ) -> bool {
     let age = settings.segment_ms.into_iter().chain(settings.retention_ms).min();
     let log = core.log_mut();
-    let (Some(age), Some(since_ms)) = (age, log.active_since_ms()) else { return false };
-    future_segments.has_expired((log.active_first_index(), false), since_ms, age, now)
+    let Some(since_ms) = log.active_since_ms() else { return false };
+    let segment = (log.active_first_index(), false);
+    settings.retention_bytes == Some(0)
+        || age.is_some_and(|age| future_segments.has_expired(segment, since_ms, age, now))
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::collections::BTreeSet;
     use std::path::Path;
     use std::sync::Arc;
@@ -162,7 +164,7 @@ mod tests {
 
     const DIR: &str = "/data/groups/7";
 
-    fn config(disk: &Arc<dyn Disk>) -> CoreConfig {
+    pub(crate) fn config(disk: &Arc<dyn Disk>) -> CoreConfig {
         CoreConfig {
             disk: Arc::clone(disk),
             dir: DIR.into(),

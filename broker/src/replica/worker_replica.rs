@@ -45,6 +45,7 @@ impl Replica {
             members: RankedLock::new(Rank::Leaf, RwLock::new(Arc::new(core.members()))),
             reader: core.partition_reader(),
             settings: RankedLock::new(Rank::Leaf, Mutex::new(settings)),
+            compaction_triggers: RankedLock::new(Rank::Leaf, Mutex::default()),
             durable_applied: AtomicU64::new(core.durable_applied_index()),
             view: watch::Sender::new(core.view()),
             followers: RankedLock::new(Rank::Leaf, Mutex::default()),

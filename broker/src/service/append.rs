@@ -2,6 +2,7 @@
 //!
 //! Streaming and unary produce requests share this path.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,7 +17,7 @@ use super::fault_hook::FaultPoint;
 use super::{PublishCache, Service, acks, batch_limits, reject_internal_topic, wire_offset};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::topic_config::TopicConfig;
+use crate::cluster::topic_config::{TimestampPolicy, TopicConfig};
 use crate::error::BrokerError;
 use crate::net::{InFlight, InFlightPermit};
 use crate::replica::{AppendTicket, Appended, Conditions, FirstSequence, MaySync, PartitionHandle};
@@ -50,6 +51,7 @@ pub(crate) struct PendingAppend {
     records: u32,
     bytes: u64,
     acks: v1::Acks,
+    stamps_append_time: bool,
     /// The deadline, on the node's monotonic clock.
     expires_at: Duration,
     _permit: InFlightPermit,
@@ -60,6 +62,11 @@ impl PendingAppend {
     /// Whether the append has already completed, on the calling thread.
     pub(crate) fn is_done(&self) -> bool {
         self.ticket.is_done()
+    }
+
+    /// Whether the records get the append time as their timestamp.
+    pub(crate) fn stamps_append_time(&self) -> bool {
+        self.stamps_append_time
     }
 
     pub(crate) fn log_start_offset(&self) -> i64 {
@@ -156,8 +163,11 @@ impl Service {
         let (topic, handle) =
             self.node.route(&produce.topic, &produce.topic_id, produce.partition)?;
         let config = TopicConfig::read(&topic.config);
-        let (batch, header) =
-            self.validate_batch(&topic.name, &handle, produce.batch, &config, origin).await?;
+        let timestamps = TimestampPolicy::read(&topic.config);
+        let allowed = timestamps.allowed(|| self.clock.wall_ms());
+        let (batch, header) = self
+            .validate_batch(&topic.name, &handle, produce.batch, &config, allowed, origin)
+            .await?;
         let bytes = batch.len();
         // A producer that pipelines batches gains more from group commit than from an inline fsync.
         // This thread would sync each batch separately, delaying responses and the readers that it
@@ -165,13 +175,15 @@ impl Service {
         let may_sync = if in_flight.is_idle() { MaySync::Yes } else { MaySync::No };
         let permit = in_flight.acquire(bytes).await;
         let first_sequence = self.first_sequence(&produce.topic, &header, origin);
-        let conditions = Conditions { first_sequence, ..Conditions::default() };
+        let stamps_append_time = timestamps == TimestampPolicy::LogAppendTime;
+        let conditions = Conditions { first_sequence, stamps_append_time, ..Conditions::default() };
         let ticket = handle.append_with(batch, &header, acks, conditions, may_sync)?;
         Ok(PendingAppend {
             ticket,
             records: header.offset_span(),
             bytes: bytes as u64,
             acks,
+            stamps_append_time,
             expires_at: self.clock.monotonic() + timeout(produce.timeout_ms),
             _permit: permit,
             handle,
@@ -231,6 +243,7 @@ impl Service {
         handle: &PartitionHandle,
         batch: Bytes,
         config: &TopicConfig,
+        timestamps: Option<RangeInclusive<i64>>,
         origin: BatchOrigin,
     ) -> Result<(Bytes, BatchHeader), BrokerError> {
         let limits = match origin {
@@ -242,14 +255,21 @@ impl Service {
             },
         };
         let codec = config.compression;
+        let check = move |batch, limits: &BatchLimits| {
+            let (batch, header) = check(batch, codec, limits, origin)?;
+            if let Some(allowed) = &timestamps {
+                batch::check_timestamps(&batch, allowed, limits)?;
+            }
+            Ok::<_, BrokerError>((batch, header))
+        };
         let header = BatchHeader::read(&batch)?;
         let compression = header.compression()?;
         if compression == Compression::None && codec.is_none_or(|codec| codec == compression) {
-            return check(batch, codec, &limits, origin);
+            return check(batch, &limits);
         }
         let bytes = batch.len();
         let check_within = move |decompressed_bytes_max| {
-            check(batch.clone(), codec, &BatchLimits { decompressed_bytes_max, ..limits }, origin)
+            check(batch.clone(), &BatchLimits { decompressed_bytes_max, ..limits })
         };
         handle.decompressor().check_published(&self.tasks, topic, bytes, check_within).await
     }

@@ -1,25 +1,16 @@
 //! Configuration as Kafka's tools read and change it: by resource, with Kafka's own keys.
 
+mod broker;
+
 use std::collections::BTreeMap;
 
 use highwater_proto::v1;
 
 use super::topic_config::{self, Setting, ValueKind};
-use super::{Service, TopicView};
+use super::{Service, TopicView, replication_factor};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::error::{Argument, BrokerError};
-
-/// The broker settings that Kafka's tools request, with the values that apply here. All are
-/// read-only.
-const BROKER_CONFIG: &[(&str, &str, ValueKind)] = &[
-    ("compression.type", "producer", ValueKind::Text),
-    ("log.cleanup.policy", "delete", ValueKind::List),
-    ("log.message.timestamp.type", "CreateTime", ValueKind::Text),
-    ("message.max.bytes", "1048588", ValueKind::Int),
-    ("min.insync.replicas", "1", ValueKind::Int),
-    ("unclean.leader.election.enable", "false", ValueKind::Boolean),
-];
 
 /// A resource that has a configuration in Kafka.
 #[derive(Clone, Copy, Debug)]
@@ -77,24 +68,8 @@ impl Service {
         let (operation, resource) = (Operation::DESCRIBE_CONFIGS, target.resource());
         self.authorize_operation(principal, operation, resource, Right::See)?;
         match target {
-            ConfigResource::Topic(name) => {
-                Ok(topic_config::settings(&self.known_topic(name)?.config))
-            }
-            ConfigResource::Broker("") => Ok(Vec::new()),
-            ConfigResource::Broker(id) => {
-                if id.parse().ok().and_then(|node| self.node_view(node)).is_none() {
-                    return Err(invalid_resource(format!("there is no broker '{id}'")));
-                }
-                let setting = |&(name, value, kind): &(&str, &'static str, ValueKind)| Setting {
-                    name: name.to_owned(),
-                    value: value.to_owned(),
-                    default_value: value,
-                    is_set: false,
-                    kind,
-                    description: "",
-                };
-                Ok(BROKER_CONFIG.iter().map(setting).collect())
-            }
+            ConfigResource::Topic(name) => Ok(topic_settings(&*self.known_topic(name)?)),
+            ConfigResource::Broker(id) => self.broker_settings(id),
             ConfigResource::Group(_) | ConfigResource::Other => {
                 Err(invalid_resource("only topics and brokers have a configuration".to_owned()))
             }
@@ -111,6 +86,14 @@ impl Service {
         let ConfigResource::Topic(name) = target else {
             let operation = Operation::ALTER_CONFIGS;
             self.authorize_operation(principal, operation, target.resource(), Right::Admin)?;
+            // Nodes have no dynamic settings, so a reset has nothing to do. kafka-reassign-partitions
+            // ends with one, to remove its throttles.
+            if let ConfigResource::Broker(id) = target
+                && change.set.is_empty()
+                && change.list_changes.is_empty()
+            {
+                return self.broker_settings(id).map(drop);
+            }
             let why = "only topics can be configured by this request; brokers use files and flags";
             return Err(invalid_resource(why.to_owned()));
         };
@@ -133,7 +116,7 @@ impl Service {
 impl ListChange {
     /// The new value of the list.
     fn applied_to(&self, topic: &TopicView) -> Result<String, BrokerError> {
-        let settings = topic_config::settings(&topic.config);
+        let settings = topic_settings(topic);
         let list = settings.iter().find(|it| it.name == self.key && it.kind == ValueKind::List);
         let list = list.ok_or_else(|| BrokerError::InvalidArgument {
             field: Argument::TopicConfig.with_value(&self.key),
@@ -143,15 +126,22 @@ impl ListChange {
     }
 }
 
+fn topic_settings(topic: &TopicView) -> Vec<Setting> {
+    topic_config::settings(&topic.config, replication_factor(topic))
+}
+
 fn changed_list(list: &str, is_append: bool, items: &str) -> String {
     let split = |text: &str| -> Vec<String> {
         let items = text.split(',').map(|item| item.trim().to_owned());
         items.filter(|item| !item.is_empty()).collect()
     };
     let (mut list, items) = (split(list), split(items));
-    list.retain(|item| !items.contains(item));
-    if is_append {
-        list.extend(items);
+    for item in items {
+        if !is_append {
+            list.retain(|kept| *kept != item);
+        } else if !list.contains(&item) {
+            list.push(item);
+        }
     }
     list.join(",")
 }
@@ -167,7 +157,7 @@ mod tests {
     #[test]
     fn list_items_are_appended_and_subtracted() {
         assert_eq!(changed_list("compact", true, "delete"), "compact,delete");
-        assert_eq!(changed_list("compact, delete", true, "delete"), "compact,delete");
+        assert_eq!(changed_list("delete, compact", true, "delete"), "delete,compact");
         assert_eq!(changed_list("compact,delete", false, "delete,other"), "compact");
         assert_eq!(changed_list("", true, "0:1,1:2"), "0:1,1:2");
     }

@@ -47,8 +47,10 @@ impl Service {
             .or(new.retention_bytes.filter(|_| rolls_sooner));
         let mut deletion = Deletion::default();
         deletion.is_compacted = new.compact;
+        deletion.starts_compaction = new.compact && !old.compact;
         deletion.compacts_sooner = new.compact
-            && (new.delete_retention_ms < old.delete_retention_ms
+            && (deletion.starts_compaction
+                || new.delete_retention_ms < old.delete_retention_ms
                 || new.min_compaction_lag_ms < old.min_compaction_lag_ms);
         deletion.lowers_retention = retention_ms.is_some() || retention_bytes.is_some();
         if !deletion.lowers_retention {

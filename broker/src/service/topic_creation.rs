@@ -8,7 +8,7 @@ use highwater_proto::v1;
 use super::describe::DescribeFor;
 use super::topic_permissions::Grant;
 use super::visible_cluster::count;
-use super::{Service, TopicView, reject_internal_topic, topic_config};
+use super::{Service, TopicView, is_internal, reject_internal_topic, topic_config};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 use crate::cluster::{Node, check_topic_name};
@@ -40,19 +40,43 @@ impl TopicCreation<'_> {
 
     /// Validates the topic without creating it, and returns its summary. The ID is empty.
     pub(crate) fn plan(&self, topic: NewTopic) -> Result<v1::TopicSummary, BrokerError> {
-        let NewTopic { partitions, replication_factor, config } = self.normalized(topic)?;
-        let replicas =
-            self.grant.node.check_new_topic(self.name, partitions, replication_factor)?;
+        let (NewTopic { partitions, config, .. }, replication_factor) = self.validated(topic)?;
         let (name, id) = (self.name.to_owned(), String::new());
-        Ok(v1::TopicSummary { name, id, partitions, replication_factor: count(replicas), config })
+        Ok(v1::TopicSummary { name, id, partitions, replication_factor, config })
     }
 
     pub(crate) async fn create(&self, topic: NewTopic) -> Result<Arc<TopicView>, BrokerError> {
-        let NewTopic { partitions, replication_factor, config } = self.normalized(topic)?;
-        let node = &self.grant.node;
-        let created = node.create_topic(self.name, partitions, replication_factor, config).await?;
-        self.audit_created();
-        Ok(created)
+        let created = async {
+            let (NewTopic { partitions, replication_factor, config }, _) = self.validated(topic)?;
+            self.grant.node.create_topic(self.name, partitions, replication_factor, config).await
+        };
+        let created = created.await;
+        match &created {
+            Ok(_) => self.audit_created(),
+            // Without a metadata majority, the rejection cannot be recorded either.
+            Err(BrokerError::TopicExists { .. } | BrokerError::NotReady { .. }) => {}
+            Err(error) => self.reject(&error.to_string()).await,
+        }
+        created
+    }
+
+    /// Records that the request was rejected, so that no node creates the topic on first use.
+    /// Frameworks log the error and then publish, and the defaults could delete their records.
+    pub(crate) async fn reject(&self, why: &str) {
+        let topic = self.name;
+        if is_internal(topic) || check_topic_name(topic).is_err() {
+            return;
+        }
+        match self.grant.node.reject_topic(topic).await {
+            Ok(()) => tracing::warn!(
+                topic,
+                why,
+                "a request to create a topic was rejected; it will not be created automatically"
+            ),
+            Err(error) => {
+                tracing::warn!(topic, why, %error, "a request to create a topic was rejected, but it may still be created automatically")
+            }
+        }
     }
 
     fn audit_created(&self) {
@@ -62,14 +86,23 @@ impl TopicCreation<'_> {
         }
     }
 
-    /// Validates the name and the configuration, and fills in the default partition count.
-    fn normalized(&self, mut topic: NewTopic) -> Result<NewTopic, BrokerError> {
+    /// Returns the topic with its settings in stored form and its partition count filled in, and
+    /// the number of replicas that it gets.
+    fn validated(&self, mut topic: NewTopic) -> Result<(NewTopic, u32), BrokerError> {
+        let node = &self.grant.node;
         reject_internal_topic(self.name)?;
-        topic_config::check_and_normalize(&mut topic.config)?;
         if topic.partitions == 0 {
             topic.partitions = self.service.config.topics.default_partitions;
         }
-        Ok(topic)
+        // As in Kafka, an existing topic is reported before invalid settings. Applications that
+        // create their topics at every start rely on that error.
+        let replicas =
+            node.check_new_topic(self.name, topic.partitions, topic.replication_factor)?;
+        topic_config::check_and_normalize(&mut topic.config)?;
+        topic_config::check_combination(&topic.config)?;
+        topic_config::check_replicas(&topic.config, count(replicas))?;
+        topic_config::adapt_to_level(None, &mut topic.config, &[], node.feature_level())?;
+        Ok((topic, count(replicas)))
     }
 }
 
@@ -112,7 +145,8 @@ impl Service {
         Ok(topic)
     }
 
-    /// Creates a topic on first use, or returns the one that a concurrent request has created.
+    /// Creates a topic on first use, or returns the one that a concurrent request has created. A
+    /// topic whose explicit creation was rejected stays unknown.
     pub(super) async fn create_with_defaults(
         &self,
         node: &Node,
@@ -121,7 +155,7 @@ impl Service {
         reject_internal_topic(name)?;
         check_topic_name(name)?;
         let partitions = self.config.topics.default_partitions;
-        match node.create_topic(name, partitions, 0, BTreeMap::new()).await {
+        match node.auto_create_topic(name, partitions).await {
             Err(BrokerError::TopicExists { .. }) => {
                 let topic = node.shared_view().topics.get(name).cloned();
                 topic.ok_or_else(|| node.unknown_topic(name))

@@ -135,7 +135,8 @@ impl Service {
             why: "specify the first record to keep".to_owned(),
         })?;
         let (topic, handle) = self.node.route(&request.name, "", request.partition)?;
-        if !TopicConfig::read(&topic.config).delete {
+        let config = TopicConfig::read(&topic.config);
+        if config.compact && !config.delete {
             return Err(BrokerError::InvalidArgument {
                 field: "name".to_owned(),
                 why: format!(

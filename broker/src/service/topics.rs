@@ -57,8 +57,7 @@ impl TopicUpdate<'_> {
         let topic = service.check_update(&mut request)?;
         let mut planned = summary(&topic);
         planned.partitions = planned.partitions.max(request.partitions);
-        planned.config.retain(|key, _| !request.unset.contains(key));
-        planned.config.extend(request.set.clone());
+        planned.config = topic_config::changed(&topic.config, &request.set, &request.unset);
         let deletion = service.preview_deletion(principal, &topic, &planned.config).await;
         let current = service.may_see_config(principal, &topic.name).then(|| summary(&topic));
         if current.is_none() {
@@ -160,6 +159,8 @@ impl Service {
             });
         }
         topic_config::check_change(&topic.config, set, unset)?;
+        topic_config::check_replicas(set, replication_factor(&topic))?;
+        topic_config::adapt_to_level(Some(&topic.config), set, unset, self.node.feature_level())?;
         if *partitions > 0 {
             cluster::check_partitions(&topic, *partitions)?;
         }

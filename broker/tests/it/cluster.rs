@@ -36,6 +36,7 @@ mod services;
 mod stale_end_offset;
 mod tls;
 mod topic_lifecycle;
+mod topic_settings;
 mod truncation;
 mod upgrade;
 

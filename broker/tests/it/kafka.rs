@@ -8,6 +8,7 @@ mod mutated_requests;
 pub(crate) mod offset_retention;
 mod responses;
 pub(crate) mod sasl;
+pub(crate) mod topic_settings;
 pub(crate) mod versions;
 
 use std::net::SocketAddr;

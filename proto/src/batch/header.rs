@@ -150,10 +150,10 @@ impl BatchHeader {
         self.attributes & !ATTRIBUTES_CODEC
     }
 
-    /// Returns the set attribute bits that no stored batch has: all except the codec and the delete
-    /// horizon.
+    /// Returns the set attribute bits that no stored batch has: all except the codec, the
+    /// log-append-time flag and the delete horizon.
     pub(super) fn attributes_never_stored(&self) -> i16 {
-        self.attributes & !ATTRIBUTES_CODEC & !ATTRIBUTE_DELETE_HORIZON
+        self.attributes & !(ATTRIBUTES_CODEC | ATTRIBUTE_LOG_APPEND_TIME | ATTRIBUTE_DELETE_HORIZON)
     }
 
     /// Whether the batch shows signs of compaction: offsets without a record, or a delete horizon.
@@ -166,6 +166,12 @@ impl BatchHeader {
     /// Clears the log-append-time flag, which only a broker may set.
     pub(super) fn with_create_time(self) -> Self {
         Self { attributes: self.attributes & !ATTRIBUTE_LOG_APPEND_TIME, ..self }
+    }
+
+    /// Sets the log-append-time flag, and the time that all records then have.
+    pub(super) fn with_append_time(self, append_time_ms: i64) -> Self {
+        let attributes = self.attributes | ATTRIBUTE_LOG_APPEND_TIME;
+        Self { attributes, max_timestamp_ms: append_time_ms, ..self }
     }
 
     /// Whether all records carry the time of the append (`max_timestamp_ms`) instead of their own.
@@ -260,6 +266,18 @@ pub(super) fn seal(batch: &mut [u8], header: &BatchHeader) {
     batch[..HEADER_BYTES].copy_from_slice(&BatchHeader { batch_length, ..*header }.to_bytes());
     let crc = crc_of(batch);
     batch[CRC_AT..CRC_COVERS_FROM].copy_from_slice(&crc.to_be_bytes());
+}
+
+/// Writes `header` to the start of `batch`, which must be at least a header long, and adjusts the
+/// batch's checksum without reading the records. Corrupt records therefore stay detectable.
+pub(super) fn amend(batch: &mut [u8], header: &BatchHeader) {
+    let old = *batch.first_chunk().expect("only validated batches are amended");
+    let covered = |header: &[u8]| crc32c::crc32c(&header[CRC_COVERS_FROM..]);
+    // A CRC is linear: the batch's changes by that of the header, shifted past the records.
+    let change = covered(&old) ^ covered(&header.to_bytes());
+    let crc = u32::from_be_bytes(field(&old, CRC_AT));
+    let crc = checksum::combine(change, crc, batch.len() - HEADER_BYTES);
+    batch[..HEADER_BYTES].copy_from_slice(&BatchHeader { crc, ..*header }.to_bytes());
 }
 
 /// Replaces the `stated` header of a batch with `corrected`. Copies the batch and recomputes its

@@ -814,7 +814,7 @@ pub struct MetadataCommand {
     /// The command type.
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40, 41"
+        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40, 41, 60"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -886,6 +886,9 @@ pub mod metadata_command {
         /// An edit of users, rules or quotas. Feature level 6.
         #[prost(message, tag = "41")]
         EditAccess(super::EditAccess),
+        /// A request to create a topic was rejected. Feature level 6.
+        #[prost(message, tag = "60")]
+        RejectTopic(super::RejectTopic),
     }
 }
 /// Identifies a command across retries.
@@ -1047,6 +1050,16 @@ pub struct CreateTopic {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// Whether the topic is created on first use, which fails after a RejectTopic.
+    #[prost(bool, tag = "10")]
+    pub is_automatic: bool,
+}
+/// Prevents a topic from being created on first use, until it has been created explicitly.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RejectTopic {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
 }
 /// The nodes that host one partition's replicas.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1237,6 +1250,12 @@ pub struct MetadataImage {
     /// Absent below feature level 6.
     #[prost(message, optional, tag = "31")]
     pub requests: ::core::option::Option<RequestsImage>,
+    /// The index of the last RejectTopic for each name. Empty below feature level 6.
+    #[prost(btree_map = "string, uint64", tag = "40")]
+    pub rejected_topics: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
 }
 /// A registered service instance.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -116,6 +116,7 @@ fn commands() -> Vec<(&'static str, MetadataCommand)> {
         id: topic.1.clone(),
         placements: vec![placement.clone()],
         config: config.clone(),
+        ..Default::default()
     };
     let update = UpdateTopic {
         name: topic.0.clone(),

@@ -22,29 +22,36 @@ RETENTION = (
     "retention.bytes",
     "delete.retention.ms",
     "min.compaction.lag.ms",
+    "max.compaction.lag.ms",
 )
 # Kafka reports these as defaults even if the broker sets them in another unit, as with
 # log.retention.hours and log.roll.hours.
 ALWAYS_COPIED = (*RETENTION, "segment.ms")
+# The copy keeps the source's timestamps, which these would overwrite or reject. The values are
+# those that do neither.
+TIMESTAMPS = {
+    "message.timestamp.type": "CreateTime",
+    "message.timestamp.before.max.ms": str(2**63 - 1),
+    "message.timestamp.after.max.ms": str(2**63 - 1),
+    "message.timestamp.difference.max.ms": str(2**63 - 1),
+}
 
 
 def effective_settings(source: Topic) -> dict[str, str]:
-    settings = {
+    return {
         key: value
         for key, value in source.settings.items()
-        if key in ALWAYS_COPIED or key in source.configured
+        if key in ALWAYS_COPIED or (key in source.configured and key not in TIMESTAMPS)
     }
-    # Kafka has more ways than Highwater to write "no limit" and "as little as possible".
-    for key in ("retention.ms", "retention.bytes"):
-        if key in settings and int(settings[key]) <= 0:
-            settings[key] = "-1" if int(settings[key]) < 0 else "1"
-    policies = [policy for policy in ("compact", "delete") if source.has_policy(policy)]
-    settings["cleanup.policy"] = ",".join(policies) or "delete"
-    if not policies:
-        settings.update({"retention.ms": "-1", "retention.bytes": "-1"})
-    # The copy keeps the source's timestamps, which LogAppendTime would overwrite.
-    settings.pop("message.timestamp.type", None)
-    return settings
+
+
+def postponed_settings(source: Topic) -> list[str]:
+    """The source's timestamp settings, which the target may get only after the copy."""
+    return [
+        f"{key}={source.settings[key]}"
+        for key, harmless in TIMESTAMPS.items()
+        if key in source.configured and source.settings[key] != harmless
+    ]
 
 
 def create(target: Cluster, source: Topic) -> Topic:
@@ -65,8 +72,12 @@ def create(target: Cluster, source: Topic) -> Topic:
         return None
 
     settings = effective_settings(source)
-    if source.settings.get("message.timestamp.type") == "LogAppendTime":
-        log(f"{source.name}: without message.timestamp.type=LogAppendTime, to keep the timestamps")
+    if postponed := postponed_settings(source):
+        options = " ".join(f"-c {setting}" for setting in postponed)
+        log(
+            f"{source.name}: without its timestamp settings, to keep the timestamps; "
+            f"after the copy, run: broker-cli topic alter {source.name} {options}"
+        )
     if rejection(settings, validate_only=False) is not None:
         for key in sorted(settings.keys() - set(RETENTION)):
             reason = rejection({key: settings[key]}, validate_only=True)
@@ -94,6 +105,11 @@ def check_compatible(source: Topic, copy: Topic) -> None:
         raise CopyError(
             "the target compacts it and the source does not; delete it at the target to copy it again"
         )
+    if copy.settings.get("message.timestamp.type") == "LogAppendTime":
+        raise CopyError(
+            "the target would replace its timestamps; set message.timestamp.type=CreateTime there "
+            "until the copy is done"
+        )
 
 
 def update_retention(
@@ -104,11 +120,6 @@ def update_retention(
     A value that was set at the target stays until the source's value changes.
     """
     wanted = {key: value for key, value in effective_settings(source).items() if key in RETENTION}
-    if source.has_policy("compact") and not copy.has_policy("compact"):
-        # Highwater cannot start compacting an existing topic, so keep every event instead.
-        wanted["cleanup.policy"] = "delete"
-        if not source.has_policy("delete"):
-            wanted.update({"retention.ms": "-1", "retention.bytes": "-1"})
     changes = {}
     for key, value in wanted.items():
         if copy.settings.get(key) == value:

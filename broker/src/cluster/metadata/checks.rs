@@ -79,7 +79,7 @@ impl Metadata {
     }
 }
 
-fn invalid(field: &str, why: &str) -> MetadataOutcome {
+pub(super) fn invalid(field: &str, why: &str) -> MetadataOutcome {
     MetadataOutcome { field: field.to_owned(), ..rejected("INVALID_ARGUMENT", why) }
 }
 
@@ -199,6 +199,21 @@ mod tests {
         ] {
             assert_eq!(reason(&mut machine, &limited(inner)), expected);
         }
+    }
+
+    #[test]
+    fn update_that_contradicts_a_concurrent_one_is_rejected() {
+        let mut machine = machine();
+        machine.state.feature_level = CHECKED_COMMANDS_LEVEL;
+        apply(&mut machine, 6, create("a", "a", &[1]));
+        let update = |key: &str, value: &str| {
+            let (name, set) = ("a".to_owned(), [(key.to_owned(), value.to_owned())].into());
+            Command::UpdateTopic(internal::UpdateTopic { name, set, ..Default::default() })
+        };
+        assert_eq!(apply(&mut machine, 7, update("min.compaction.lag.ms", "10")).reason, "");
+        let outcome = apply(&mut machine, 8, update("max.compaction.lag.ms", "9"));
+        assert_eq!(outcome.field, "config 'max.compaction.lag.ms'");
+        assert_eq!(machine.state.topics["a"].config.len(), 1);
     }
 
     #[test]

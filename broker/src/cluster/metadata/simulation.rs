@@ -229,6 +229,7 @@ impl Clients {
             id: format!("{:032x}", random.random::<u128>()),
             placements: self.placements(random),
             config: BTreeMap::from([("retention.ms".into(), "60000".into())]),
+            ..Default::default()
         })
     }
 
@@ -359,6 +360,7 @@ impl Subject for Clients {
                 "producer ids leased"
             }
             Command::CreateTopic(_) => "topics created",
+            Command::RejectTopic(_) => "topics rejected",
             Command::UpdateTopic(_) => "topics changed",
             Command::DeleteTopic(_) => "topics deleted",
             Command::AddPartitions(_) => "topics given more partitions",

@@ -1,110 +1,92 @@
 //! Kafka-only topic settings, accepted so that a topic's configuration can be copied from Kafka.
 //!
-//! A value is stored without effect if it matches this broker's behavior or only tunes Kafka's
-//! internals. Other values are rejected with a reason.
+//! Most only tune Kafka's internals, and are stored without effect. A value that asks for behavior
+//! that this broker does not have is rejected with a reason.
 
 use highwater_proto::typed::excerpt;
 
-use super::ValueKind::{self, Boolean, Double, Int, List, Long};
+use super::{INT_MAX, Kind, LONG_MAX, timestamps};
 
 /// A Kafka-only setting.
 #[derive(Debug)]
 pub(super) struct KafkaKey {
-    name: &'static str,
-    kind: ValueKind,
-    /// `None` if Kafka has removed the setting.
-    default_value: Option<&'static str>,
-    accepted: AcceptedValues,
+    pub(super) name: &'static str,
+    pub(super) kind: Kind,
+    /// `None` if Kafka has removed the setting, or the default depends on the topic.
+    pub(super) default_value: Option<&'static str>,
+    pub(super) description: &'static str,
+    /// A value within the bounds of `kind` that is rejected, with the reason.
+    rejected: Option<(&'static str, &'static str)>,
 }
 
-#[derive(Debug)]
-enum AcceptedValues {
-    /// Any value is accepted, because the setting tunes Kafka's internals.
-    Anything,
-    /// Only these values match this broker's behavior. Others are rejected with the given reason.
-    Only(&'static [&'static str], &'static str),
-}
+pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// Maximum length of a value. Replica lists can be long.
 const VALUE_BYTES_MAX: usize = 4 << 10;
 
-const DESCRIPTION: &str = "A Kafka setting that is stored for compatibility and has no effect.";
-const LONG_MAX: &str = "9223372036854775807";
-const NO_TIERED_STORAGE: &str = "tiered storage is not supported";
-const NO_TIMESTAMP_LIMITS: &str = "any timestamp is accepted";
+const NO_EFFECT: &str = "A Kafka setting that is stored for compatibility and has no effect.";
 
-const KEYS: &[KafkaKey] = &[
-    accept_any("compression.gzip.level", Int, "-1"),
-    accept_any("compression.lz4.level", Int, "9"),
-    accept_any("compression.zstd.level", Int, "3"),
-    accept_any("file.delete.delay.ms", Long, "60000"),
-    // Any value is satisfied: every record is fsynced before it is acknowledged.
-    accept_any("flush.messages", Long, LONG_MAX),
-    accept_any("flush.ms", Long, LONG_MAX),
-    accept_any("follower.replication.throttled.replicas", List, ""),
-    accept_any("index.interval.bytes", Int, "4096"),
-    accept_any("leader.replication.throttled.replicas", List, ""),
-    accept_only("local.retention.bytes", Long, &["-2"], NO_TIERED_STORAGE),
-    accept_only("local.retention.ms", Long, &["-2"], NO_TIERED_STORAGE),
-    accept_only("max.compaction.lag.ms", Long, &[LONG_MAX], "compaction has no deadline"),
-    removed_from_kafka(accept_any("message.downconversion.enable", Boolean, "")),
-    removed_from_kafka(accept_any("message.format.version", ValueKind::Text, "")),
-    accept_only(
-        "message.timestamp.after.max.ms",
-        Long,
-        &[LONG_MAX, "3600000"],
-        NO_TIMESTAMP_LIMITS,
+pub(super) const KEYS: &[KafkaKey] = &[
+    KafkaKey {
+        rejected: Some(("0", "the level is 1 to 9, or -1 for the default")),
+        ..key("compression.gzip.level", Kind::Number { min: -1, max: 9 }, "-1")
+    },
+    key("compression.lz4.level", Kind::Number { min: 1, max: 17 }, "9"),
+    key("compression.zstd.level", Kind::Number { min: -131_072, max: 22 }, "3"),
+    key("file.delete.delay.ms", long(0), "60000"),
+    // Any value is satisfied: the fsync starts as soon as a record is appended.
+    key("flush.messages", long(1), LONG_MAX),
+    key("flush.ms", long(0), LONG_MAX),
+    key("follower.replication.throttled.replicas", Kind::Replicas, ""),
+    key("index.interval.bytes", int(0), "4096"),
+    key("leader.replication.throttled.replicas", Kind::Replicas, ""),
+    // As in Kafka, these two apply only with `remote.storage.enable=true`.
+    key("local.retention.bytes", long(-2), "-2"),
+    key("local.retention.ms", long(-2), "-2"),
+    without_default("message.downconversion.enable", Kind::Boolean, NO_EFFECT),
+    without_default("message.format.version", Kind::Text, NO_EFFECT),
+    without_default(
+        timestamps::DIFFERENCE_MAX,
+        long(0),
+        "Kafka 3's limit on timestamps in both directions; the newer settings take precedence.",
     ),
-    accept_only("message.timestamp.before.max.ms", Long, &[LONG_MAX], NO_TIMESTAMP_LIMITS),
-    removed_from_kafka(accept_only(
-        "message.timestamp.difference.max.ms",
-        Long,
-        &[LONG_MAX],
-        NO_TIMESTAMP_LIMITS,
-    )),
-    accept_any("min.cleanable.dirty.ratio", Double, "0.5"),
-    accept_only(
-        "min.insync.replicas",
-        Int,
-        &["1", "2"],
-        "an acknowledged record is always on a majority of the replicas (2 of 3, 3 of 5), and this cannot be changed",
+    without_default(
+        MIN_INSYNC_REPLICAS,
+        int(1),
+        "Replicas that must have a record before it is acknowledged; a majority always does.",
     ),
-    accept_any("preallocate", Boolean, "false"),
-    accept_any("remote.log.copy.disable", Boolean, "false"),
-    accept_any("remote.log.delete.on.disable", Boolean, "false"),
-    accept_only("remote.storage.enable", Boolean, &["false"], NO_TIERED_STORAGE),
-    accept_any("segment.index.bytes", Int, "10485760"),
-    accept_any("segment.jitter.ms", Long, "0"),
-    accept_only(
-        "unclean.leader.election.enable",
-        Boolean,
-        &["false"],
-        "a replica that lacks acknowledged records is never elected leader",
-    ),
+    key("preallocate", Kind::Boolean, "false"),
+    key("remote.log.copy.disable", Kind::Boolean, "false"),
+    key("remote.log.delete.on.disable", Kind::Boolean, "false"),
+    KafkaKey {
+        rejected: Some(("true", "tiered storage is not supported")),
+        ..key("remote.storage.enable", Kind::Boolean, "false")
+    },
+    key("segment.index.bytes", int(4), "10485760"),
+    key("segment.jitter.ms", long(0), "0"),
+    KafkaKey {
+        rejected: Some((
+            "true",
+            "a replica that lacks acknowledged records is never elected leader",
+        )),
+        ..key("unclean.leader.election.enable", Kind::Boolean, "false")
+    },
 ];
 
-const fn accept_any(name: &'static str, kind: ValueKind, default_value: &'static str) -> KafkaKey {
-    KafkaKey { name, kind, default_value: Some(default_value), accepted: AcceptedValues::Anything }
+const fn int(min: i64) -> Kind {
+    Kind::Number { min, max: INT_MAX }
 }
 
-/// Builds a setting that accepts only `values`. The first is the default.
-const fn accept_only(
-    name: &'static str,
-    kind: ValueKind,
-    values: &'static [&'static str],
-    why: &'static str,
-) -> KafkaKey {
-    KafkaKey {
-        name,
-        kind,
-        default_value: Some(values[0]),
-        accepted: AcceptedValues::Only(values, why),
-    }
+const fn long(min: i64) -> Kind {
+    Kind::Number { min, max: i64::MAX }
 }
 
-/// Marks a setting that Kafka has removed.
-const fn removed_from_kafka(key: KafkaKey) -> KafkaKey {
-    KafkaKey { default_value: None, ..key }
+const fn key(name: &'static str, kind: Kind, default_value: &'static str) -> KafkaKey {
+    KafkaKey { default_value: Some(default_value), ..without_default(name, kind, NO_EFFECT) }
+}
+
+const fn without_default(name: &'static str, kind: Kind, description: &'static str) -> KafkaKey {
+    KafkaKey { name, kind, default_value: None, description, rejected: None }
 }
 
 /// Looks up a Kafka-only setting.
@@ -112,26 +94,25 @@ pub(super) fn find(name: &str) -> Option<&'static KafkaKey> {
     KEYS.iter().find(|key| key.name == name)
 }
 
-/// Returns each setting's name, default, type and description.
-pub(super) fn all()
--> impl Iterator<Item = (&'static str, Option<&'static str>, ValueKind, &'static str)> {
-    KEYS.iter().map(|key| (key.name, key.default_value, key.kind, DESCRIPTION))
-}
-
 impl KafkaKey {
-    /// Converts a value to its stored form. The error explains this broker's behavior.
-    pub(super) fn read(&self, value: String) -> Result<String, String> {
+    /// Converts a value to its stored form. The error is human-readable.
+    pub(super) fn read(&self, value: &str) -> Result<String, String> {
         if value.len() > VALUE_BYTES_MAX {
-            return Err(format!("'{}' has more than {VALUE_BYTES_MAX} bytes", excerpt(&value)));
+            return Err(format!("'{}' has more than {VALUE_BYTES_MAX} bytes", excerpt(value)));
         }
-        match self.accepted {
-            AcceptedValues::Anything => Ok(value),
-            AcceptedValues::Only(values, _) if values.contains(&value.trim()) => {
-                Ok(value.trim().to_owned())
+        let Some(stored) = self.kind.read(self.name, value) else {
+            let expected = match self.kind {
+                Kind::Number { min, max } => format!("a number from {min} to {max}"),
+                Kind::Replicas => "*, or PARTITION:NODE pairs separated by commas".to_owned(),
+                _ => "true or false".to_owned(),
+            };
+            return Err(format!("'{}' is not valid; expected {expected}", excerpt(value)));
+        };
+        match self.rejected {
+            Some((rejected, why)) if rejected == stored => {
+                Err(format!("cannot be {rejected}: {why}"))
             }
-            AcceptedValues::Only(_, why) => {
-                Err(format!("is a Kafka-only setting: {why}; remove it"))
-            }
+            _ => Ok(stored),
         }
     }
 }

@@ -155,3 +155,25 @@ fn manifest_that_does_not_end_at_the_snapshot_is_rejected() {
     let rejected = core.step_snapshot(message, staged, &mut Effects::default());
     assert!(rejected.unwrap_err().contains("do not end"));
 }
+
+#[test]
+fn snapshot_of_a_leader_that_never_compacted_empties_the_compacted_part() {
+    let sim = SimDisk::new(1);
+    let (disk, mut core) = replica(&sim);
+    let (mut message, staged) = snapshot(&core);
+    core.step_snapshot(message.clone(), staged, &mut Effects::default()).unwrap();
+    let checkpoint = super::decode_snapshot(message.get_snapshot()).unwrap();
+    let (index, next_offset, log_start_offset) = (200, 900, 900);
+    let checkpoint =
+        ReplicaCheckpoint { index, next_offset, log_start_offset, compacted: None, ..checkpoint };
+    message.mut_snapshot().data = checkpoint.encode_to_vec().into();
+    message.mut_snapshot().mut_metadata().index = index;
+    core.step(message, false, &mut Effects::default()).unwrap();
+    for _ in 0..2 {
+        assert_eq!((core.quarantined(), core.view().high_watermark), (None, 900));
+        assert_eq!(core.partition_reader().compacted.size_bytes(), 0);
+        drop(core);
+        sim.crash();
+        core = Core::open(config(&disk), None).unwrap().expect("the replica exists");
+    }
+}

@@ -18,6 +18,9 @@ pub(crate) struct Proposal {
 /// compacted segments, and reject them as log entries.
 const COMPACTED_BATCHES_LEVEL: u32 = 5;
 
+/// The feature level required to propose batches with log-append time, which older nodes reject.
+const LOG_APPEND_TIME_LEVEL: u32 = 6;
+
 /// The sequence number at which a producer that the partition does not know may start.
 ///
 /// Kafka clients continue their sequence after a partition has forgotten them. But a client also
@@ -33,7 +36,7 @@ pub(crate) enum FirstSequence {
     Any,
 }
 
-/// Preconditions for appending a batch.
+/// The terms on which a batch is appended.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Conditions {
     /// The required leader epoch.
@@ -41,6 +44,8 @@ pub(crate) struct Conditions {
     pub(crate) first_sequence: FirstSequence,
     /// The required log end offset, so that restored records keep their original offsets.
     pub(crate) base_offset: Option<u64>,
+    /// Whether the append time replaces the records' timestamps.
+    pub(crate) stamps_append_time: bool,
 }
 
 #[derive(Debug)]
@@ -68,6 +73,11 @@ impl ProposalBody {
     /// Returns the cluster feature level that this proposal requires.
     pub(super) fn required_feature_level(&self) -> u32 {
         match self {
+            Self::Batch { header, conditions, .. }
+                if conditions.stamps_append_time || header.is_log_append_time() =>
+            {
+                LOG_APPEND_TIME_LEVEL
+            }
             Self::Batch { header, .. } if header.is_compacted() => COMPACTED_BATCHES_LEVEL,
             other => other.kind().required_feature_level(),
         }

@@ -4,7 +4,7 @@
 //! Proposals that arrive together become a single raft step. `ready.rs` appends them to the log.
 
 use bytes::Bytes;
-use highwater_proto::batch::BatchHeader;
+use highwater_proto::batch::{BatchHeader, stamp_append_time};
 use highwater_proto::internal::AdvanceLogStart;
 use highwater_proto::v1::Acks;
 use prost::Message as _;
@@ -124,6 +124,12 @@ impl Core {
                 draft.check_uncommitted_limit(batch.len() as u64, uncommitted)?;
                 let is_too_far_ahead = uncommitted + draft.bytes > EARLY_ACK_BYTES_MAX;
                 let acks = if is_too_far_ahead { Acks::QuorumFsync } else { acks };
+                // Stamping here gives the records the time that the acknowledgement reports, also
+                // for a retry, and keeps timestamps in offset order.
+                let batch = match conditions.stamps_append_time {
+                    true => stamp_append_time(&batch, &header, draft.append_time_ms),
+                    false => batch,
+                };
                 self.stage(&header, draft);
                 draft.push(EntryKind::Batch, batch, header.offset_span());
                 let waiter = Waiter {

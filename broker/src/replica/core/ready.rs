@@ -469,7 +469,12 @@ impl Core {
         effects: &mut Effects,
     ) -> bool {
         let end = staged.manifest().end;
+        // Until there is a compacted part, the log drops whatever lies below the log start offset.
+        // Such a discard may be under way, and must not pass the end of the new part.
+        let is_retained =
+            self.compacted.end().is_some() || end.next_offset > self.state.log_start_offset;
         let matches_log = self.quarantined.is_none()
+            && is_retained
             && self.compacted.accepts(&staged)
             && self.log.first_index() <= end.first_index
             && self.log.reader().term(end.first_index - 1) == Some(end.prev_term)
@@ -540,21 +545,26 @@ impl Core {
         // crash between the two.
         let compacted = checkpoint.compacted.take();
         self.retry_with_reserve(|core| core.files.store_checkpoint(&checkpoint))?;
+        let start = LogStart {
+            first_index: checkpoint.index + 1,
+            prev_term: checkpoint.term,
+            next_offset: checkpoint.next_offset,
+        };
         match (compacted, self.received.take()) {
             (Some(_), Some(mut staged)) => {
                 self.retry_with_reserve(|core| core.compacted.install(&mut staged))?;
             }
+            // The leader never compacted, and retention has since deleted what this replica did.
+            (None, _) if self.compacted.end().is_some() => self.retry_with_reserve(|core| {
+                let writer = core.compacted.reader().writer(core.log.segment_bytes());
+                core.compacted.install(&mut writer.finish(start, start.next_offset, i64::MAX)?)
+            })?,
             (None, _) => {}
             (Some(_), None) => {
                 self.quarantine("a snapshot arrived without its compacted segments".into());
                 return Ok(None);
             }
         }
-        let start = LogStart {
-            first_index: checkpoint.index + 1,
-            prev_term: checkpoint.term,
-            next_offset: checkpoint.next_offset,
-        };
         self.retry_with_reserve(|core| core.log.reset(start))?;
         let members = snapshot.get_metadata().get_conf_state();
         self.install_members(&checkpoint, members);

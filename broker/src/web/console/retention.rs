@@ -12,7 +12,7 @@ use maud::{Markup, html};
 use super::Column::Text;
 use super::text::{shell_quote, url_encode};
 use super::{PageResult, command, field, head, redirect, table};
-use crate::service::topic_config::{self, TopicConfig};
+use crate::service::topic_config;
 use crate::service::{TopicUpdate, UpdatePlan};
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
@@ -42,7 +42,9 @@ pub(super) fn settings(fields: &Parameters) -> Result<BTreeMap<String, String>, 
 }
 
 pub(super) fn form(topic: &str, config: &BTreeMap<String, String>) -> Markup {
-    let config = TopicConfig::read(config);
+    let policy = topic_config::complete(config).remove("cleanup.policy");
+    let current =
+        policy.filter(|it| !it.is_empty()).map(|it| format!(" ({it})")).unwrap_or_default();
     html! {
         h3 { "Change retention" }
         form method="get" action={ "/topics/" (url_encode(topic)) "/retention" } {
@@ -56,12 +58,12 @@ pub(super) fn form(topic: &str, config: &BTreeMap<String, String>) -> Markup {
                 html! { input name="size" autocomplete="off"; },
                 "With a unit, such as 10GiB; -1 for no limit. Leave empty to keep the current value.",
             ))
-            @if config.compact {
-                label { "Cleanup policy"
-                    select name="policy" {
-                        option value="compact" selected[!config.delete] { "compact: these limits do not apply" }
-                        option value="compact,delete" selected[config.delete] { "compact,delete: these limits apply" }
-                    }
+            label { "Cleanup policy"
+                select name="policy" {
+                    option value="" selected { "Keep the current policy" (current) }
+                    option value="delete" { "delete: these limits apply" }
+                    option value="compact" { "compact: keeps the last event of each key; these limits do not apply" }
+                    option value="compact,delete" { "compact,delete: keeps the last event of each key within these limits" }
                 }
             }
             button { "Preview the change" }
@@ -94,7 +96,10 @@ impl<'a> Plan<'a> {
             v1::TopicServiceUpdateRequest { name, set: set.clone(), ..Default::default() };
         let update = web.service.begin_topic_update(&caller.principal, request).await?;
         if set.is_empty() {
-            return Err(HttpError::invalid("retention", "enter a time or a size"));
+            return Err(HttpError::invalid(
+                "retention",
+                "enter a time or a size, or choose a policy",
+            ));
         }
         let UpdatePlan { current, planned, deletion } = update.plan().await?;
         let current = current.map(|it| topic_config::complete(&it.config)).unwrap_or_default();

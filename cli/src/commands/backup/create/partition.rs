@@ -51,8 +51,9 @@ impl Source<'_> {
         initial: Bounds,
     ) -> Result<CopyResult, Failure> {
         let mut bounds = initial;
+        let mut is_compacted = self.is_compacted();
         for _ in 0..ATTEMPTS_MAX {
-            match self.attempt(backup_dir, staging, previous, bounds).await? {
+            match self.attempt(backup_dir, staging, previous, bounds, is_compacted).await? {
                 Attempt::Done(copied) => {
                     let (first, next) = (initial.start, bounds.start.min(initial.end));
                     let missing = (first < next)
@@ -65,7 +66,8 @@ impl Source<'_> {
                         return Err(self.truncation_error());
                     }
                 }
-                Attempt::Compacted => {}
+                // Compaction may have been on only between two runs.
+                Attempt::Compacted => is_compacted = true,
             }
         }
         let message =
@@ -80,10 +82,12 @@ impl Source<'_> {
         staging: &Staging,
         previous: Option<&PartitionCopy>,
         bounds: Bounds,
+        is_compacted: bool,
     ) -> Result<Attempt, Failure> {
         let mut reader = Reader::new(self, bounds);
         let candidates = candidates(backup_dir, previous, bounds).await;
-        let reused = self.reusable_prefix(&mut reader, candidates, bounds.start).await?;
+        let reused =
+            self.reusable_prefix(&mut reader, candidates, bounds.start, is_compacted).await?;
         let reused_records: u64 = reused.iter().map(|candidate| candidate.scan.records).sum();
         let mut files: Vec<DataFile> = reused.into_iter().map(|candidate| candidate.file).collect();
 
@@ -132,8 +136,9 @@ impl Source<'_> {
         reader: &mut Reader<'_>,
         mut candidates: Vec<Candidate>,
         start: i64,
+        is_compacted: bool,
     ) -> Result<Vec<Candidate>, Failure> {
-        if self.is_compacted() || candidates.iter().any(|candidate| candidate.is_format_1) {
+        if is_compacted || candidates.iter().any(|candidate| candidate.is_format_1) {
             let files = candidates.iter().map(|candidate| &candidate.file);
             let valid = matching_prefix(reader, files, start).await?;
             candidates.truncate(valid);

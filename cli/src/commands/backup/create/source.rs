@@ -88,7 +88,7 @@ pub(super) struct Reader<'a> {
     /// key, and the newer one may lie past the initial end. So each gap extends this to the high
     /// watermark.
     pub(super) end: i64,
-    /// Whether the last response skipped offsets of a compacted partition.
+    /// Whether the last response skipped offsets. Any topic may have been compacted earlier.
     pub(super) found_gap: bool,
     /// Whether the responses came from more than one leader.
     pub(super) leader_changed: bool,
@@ -124,7 +124,7 @@ impl<'a> Reader<'a> {
         }
         let epoch = fetched.leader_epoch;
         self.leader_changed |= self.last_epoch.replace(epoch).is_some_and(|last| last != epoch);
-        self.found_gap = self.source.is_compacted() && has_gap(*position, &fetched);
+        self.found_gap = has_gap(*position, &fetched);
         if self.found_gap {
             self.end = self.end.max(fetched.high_watermark);
             self.bounds.pop_if(|last| last.epoch == epoch);

@@ -14,11 +14,13 @@ pub(super) type Config = BTreeMap<String, String>;
 
 const POLICY: &str = "cleanup.policy";
 const COMPACTION_LAG: &str = "min.compaction.lag.ms";
+const MAX_COMPACTION_LAG: &str = "max.compaction.lag.ms";
 const RETENTION_MS: &str = "retention.ms";
 const RETENTION_BYTES: &str = "retention.bytes";
 const UNLIMITED: &str = "-1";
 /// The settings that [`while_restoring`] may change.
-pub(super) const SUSPENDED: [&str; 4] = [POLICY, COMPACTION_LAG, RETENTION_MS, RETENTION_BYTES];
+pub(super) const SUSPENDED: [&str; 5] =
+    [POLICY, COMPACTION_LAG, MAX_COMPACTION_LAG, RETENTION_MS, RETENTION_BYTES];
 
 /// A marker is stored as `min.compaction.lag.ms`: this base (285 million years) plus a 32-bit
 /// fingerprint.
@@ -56,6 +58,8 @@ pub(super) fn while_restoring(config: &Config, marker: Marker) -> Config {
     set(RETENTION_MS, UNLIMITED);
     set(RETENTION_BYTES, UNLIMITED);
     set(COMPACTION_LAG, &(MARKER_BASE + u64::from(marker.0)).to_string());
+    // The maximum lag may not be below the minimum.
+    config.remove(MAX_COMPACTION_LAG);
     // Only a policy that includes `delete` allows the trim that restores the log start offset.
     if is_compacted(&config) {
         config.insert(POLICY.to_owned(), "compact,delete".to_owned());
@@ -109,6 +113,14 @@ mod tests {
         for lag in ["0", "86400000", "9223372036854775807"] {
             assert_eq!(Marker::from_config(&config(&[(COMPACTION_LAG, lag)])), None);
         }
+    }
+
+    #[test]
+    fn compaction_deadline_is_suspended_because_it_would_contradict_the_marker() {
+        let restoring = while_restoring(&config(&[(MAX_COMPACTION_LAG, "1000")]), Marker(0));
+        assert!(
+            !restoring.contains_key(MAX_COMPACTION_LAG) && SUSPENDED.contains(&MAX_COMPACTION_LAG)
+        );
     }
 
     #[test]

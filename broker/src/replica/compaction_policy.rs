@@ -1,0 +1,74 @@
+//! When compaction starts, and how the compactor makes sure that a topic is still compacted.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use tokio::sync::oneshot::error::TryRecvError;
+use tokio::sync::{mpsc, oneshot};
+
+use super::background::StopSignal;
+use super::options::PartitionSettings;
+
+/// Interval at which a waiting compactor checks whether the node is stopping.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// The conditions that start a pass over a compacted partition. Either one is enough.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct CompactionTriggers {
+    /// The share of the partition's bytes that is not compacted yet.
+    pub(crate) dirty_ratio_min: f64,
+    /// The age of the oldest record that is not compacted yet, in milliseconds of append time.
+    pub(crate) lag_ms_max: Option<i64>,
+}
+
+impl Default for CompactionTriggers {
+    fn default() -> Self {
+        Self { dirty_ratio_min: 0.5, lag_ms_max: None }
+    }
+}
+
+/// A request for a partition's settings, including every change that was acknowledged before it.
+/// Dropping `response` means that they are unknown.
+#[derive(Debug)]
+pub(crate) struct SettingsRequest {
+    pub(crate) group: u64,
+    pub(crate) response: oneshot::Sender<PartitionSettings>,
+}
+
+/// The compactor's connection to the cluster's metadata.
+///
+/// A replica can receive records while its node's metadata lags behind. Without this check, it
+/// could compact records that were published after compaction was turned off.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SettingsSource(Arc<OnceLock<mpsc::Sender<SettingsRequest>>>);
+
+impl SettingsSource {
+    /// Returns the compactor's requests. Only the first call's receiver gets any.
+    pub(super) fn connect(&self) -> mpsc::Receiver<SettingsRequest> {
+        let (sender, requests) = mpsc::channel(1);
+        self.0.get_or_init(|| sender);
+        requests
+    }
+
+    /// Blocks until it is known whether `settings` are current. They always are in an engine that
+    /// runs without a cluster.
+    pub(super) fn confirms(
+        &self,
+        group: u64,
+        settings: &PartitionSettings,
+        stopping: &StopSignal,
+    ) -> bool {
+        let Some(requests) = self.0.get() else { return true };
+        let (response, mut current) = oneshot::channel();
+        if requests.try_send(SettingsRequest { group, response }).is_err() {
+            return false;
+        }
+        while !stopping.wait(POLL_INTERVAL) {
+            match current.try_recv() {
+                Err(TryRecvError::Empty) => {}
+                outcome => return outcome.is_ok_and(|current| current == *settings),
+            }
+        }
+        false
+    }
+}

@@ -1,0 +1,117 @@
+//! A node's configuration under the names of Kafka's broker settings.
+//!
+//! Only settings that have a counterpart here are reported, each with the value that applies.
+
+use std::collections::BTreeMap;
+
+use super::invalid_resource;
+use crate::config::{Config, KAFKA_PREFIX};
+use crate::error::BrokerError;
+use crate::service::topic_config::ValueKind::{Boolean, Int, List, Long, Short, Text};
+use crate::service::topic_config::{self, Setting, TopicConfig, ValueKind};
+use crate::service::visible_cluster::count;
+use crate::service::{NodeView, Service};
+
+/// A setting's name, type and value.
+type Row = (&'static str, ValueKind, String);
+
+const MINUTE_MS: u64 = 60_000;
+const HOUR_MS: u64 = 60 * MINUTE_MS;
+
+impl Service {
+    /// Returns the settings of the node with this ID, sorted by name. An empty ID stands for the
+    /// dynamic settings of all nodes, of which there are none.
+    pub(super) fn broker_settings(&self, id: &str) -> Result<Vec<Setting>, BrokerError> {
+        if id.is_empty() {
+            return Ok(Vec::new());
+        }
+        let node = id.parse().ok().and_then(|node| self.node_view(node));
+        let node = node.ok_or_else(|| invalid_resource(format!("there is no broker '{id}'")))?;
+        let nodes = count(self.node.shared_view().nodes.len());
+        let replicas = self.config.topics.default_replication_factor.min(nodes);
+        let mut defaults = fixed(replicas);
+        let mut actual = defaults.clone();
+        actual.extend(identity(&node));
+        // Another node's configuration is unknown here. Clients send such requests to that node.
+        if node.id == self.node.id() {
+            actual.extend(configured(&self.config, nodes));
+            defaults.extend(configured(&Config::default(), nodes));
+        }
+        let setting = |(name, kind, value): Row| {
+            let default = defaults.iter().find(|row| row.0 == name).map(|row| row.2.clone());
+            let is_set = default.as_ref() != Some(&value);
+            let default = default.map(|default| (name, default));
+            Setting { name: name.to_owned(), value, default, is_set, kind, description: "" }
+        };
+        actual.sort_by_key(|row| row.0);
+        Ok(actual.into_iter().map(setting).collect())
+    }
+}
+
+/// The settings that distinguish a node from the others. They have no defaults.
+fn identity(node: &NodeView) -> Vec<Row> {
+    let listeners = node.listeners.iter().filter_map(|(name, address)| {
+        Some(format!("{}://{address}", name.strip_prefix(KAFKA_PREFIX)?.to_uppercase()))
+    });
+    let mut rows = vec![
+        row("advertised.listeners", List, listeners.collect::<Vec<_>>().join(",")),
+        row("broker.id", Int, node.id),
+        row("node.id", Int, node.id),
+        row("process.roles", List, "broker,controller"),
+    ];
+    rows.extend((!node.rack.is_empty()).then(|| row("broker.rack", Text, &node.rack)));
+    rows
+}
+
+fn row(name: &'static str, kind: ValueKind, value: impl ToString) -> Row {
+    (name, kind, value.to_string())
+}
+
+/// The settings that are the same on every node, mostly the defaults of a topic with `replicas`
+/// replicas.
+fn fixed(replicas: u32) -> Vec<Row> {
+    let topic = TopicConfig::read(&BTreeMap::new());
+    let retention_ms = topic.retention_ms.unwrap_or_default();
+    let mut rows = vec![
+        row("delete.topic.enable", Boolean, true),
+        row("log.cleaner.enable", Boolean, true),
+        row("log.cleaner.threads", Int, 1),
+        row("log.retention.hours", Int, retention_ms / HOUR_MS),
+        row("log.retention.ms", Long, retention_ms),
+        row("log.roll.hours", Int, topic.segment_ms / HOUR_MS),
+        row("log.roll.ms", Long, topic.segment_ms),
+        row("remote.log.storage.system.enable", Boolean, false),
+    ];
+    let topic_settings = topic_config::settings(&BTreeMap::new(), replicas).into_iter();
+    rows.extend(
+        topic_settings.filter_map(|it| it.default.map(|(name, value)| (name, it.kind, value))),
+    );
+    rows
+}
+
+/// The settings that follow from a node's configuration, in a cluster of `nodes` nodes.
+fn configured(config: &Config, nodes: u32) -> Vec<Row> {
+    let Config { cluster, groups, kafka, limits, storage, topics, .. } = config;
+    vec![
+        row("auto.create.topics.enable", Boolean, kafka.auto_create_topics),
+        row("auto.leader.rebalance.enable", Boolean, cluster.leader_balance_ms > 0),
+        row("default.replication.factor", Int, topics.default_replication_factor.min(nodes)),
+        row("group.consumer.max.size", Int, groups.members),
+        row("group.initial.rebalance.delay.ms", Int, kafka.first_rebalance_ms),
+        row("group.max.size", Int, groups.members),
+        row("leader.imbalance.check.interval.seconds", Long, cluster.leader_balance_ms / 1_000),
+        row("log.cleaner.backoff.ms", Long, topics.retention_check_ms),
+        row("log.cleaner.dedupe.buffer.size", Long, storage.compaction_map_bytes),
+        row("log.dirs", Text, config.node.data_dir.display()),
+        row("log.retention.check.interval.ms", Long, topics.retention_check_ms),
+        row("max.connections", Int, limits.connections),
+        row("num.partitions", Int, topics.default_partitions),
+        row("offsets.retention.minutes", Int, groups.offsets_retention_ms / MINUTE_MS),
+        row("offsets.topic.num.partitions", Int, groups.offsets_partitions),
+        row(
+            "offsets.topic.replication.factor",
+            Short,
+            groups.offsets_replication_factor.min(nodes),
+        ),
+    ]
+}

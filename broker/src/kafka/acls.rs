@@ -46,8 +46,17 @@ fn is_denied(permission_type: i8) -> Result<bool, Failure> {
     }
 }
 
-fn read_filter(body: &mut Reader) -> Result<Result<RuleFilter, Failure>, ProtocolError> {
-    let (resource_type, name, pattern_type) = (body.i8()?, body.nullable_string()?, body.i8()?);
+/// Reads a pattern type. Version 0 has only literal names (KIP-290).
+fn read_pattern_type(version: i16, body: &mut Reader) -> Result<i8, ProtocolError> {
+    if version >= 1 { body.i8() } else { Ok(LITERAL) }
+}
+
+fn read_filter(
+    version: i16,
+    body: &mut Reader,
+) -> Result<Result<RuleFilter, Failure>, ProtocolError> {
+    let (resource_type, name) = (body.i8()?, body.nullable_string()?);
+    let pattern_type = read_pattern_type(version, body)?;
     let (principal, host) = (body.nullable_string()?, body.nullable_string()?);
     let (operation, permission_type) = (body.i8()?, body.i8()?);
     body.tags()?;
@@ -70,8 +79,12 @@ fn read_filter(body: &mut Reader) -> Result<Result<RuleFilter, Failure>, Protoco
     Ok(filter())
 }
 
-fn read_creation(body: &mut Reader) -> Result<Result<RightImage, Failure>, ProtocolError> {
-    let (resource_type, name, pattern_type) = (body.i8()?, body.string()?, body.i8()?);
+fn read_creation(
+    version: i16,
+    body: &mut Reader,
+) -> Result<Result<RightImage, Failure>, ProtocolError> {
+    let (resource_type, name) = (body.i8()?, body.string()?);
+    let pattern_type = read_pattern_type(version, body)?;
     let (principal, host) = (body.string()?, body.string()?);
     let (operation, permission_type) = (body.i8()?, body.i8()?);
     body.tags()?;
@@ -91,10 +104,12 @@ fn read_creation(body: &mut Reader) -> Result<Result<RightImage, Failure>, Proto
     Ok(rule())
 }
 
-fn write_resource(rule: &RightImage, out: &mut Writer) {
+fn write_resource(version: i16, rule: &RightImage, out: &mut Writer) {
     out.i8(i8::try_from(rule.kind).unwrap_or_default());
     out.string(&rule.name);
-    out.i8(if rule.is_prefix { PREFIXED } else { LITERAL });
+    if version >= 1 {
+        out.i8(if rule.is_prefix { PREFIXED } else { LITERAL });
+    }
 }
 
 fn write_entry(rule: &RightImage, out: &mut Writer) {
@@ -122,17 +137,17 @@ pub(super) fn cluster_failure(error: BrokerError) -> Failure {
 impl Kafka {
     pub(super) fn describe_acls(
         &self,
-        _version: i16,
+        version: i16,
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
-        let found = read_filter(body)?.and_then(|filter| {
+        let found = read_filter(version, body)?.and_then(|filter| {
             self.service.matching_rules(&self.caller, &filter).map_err(cluster_failure)
         });
         out.i32(THROTTLE_TIME_MS);
         write_error(found.as_ref().err(), out);
         out.list(found.unwrap_or_default(), |out, rule| {
-            write_resource(&rule, out);
+            write_resource(version, &rule, out);
             out.list([&rule], |out, rule| {
                 write_entry(rule, out);
                 out.tags();
@@ -145,10 +160,11 @@ impl Kafka {
     /// Creates the valid rules, and returns a separate error for each invalid one.
     pub(super) async fn create_acls(
         &self,
+        version: i16,
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
-        let creations = body.list(read_creation)?;
+        let creations = body.list(|body| read_creation(version, body))?;
         let valid = creations.iter().flatten().cloned().collect();
         let created = self.service.add_acls(&self.caller, valid).await.map_err(cluster_failure);
         out.i32(THROTTLE_TIME_MS);
@@ -161,11 +177,11 @@ impl Kafka {
 
     pub(super) async fn delete_acls(
         &self,
-        _version: i16,
+        version: i16,
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
-        let filters = body.list(read_filter)?;
+        let filters = body.list(|body| read_filter(version, body))?;
         let valid = filters.iter().flatten().cloned().collect();
         let removed = self.service.remove_matching_rules(&self.caller, valid).await;
         let removed = removed.map_err(cluster_failure);
@@ -177,7 +193,7 @@ impl Kafka {
             let matching: Vec<_> = removed.iter().flatten().filter(matches).collect();
             out.list(matching, |out, rule| {
                 write_error(None, out);
-                write_resource(rule, out);
+                write_resource(version, rule, out);
                 write_entry(rule, out);
                 out.tags();
             });

@@ -23,7 +23,7 @@ pub(super) struct Api {
 }
 
 /// The size limit of requests without records.
-const DEFAULT_BYTES_MAX: usize = 1 << 20;
+pub(super) const DEFAULT_BYTES_MAX: usize = 1 << 20;
 /// The size limit of requests with group metadata or assignments.
 const GROUP_BYTES_MAX: usize = 4 << 20;
 /// The size limit of Produce requests, which may hold a batch for each of many partitions.
@@ -60,10 +60,10 @@ pub(super) const APIS: &[Api] = &[
         ..api(PRODUCE, "Kafka/Produce", 3, 13, 9)
     },
     api(1, "Kafka/Fetch", 4, 16, 12),
-    api(2, "Kafka/ListOffsets", 1, 10, 6),
+    api(2, "Kafka/ListOffsets", 0, 10, 6),
     api(3, "Kafka/Metadata", 0, 13, 9),
-    Api { bytes_max: GROUP_BYTES_MAX, ..api(8, "Kafka/OffsetCommit", 2, 10, 8) },
-    api(9, "Kafka/OffsetFetch", 1, 10, 6),
+    Api { bytes_max: GROUP_BYTES_MAX, ..api(8, "Kafka/OffsetCommit", 0, 10, 8) },
+    api(9, "Kafka/OffsetFetch", 0, 10, 6),
     api(10, "Kafka/FindCoordinator", 0, 5, 3),
     Api { bytes_max: GROUP_BYTES_MAX, ..api(11, "Kafka/JoinGroup", 0, 9, 6) },
     api(12, "Kafka/Heartbeat", 0, 4, 4),
@@ -78,12 +78,12 @@ pub(super) const APIS: &[Api] = &[
     api(21, "Kafka/DeleteRecords", 0, 2, 2),
     api(22, "Kafka/InitProducerId", 0, 5, 2),
     api(23, "Kafka/OffsetForLeaderEpoch", 2, 4, 4),
-    api(29, "Kafka/DescribeAcls", 1, 3, 2),
-    api(30, "Kafka/CreateAcls", 1, 3, 2),
-    api(31, "Kafka/DeleteAcls", 1, 3, 2),
+    api(29, "Kafka/DescribeAcls", 0, 3, 2),
+    api(30, "Kafka/CreateAcls", 0, 3, 2),
+    api(31, "Kafka/DeleteAcls", 0, 3, 2),
     api(32, "Kafka/DescribeConfigs", 1, 4, 4),
     api(33, "Kafka/AlterConfigs", 0, 2, 2),
-    api(35, "Kafka/DescribeLogDirs", 1, 4, 2),
+    api(35, "Kafka/DescribeLogDirs", 0, 4, 2),
     api(36, "Kafka/SaslAuthenticate", 0, 2, 2),
     api(37, "Kafka/CreatePartitions", 0, 3, 2),
     api(42, "Kafka/DeleteGroups", 0, 2, 2),

@@ -64,18 +64,25 @@ impl Kafka {
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
-        let (group, generation, member_id) = (body.string()?, body.i32()?, body.string()?);
+        let group = body.string()?;
+        // Version 0 has no membership, so it commits as a non-member.
+        let (generation, member_id) =
+            if version >= 1 { (body.i32()?, body.string()?) } else { (-1, String::new()) };
         let instance_id = if version >= 7 { body.nullable_string()? } else { None };
-        if version <= 4 {
-            // `retention_time_ms` is ignored: the broker's setting applies.
-            body.i64()?;
+        if (2..=4).contains(&version) {
+            // Offsets expire with their group, after `groups.offsets_retention_ms`.
+            let _retention_time_ms = body.i64()?;
         }
         let topics: Topics<(i32, NewOffset)> = body.list(|body| {
             let topic = self.read_topic_key(version >= FIRST_TOPIC_ID_VERSION, body)?;
             let partitions = body.list(|body| {
                 let (index, offset) = (body.i32()?, body.i64()?);
                 let leader_epoch = if version >= 6 { body.i32()? } else { -1 };
-                let metadata = body.string()?;
+                if version == 1 {
+                    // It only determined when the offset expires.
+                    let _commit_timestamp = body.i64()?;
+                }
+                let metadata = body.lossy_string()?;
                 let new = NewOffset {
                     topic: topic.name.clone(),
                     topic_id: String::new(),

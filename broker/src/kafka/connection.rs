@@ -16,7 +16,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 
 use super::apis::{self, API_VERSIONS, APIS, PRODUCE};
-use super::request::{Request, ResponseResult};
+use super::rejection_log::Rejection;
+use super::request::{ApiVersion, Request, RequestHeader, ResponseResult, UNSUPPORTED_API};
 use super::sasl::{SASL_AUTHENTICATE, SASL_HANDSHAKE, SaslState};
 use super::wire::{ProtocolError, Writer};
 use super::{CALL, Client, Kafka, errors, throttle};
@@ -46,10 +47,20 @@ pub(super) struct Connection {
     sasl: SaslState,
     socket: Socket,
     buffer: BytesMut,
-    responses: VecDeque<BoxFuture<'static, ResponseResult>>,
+    responses: VecDeque<PendingResponse>,
     /// The request being admitted, which may wait for a quota or for in-flight memory.
     admitting:
         Option<BoxFuture<'static, Result<BoxFuture<'static, ResponseResult>, ProtocolError>>>,
+    /// The client ID of the latest request.
+    client_id: String,
+    /// The API and version of the latest request.
+    latest: Option<ApiVersion>,
+}
+
+/// A response that is not due or not complete yet.
+struct PendingResponse {
+    request: Option<ApiVersion>,
+    response: BoxFuture<'static, ResponseResult>,
 }
 
 impl Connection {
@@ -72,6 +83,8 @@ impl Connection {
             buffer: BytesMut::new(),
             responses: VecDeque::new(),
             admitting: None,
+            client_id: String::new(),
+            latest: None,
         }
     }
 
@@ -80,7 +93,9 @@ impl Connection {
             let host = &*self.client.host;
             match error.kind() {
                 io::ErrorKind::InvalidData => {
-                    tracing::info!(host, %error, "a Kafka client's connection was closed");
+                    let (client_id, request) = (&*self.client_id, self.latest);
+                    let rejection = Rejection { host, client_id, request, error: &error };
+                    self.kafka.rejection_log.log(self.kafka.service.clock.monotonic(), rejection);
                 }
                 _ => tracing::debug!(host, %error, "a Kafka client's connection was lost"),
             }
@@ -102,22 +117,24 @@ impl Connection {
             tokio::select! {
                 biased;
                 response = next_response(&mut self.responses), if !self.responses.is_empty() => {
-                    self.responses.pop_front();
+                    let request = self.responses.pop_front().and_then(|pending| pending.request);
+                    let response = response.inspect_err(|_| self.latest = request);
                     if let Some(frame) = response.map_err(invalid)? {
                         self.send(frame).await?;
                     }
                 }
                 admitting = wait_for_admission(&mut self.admitting), if self.admitting.is_some() => {
                     self.admitting = None;
-                    self.responses.push_back(admitting.map_err(invalid)?);
+                    self.push_response(admitting.map_err(invalid)?);
                 }
                 (response, principal) = self.sasl.response() => {
                     if let Some(principal) = principal {
                         self.set_caller(principal);
                     }
-                    self.responses.push_back(ready(Ok(response)).boxed());
+                    self.push_response(ready(Ok(response)).boxed());
                 }
                 frame = read_frame(&mut self.socket, &mut self.buffer, bytes_max, is_raw), if may_read => {
+                    self.latest = None;
                     let Some(frame) = frame? else { return Ok(()) };
                     // Clients retry after a closed connection, but not after a failed login.
                     kafka.service.check_access_is_current(&kafka.caller).map_err(io::Error::other)?;
@@ -125,7 +142,7 @@ impl Connection {
                         self.sasl.begin_raw(&self.kafka, frame);
                         continue;
                     }
-                    let request = Request::read(frame).map_err(invalid)?;
+                    let request = self.read_request(frame).map_err(invalid)?;
                     match request.api.key {
                         SASL_HANDSHAKE | SASL_AUTHENTICATE => {
                             self.sasl.begin(&self.kafka, request).map_err(invalid)?;
@@ -145,6 +162,19 @@ impl Connection {
                 () = tokio::time::sleep(IDLE_TIMEOUT), if self.responses.is_empty() => return Ok(()),
             }
         }
+    }
+
+    /// Parses a request's header, and remembers it for the log in case the request is rejected.
+    fn read_request(&mut self, frame: Bytes) -> Result<Request, ProtocolError> {
+        let header = RequestHeader::read(frame)?;
+        self.latest = Some(header.requested);
+        self.client_id.clone_from(&header.client_id);
+        header.into_request()
+    }
+
+    /// Queues the response to the latest request.
+    fn push_response(&mut self, response: BoxFuture<'static, ResponseResult>) {
+        self.responses.push_back(PendingResponse { request: self.latest, response });
     }
 
     /// Checks that the caller is authenticated and within its connection quota.
@@ -190,11 +220,9 @@ fn invalid(error: ProtocolError) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
-async fn next_response(
-    responses: &mut VecDeque<BoxFuture<'static, ResponseResult>>,
-) -> ResponseResult {
+async fn next_response(responses: &mut VecDeque<PendingResponse>) -> ResponseResult {
     match responses.front_mut() {
-        Some(response) => response.await,
+        Some(PendingResponse { response, .. }) => response.await,
         None => std::future::pending().await,
     }
 }
@@ -237,7 +265,8 @@ async fn read_frame(
     }
 }
 
-/// Splits off the first request if it is complete, or returns how many bytes are missing.
+/// Splits off the first request if it is complete, or returns how many bytes are missing. Of a
+/// request for an unsupported API, only the header is returned.
 fn split_request(buffer: &mut BytesMut) -> Result<Result<Bytes, usize>, ProtocolError> {
     let Some(head) = buffer.first_chunk::<6>() else { return Ok(Err(6 - buffer.len())) };
     let [a, b, c, d, e, f] = *head;
@@ -249,15 +278,24 @@ fn split_request(buffer: &mut BytesMut) -> Result<Result<Bytes, usize>, Protocol
     }
     let length = usize::try_from(i32::from_be_bytes([a, b, c, d]));
     let api = apis::find(i16::from_be_bytes([e, f]));
-    // Reject an unsupported API or an invalid length before buffering the body.
-    let api = api.ok_or(ProtocolError("the requested API is not supported"))?;
-    let length = length.ok().filter(|length| (8..=api.bytes_max).contains(length));
+    // Reject an invalid length before buffering the body.
+    let bytes_max = api.map_or(apis::DEFAULT_BYTES_MAX, |api| api.bytes_max);
+    let length = length.ok().filter(|length| (8..=bytes_max).contains(length));
     let length = length.ok_or(ProtocolError("the request length is out of range"))?;
+    let length = if api.is_some() { length } else { length.min(header_bytes(&buffer[4..])) };
     if buffer.len() < 4 + length {
         return Ok(Err(4 + length - buffer.len()));
     }
     buffer.advance(4);
     Ok(Ok(buffer.split_to(length).freeze()))
+}
+
+/// Returns the size of a request's header, or a lower bound if too little of it has arrived.
+fn header_bytes(request: &[u8]) -> usize {
+    const CLIENT_ID_LENGTH_AT: usize = 8;
+    let length = request.get(CLIENT_ID_LENGTH_AT..).and_then(<[u8]>::first_chunk);
+    let length = length.and_then(|length| usize::try_from(i16::from_be_bytes(*length)).ok());
+    CLIENT_ID_LENGTH_AT + 2 + length.unwrap_or(0)
 }
 
 /// Splits off the SASL token that follows SaslHandshake v0, or returns how many bytes are missing.
@@ -339,7 +377,7 @@ async fn dispatch(kafka: &Kafka, client: &Client, mut request: Request) -> Respo
         22 => kafka.init_producer_id(version, body, out_ref).await?,
         23 => kafka.offset_for_leader_epoch(version, body, out_ref).await?,
         29 => kafka.describe_acls(version, body, out_ref)?,
-        30 => kafka.create_acls(body, out_ref).await?,
+        30 => kafka.create_acls(version, body, out_ref).await?,
         31 => kafka.delete_acls(version, body, out_ref).await?,
         32 => kafka.describe_configs(version, body, out_ref)?,
         33 => kafka.alter_configs(body, out_ref).await?,
@@ -354,7 +392,7 @@ async fn dispatch(kafka: &Kafka, client: &Client, mut request: Request) -> Respo
         50 => kafka.describe_scram(body, out_ref)?,
         51 => kafka.alter_scram(body, out_ref).await?,
         60 => kafka.describe_cluster(version, body, out_ref)?,
-        _ => return Err(ProtocolError("the requested API is not supported")),
+        _ => return Err(UNSUPPORTED_API),
     }
     out.tags();
     Ok(Some(out.into_frame()))
@@ -392,6 +430,11 @@ mod tests {
         bytes
     }
 
+    fn next_request(buffer: &mut BytesMut) -> Request {
+        let header = RequestHeader::read(split_request(buffer).unwrap().unwrap());
+        header.unwrap().into_request().unwrap()
+    }
+
     #[test]
     fn invalid_length_is_rejected_before_the_body_is_read() {
         for length in [-1, 0, 7, i32::MAX, 70 << 20] {
@@ -402,10 +445,19 @@ mod tests {
             "only Produce may be this large"
         );
         assert_eq!(split_request(&mut frame(0, 9, 100)).unwrap().unwrap_err(), 96);
-        assert!(
-            split_request(&mut frame(4, 0, 100)).is_err(),
-            "LeaderAndIsr is for Kafka's own brokers"
-        );
+    }
+
+    #[test]
+    fn only_the_header_of_an_unsupported_api_is_buffered() {
+        let mut buffer = frame(4, 3, 100_000);
+        for byte in [0, 0, 0, 7, 0, 2, b'a', 0xff] {
+            assert!(split_request(&mut buffer).unwrap().is_err());
+            buffer.extend_from_slice(&[byte]);
+        }
+        let header = RequestHeader::read(split_request(&mut buffer).unwrap().unwrap()).unwrap();
+        assert_eq!(header.requested, ApiVersion { key: 4, version: 3 });
+        assert_eq!(header.client_id, "a\u{fffd}");
+        assert!(header.into_request().is_err());
     }
 
     #[test]
@@ -425,7 +477,7 @@ mod tests {
         let one = buffer.clone();
         buffer.extend_from_slice(&one);
         for _ in 0..2 {
-            let request = Request::read(split_request(&mut buffer).unwrap().unwrap()).unwrap();
+            let request = next_request(&mut buffer);
             assert_eq!((request.correlation_id, request.client_id.as_str()), (7, ""));
         }
         assert!(buffer.is_empty());
@@ -435,7 +487,7 @@ mod tests {
     fn unknown_api_versions_version_gets_a_v0_response() {
         let mut buffer = frame(18, 99, 11);
         buffer.extend_from_slice(&[0, 0, 0, 7, 0xff, 0xff, 0]);
-        let request = Request::read(split_request(&mut buffer).unwrap().unwrap()).unwrap();
+        let request = next_request(&mut buffer);
         let response = api_versions(&request).concat();
         assert_eq!(response[4..10], [0, 0, 0, 7, 0, 35]);
         assert_eq!(response.len(), 4 + 4 + 2 + 4 + 6 * APIS.len());

@@ -18,6 +18,22 @@ const BYTES_MAX: u64 = 55 << 20;
 const DIVERGING_EPOCH_TAG: u32 = 0;
 /// The upper bound on a request's `max_wait_ms`.
 const WAIT_MS_MAX: i32 = 60_000;
+/// The session epochs of a request that lists all its partitions (KIP-227).
+const INITIAL_EPOCH: i32 = 0;
+const FINAL_EPOCH: i32 = -1;
+/// The session ID that declines a session, so that the client keeps sending full requests.
+const NO_SESSION: i32 = 0;
+
+struct FetchRequest {
+    wait_ms_max: i32,
+    bytes_min: i32,
+    bytes_max: i32,
+    reads_committed_only: bool,
+    /// Whether the request lists only the changes to a fetch session.
+    is_incremental: bool,
+    topics: Vec<(TopicKey, Vec<FetchTarget>)>,
+    rack: String,
+}
 
 impl Kafka {
     pub(super) async fn fetch(
@@ -26,51 +42,28 @@ impl Kafka {
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
-        if version < 15 {
-            // `replica_id` is ignored: replication does not use Fetch.
-            body.i32()?;
-        }
-        let (wait_ms, bytes_min, bytes_max) = (body.i32()?, body.i32()?, body.i32()?);
-        let reads_committed_only = body.i8()? == 1;
-        let (session, _epoch) = if version >= 7 { (body.i32()?, body.i32()?) } else { (0, 0) };
-        let topics = body.list(|body| self.read_topic(version, body))?;
-        let rack = match version {
-            7.. => {
-                body.list(|body| {
-                    self.read_topic_key(version >= FIRST_TOPIC_ID_VERSION, body)?;
-                    body.list(Reader::i32)?;
-                    body.tags()
-                })?;
-                if version >= 11 { body.string()? } else { String::new() }
-            }
-            _ => String::new(),
-        };
-        if session != 0 {
-            out.i32(0);
-            // Fetch sessions are not supported, so every request must list all its partitions.
-            out.i16(errors::FETCH_SESSION_ID_NOT_FOUND);
-            out.i32(0);
-            out.list([(); 0], |_, ()| {});
+        let request = self.read_fetch(version, body)?;
+        let FetchRequest { topics, reads_committed_only, .. } = request;
+        if request.is_incremental {
+            let (throttle_time_ms, topics) = (0, [(); 0]);
+            write_head(version, throttle_time_ms, errors::FETCH_SESSION_ID_NOT_FOUND, out);
+            out.list(topics, |_, ()| {});
             return Ok(());
         }
         let targets: Vec<FetchTarget> =
             topics.iter().flat_map(|(_, targets)| targets).cloned().collect();
-        let bytes = |it: i32| u64::try_from(it).unwrap_or(0);
+        let unsigned = |it: i32| u64::try_from(it).unwrap_or(0);
         let bounds = PollBounds {
-            wait: Duration::from_millis(bytes(wait_ms.min(WAIT_MS_MAX))),
-            bytes_min: bytes(bytes_min),
-            bytes_max: bytes(bytes_max).min(BYTES_MAX),
-            rack: &rack,
+            wait: Duration::from_millis(unsigned(request.wait_ms_max.min(WAIT_MS_MAX))),
+            bytes_min: unsigned(request.bytes_min),
+            bytes_max: unsigned(request.bytes_max).min(BYTES_MAX),
+            rack: &request.rack,
         };
         let (position, can_reach) = (&self.session.fetch_position, |node| self.can_reach(node));
         let (fetched, throttle) =
             self.service.poll(&self.caller, &targets, bounds, position, can_reach).await;
-        out.i32(throttle_time_ms(throttle));
+        write_head(version, throttle_time_ms(throttle), errors::NONE, out);
         let mut fetched = fetched.into_iter();
-        if version >= 7 {
-            out.i16(errors::NONE);
-            out.i32(0);
-        }
         out.list(topics, |out, (topic, targets)| {
             topic.write(out);
             out.list(&targets, |out, target| {
@@ -87,6 +80,36 @@ impl Kafka {
         address.is_some() && wire_id(node).is_some()
     }
 
+    fn read_fetch(&self, version: i16, body: &mut Reader) -> Result<FetchRequest, ProtocolError> {
+        if version < 15 {
+            // Replication does not use Fetch, so every caller is a consumer.
+            let _replica_id = body.i32()?;
+        }
+        let (wait_ms_max, bytes_min) = (body.i32()?, body.i32()?);
+        let bytes_max = if version >= 3 { body.i32()? } else { i32::MAX };
+        let reads_committed_only = version >= 4 && body.i8()? == 1;
+        // Only the epoch decides. Clients without a session send either 0 or -1 as its ID.
+        let (_session_id, session_epoch) =
+            if version >= 7 { (body.i32()?, body.i32()?) } else { (NO_SESSION, FINAL_EPOCH) };
+        let topics = body.list(|body| self.read_topic(version, body))?;
+        if version >= 7 {
+            let _forgotten_topics = body.list(|body| {
+                let topic = self.read_topic_key(version >= FIRST_TOPIC_ID_VERSION, body)?;
+                let partitions = body.list(Reader::i32)?;
+                body.tags().map(|()| (topic, partitions))
+            })?;
+        }
+        Ok(FetchRequest {
+            wait_ms_max,
+            bytes_min,
+            bytes_max,
+            reads_committed_only,
+            is_incremental: !matches!(session_epoch, INITIAL_EPOCH | FINAL_EPOCH),
+            topics,
+            rack: if version >= 11 { body.string()? } else { String::new() },
+        })
+    }
+
     fn read_topic(
         &self,
         version: i16,
@@ -99,7 +122,7 @@ impl Kafka {
             let from = body.i64()?;
             let last_fetched_epoch = if version >= 12 { body.i32()? } else { -1 };
             if version >= 5 {
-                body.i64()?;
+                let _follower_log_start_offset = body.i64()?;
             }
             let bytes_max = u64::try_from(body.i32()?).unwrap_or(0);
             body.tags()?;
@@ -108,6 +131,17 @@ impl Kafka {
         })?;
         body.tags()?;
         Ok((topic, deduplicate(targets)))
+    }
+}
+
+/// Writes the fields that precede the topics.
+fn write_head(version: i16, throttle_time_ms: i32, error_code: i16, out: &mut Writer) {
+    if version >= 1 {
+        out.i32(throttle_time_ms);
+    }
+    if version >= 7 {
+        out.i16(error_code);
+        out.i32(NO_SESSION);
     }
 }
 
@@ -144,14 +178,19 @@ fn write_partition(
     out.i32(i32::try_from(target.partition).unwrap_or(-1));
     out.i16(code);
     out.i64(high_watermark);
-    // Without transactions, the last stable offset equals the high watermark.
-    out.i64(high_watermark);
+    if version >= 4 {
+        // Without transactions, the last stable offset equals the high watermark.
+        out.i64(high_watermark);
+    }
     if version >= 5 {
         out.i64(offset(known.map(|it| it.log_start_offset)));
     }
-    match reads_committed_only {
-        true => out.list([(); 0], |_, ()| {}),
-        false => out.null_list(),
+    if version >= 4 {
+        let aborted_transactions = [(); 0];
+        match reads_committed_only {
+            true => out.list(aborted_transactions, |_, ()| {}),
+            false => out.null_list(),
+        }
     }
     if version >= 11 {
         out.i32(preferred_replica.unwrap_or(-1));

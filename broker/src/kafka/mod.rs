@@ -18,6 +18,7 @@ mod leader_epochs;
 mod metadata;
 mod offsets;
 mod produce;
+mod rejection_log;
 mod request;
 mod sasl;
 mod sequences;
@@ -41,6 +42,7 @@ use crate::net::{
 };
 use crate::service::{NodeId, NodeView, PublishCache, QueuePosition, Service};
 use connection::Connection;
+use rejection_log::RejectionLog;
 
 /// The start of a Kafka connection. Java clients send no ALPN protocol; clients that do must send
 /// `kafka`.
@@ -63,6 +65,8 @@ pub(crate) struct Kafka {
     session: Arc<Session>,
     /// Whether the connection may carry passwords and tokens.
     accepts_secrets: bool,
+    /// Shared by the listener's connections.
+    rejection_log: Arc<RejectionLog>,
 }
 
 /// Per-connection state that is valid for one principal only.
@@ -99,6 +103,7 @@ pub(crate) async fn serve(
         caller,
         session: Arc::default(),
         accepts_secrets: false,
+        rejection_log: Arc::default(),
     });
     let shutdown = closing.clone();
     let serve =

@@ -91,10 +91,19 @@ impl Reader {
         }
     }
 
+    fn string_bytes(&mut self) -> Result<Option<Bytes>, ProtocolError> {
+        let length = self.length(|it| it.i16().map(i32::from))?;
+        length.map(|length| self.take(length)).transpose()
+    }
+
     pub(super) fn nullable_string(&mut self) -> Result<Option<String>, ProtocolError> {
-        let Some(length) = self.length(|it| it.i16().map(i32::from))? else { return Ok(None) };
-        let text = String::from_utf8(self.take(length)?.into());
-        text.map(Some).map_err(|_| ProtocolError("text is not UTF-8"))
+        let text = self.string_bytes()?.map(|bytes| String::from_utf8(bytes.into()));
+        text.transpose().map_err(|_| ProtocolError("text is not UTF-8"))
+    }
+
+    /// Reads a string that names nothing, and replaces invalid UTF-8 as Kafka does. Null is empty.
+    pub(super) fn lossy_string(&mut self) -> Result<String, ProtocolError> {
+        Ok(String::from_utf8_lossy(&self.string_bytes()?.unwrap_or_default()).into_owned())
     }
 
     /// Reads a string, treating null as empty.

@@ -402,8 +402,8 @@ fn check(version: i16, response: &ResponseKind) {
     assert_eq!(code, 0, "{version}: {response:?}");
 }
 
-/// Returns every advertised API version that the codec supports. Deletions come after the requests
-/// that need the deleted data.
+/// Returns every advertised API version that the codec supports; `raw_versions.rs` tests the others.
+/// Deletions come after the requests that need the deleted data.
 pub(crate) async fn offered(conn: &mut KafkaConnection) -> Vec<(ApiKey, i16)> {
     let query = request(ApiKey::ApiVersions, 0, Uuid::nil());
     let response = conn.send_request(ApiKey::ApiVersions, 0, query).await;
@@ -412,13 +412,11 @@ pub(crate) async fn offered(conn: &mut KafkaConnection) -> Vec<(ApiKey, i16)> {
         offered.api_keys.iter().partition(|api| [15, 16, 20, 21, 42, 47].contains(&api.api_key));
     let versions = early.into_iter().chain(late).flat_map(|api| {
         let key = ApiKey::try_from(api.api_key).unwrap();
-        // Produce is advertised from version 0 only because some clients would otherwise disable
-        // compression.
         let from = match key {
             ApiKey::Produce => 3,
-            // Version 0 changes the framing of what follows; `sasl.rs` covers it.
+            // Version 0 changes the framing of what follows.
             ApiKey::SaslHandshake => 1,
-            _ => api.min_version,
+            _ => api.min_version.max(key.valid_versions().min),
         };
         let to = match key {
             // The codec supports these only up to version 9, although it claims more.

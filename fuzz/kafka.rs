@@ -7,7 +7,7 @@ use bytes::Bytes;
 #[path = "../broker/src/kafka/wire.rs"]
 mod wire;
 
-use wire::{Malformed, Reader};
+use wire::{ProtocolError, Reader};
 
 /// The number of fields in a schema. The first bytes of the input select their types.
 const FIELDS: usize = 12;
@@ -22,7 +22,7 @@ pub(crate) fn read(data: &[u8]) {
     }
 }
 
-fn fields(reader: &mut Reader, schema: &[u8], bytes: usize) -> Result<(), Malformed> {
+fn fields(reader: &mut Reader, schema: &[u8], bytes: usize) -> Result<(), ProtocolError> {
     for (at, kind) in schema.iter().enumerate() {
         match kind % 10 {
             0 => drop(reader.i8()?),

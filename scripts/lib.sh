@@ -168,7 +168,7 @@ wait_groups_done() {
     shift
     for group in "$@"; do
         until "$bin/broker-cli" --server "$brokers" --timeout 20s group lag "$group" -o json 2>/dev/null |
-            awk 'BEGIN{RS=","} /"lag":/{sub(/.*"lag":/,""); n++; s+=$0} END{exit !(n>0 && s==0)}'; do
+            awk 'BEGIN{RS=","} /"lag":/{sub(/.*"lag":/,""); n++; s+=($0 ~ /null/ ? 1 : $0)} END{exit !(n>0 && s==0)}'; do
             [ "$SECONDS" -lt "$deadline" ] || die "group $group is not done"
             sleep 0.2
         done

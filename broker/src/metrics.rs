@@ -797,6 +797,7 @@ mod tests {
             ..ReplicaFigures::default()
         };
         metrics.topic("orders").produced(1);
+        metrics.set_partitions_without_offset([(("billing".into(), "orders".into()), 1)]);
         let lag = GroupLag { seconds: Some(1.5), ..Default::default() };
         let figures = ScrapeFigures {
             ready: true,

@@ -88,12 +88,19 @@ pub(super) struct TopicSeries {
     /// traffic.
     overflow: Arc<TopicTraffic>,
     series_max: usize,
+    /// Not part of [`GroupLag`], which is released and cannot gain a field.
+    partitions_without_offset: Mutex<Vec<(GroupLabels, u64)>>,
 }
 
 impl TopicSeries {
     pub(super) fn new(series_max: u32) -> Self {
         let series_max = usize::try_from(series_max).unwrap_or(usize::MAX);
-        Self { by_name: Mutex::default(), overflow: Arc::default(), series_max }
+        Self {
+            by_name: Mutex::default(),
+            overflow: Arc::default(),
+            series_max,
+            partitions_without_offset: Mutex::default(),
+        }
     }
 
     fn find(&self, topic: &str) -> Arc<TopicTraffic> {
@@ -134,7 +141,9 @@ impl TopicSeries {
             "Bytes of records sent to consumers, by topic",
             fetched,
         );
-        let exceeds_limit = lags.len() > self.series_max;
+        let without_offset = self.partitions_without_offset.lock();
+        let exceeds_limit = lags.len().max(without_offset.len()) > self.series_max;
+        register_partitions_without_offset(registry, &without_offset, self.series_max);
         register_lags(registry, &limit_lags(lags, self.series_max));
         let summed = Gauge::<i64>::default();
         summed.set(i64::from(has_overflow || exceeds_limit));
@@ -167,6 +176,25 @@ fn register_lags(registry: &mut Registry, lags: &[GroupLag]) {
     registry.register("group_lag_seconds", "Age of the oldest uncommitted record", seconds);
 }
 
+fn register_partitions_without_offset(
+    registry: &mut Registry,
+    counts: &[(GroupLabels, u64)],
+    series_max: usize,
+) {
+    let other = || EscapedLabel(OTHER.to_owned());
+    let overflow = GroupLabels { group: other(), topic: other() };
+    let partitions = Family::<GroupLabels, Gauge>::default();
+    for (index, (labels, count)) in counts.iter().enumerate() {
+        let labels = if index < series_max { labels } else { &overflow };
+        partitions.get_or_create(labels).inc_by(gauge_value(*count));
+    }
+    registry.register(
+        "group_partitions_without_offset",
+        "Partitions in which a group's lag is unknown, because it has not committed an offset",
+        partitions,
+    );
+}
+
 /// Keeps the largest lags, and sums the others.
 fn limit_lags(lags: &[GroupLag], series_max: usize) -> Vec<GroupLag> {
     let mut kept = lags.to_vec();
@@ -190,6 +218,17 @@ impl Metrics {
     /// Returns a topic's counters. This takes a lock, so callers should keep them.
     pub fn topic(&self, name: &str) -> Arc<TopicTraffic> {
         self.topics.find(name)
+    }
+
+    /// Replaces the number of partitions with an unknown lag, by group and topic.
+    pub(crate) fn set_partitions_without_offset(
+        &self,
+        counts: impl IntoIterator<Item = ((String, String), u64)>,
+    ) {
+        let counts = counts.into_iter().map(|((group, topic), count)| {
+            (GroupLabels { group: EscapedLabel(group), topic: EscapedLabel(topic) }, count)
+        });
+        *self.topics.partitions_without_offset.lock() = counts.collect();
     }
 
     /// Drops the counters of deleted topics, unless a caller still holds them.

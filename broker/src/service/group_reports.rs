@@ -30,6 +30,7 @@ pub(crate) enum ConsumptionState {
     Paused,
     LeaderMissing,
     RetentionPassed,
+    NoCommittedOffset,
 }
 
 impl fmt::Display for ConsumptionState {
@@ -44,6 +45,7 @@ impl fmt::Display for ConsumptionState {
             Self::Paused => "paused",
             Self::LeaderMissing => "leader missing",
             Self::RetentionPassed => "retention passed",
+            Self::NoCommittedOffset => "no committed offset",
         })
     }
 }
@@ -68,7 +70,8 @@ pub(crate) struct PartitionReport {
     pub(crate) committed_offset: Option<i64>,
     /// The offsets that the partition holds; `None` if its leader did not respond.
     pub(crate) offsets: Option<Range<i64>>,
-    /// The number of uncommitted events; `None` if the leader did not respond.
+    /// The number of uncommitted events; `None` if the leader did not respond or the group's
+    /// position is unknown.
     pub(crate) lag: Option<i64>,
     /// The age of the first uncommitted event, if it could be read.
     pub(crate) lag_ms: Option<i64>,
@@ -90,9 +93,9 @@ impl GroupReport {
 /// The lag of several partitions together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lag {
-    /// Uncommitted events in the partitions whose leaders responded.
+    /// Uncommitted events in the partitions whose lag is known.
     pub(crate) known: i64,
-    /// Partitions whose leaders did not respond.
+    /// Partitions whose lag is unknown.
     pub(crate) unknown_partitions: usize,
 }
 
@@ -142,7 +145,7 @@ impl Service {
 
     async fn age_of_first(&self, partition: &PartitionReport) -> Option<i64> {
         let offsets = partition.offsets.as_ref()?;
-        let (next, _) = next_and_lag(partition.committed_offset, offsets.start, offsets.end);
+        let (next, _) = next_and_lag(partition.committed_offset, offsets)?;
         let created = self.record_timestamp_ms(&partition.topic, partition.partition, next).await?;
         Some(self.clock.wall_ms().saturating_sub(created).max(0))
     }
@@ -160,10 +163,8 @@ fn report(
         .collect();
     let partitions = group.partitions.iter().map(|it| {
         let offsets = logs.get(&(it.topic.clone(), it.partition));
-        let lag = offsets.map(|offsets| {
-            let (_, lag) = next_and_lag(it.committed_offset, offsets.start, offsets.end);
-            i64::try_from(lag).unwrap_or(i64::MAX)
-        });
+        let lag = offsets.and_then(|offsets| next_and_lag(it.committed_offset, offsets));
+        let lag = lag.map(|(_, lag)| i64::try_from(lag).unwrap_or(i64::MAX));
         PartitionReport {
             topic: it.topic.clone(),
             partition: it.partition,
@@ -192,7 +193,7 @@ fn flow(
 ) -> ConsumptionState {
     use v1::MemberActivity as Activity;
     let Some(offsets) = offsets else { return ConsumptionState::LeaderMissing };
-    let (_, lag) = next_and_lag(partition.committed_offset, offsets.start, offsets.end);
+    let lag = next_and_lag(partition.committed_offset, offsets).map(|(_, lag)| lag);
     let is_lost = partition.committed_offset.is_some_and(|offset| offset < offsets.start);
     match partition.activity() {
         Activity::RetentionPassed => ConsumptionState::RetentionPassed,
@@ -201,9 +202,10 @@ fn flow(
         _ if is_away => ConsumptionState::MemberAway,
         _ if partition.is_moving => ConsumptionState::Moving,
         Activity::Paused => ConsumptionState::Paused,
-        _ if lag == 0 => ConsumptionState::CaughtUp,
+        _ if lag == Some(0) => ConsumptionState::CaughtUp,
         Activity::NoLeader => ConsumptionState::LeaderMissing,
         Activity::OutOfCredit => ConsumptionState::OutOfCredit,
+        _ if lag.is_none() => ConsumptionState::NoCommittedOffset,
         Activity::CaughtUp | Activity::Reading | Activity::Unspecified => ConsumptionState::Reading,
     }
 }

@@ -16,10 +16,12 @@ use crate::groups::{CommittedOffset, NewOffset};
 
 /// The number of positions that a reset resolves concurrently.
 const LOOKUP_CONCURRENCY: usize = 16;
+/// The feature level from which every coordinator stores a forwarded cursor that moves backwards.
+const CURSOR_REWIND_LEVEL: u32 = 6;
 
 impl Service {
-    /// Commits offsets of an empty group that this node coordinates, all or none. Requires
-    /// `consume` on the group and on every topic.
+    /// Commits offsets of an empty group that this node coordinates, all or none. An offset below
+    /// the committed one is rejected. Requires `consume` on the group and on every topic.
     pub(crate) async fn commit_offsets(
         &self,
         principal: &Principal,
@@ -31,7 +33,9 @@ impl Service {
             self.authorize(principal, Right::Consume, Resource::Topic(topic))?;
             self.check_fault(FaultPoint::Commit, topic)?;
         }
-        self.commit_offsets_here(request).await
+        let offsets = request.offsets.into_iter().map(new_offset).collect();
+        self.groups.commit(&request.group, offsets).await?;
+        Ok(v1::CommitOffsetsResponse {})
     }
 
     /// Returns the offsets of a group that this node coordinates, in the topics that `principal`
@@ -145,13 +149,14 @@ impl Service {
         Ok(v1::ResetOffsetsResponse { offsets })
     }
 
-    /// Commits offsets of a group that this node coordinates.
+    /// Stores a cursor's offsets, even lower ones, for an empty group that this node coordinates.
     pub(crate) async fn commit_offsets_here(
         &self,
         request: v1::CommitOffsetsRequest,
     ) -> Result<v1::CommitOffsetsResponse, BrokerError> {
         let offsets = request.offsets.into_iter().map(new_offset).collect();
-        self.groups.commit(&request.group, offsets).await?;
+        let dry_run = false;
+        self.groups.reset(&request.group, offsets, dry_run).await?;
         Ok(v1::CommitOffsetsResponse {})
     }
 
@@ -205,8 +210,8 @@ impl Service {
         }
     }
 
-    /// Commits a reader's cursor for a group, wherever the coordinator is. Requires `consume` on
-    /// the group and on the topic.
+    /// Commits a reader's cursor for a group, wherever the coordinator is. An earlier cursor moves
+    /// the group back. Requires `consume` on the group and on the topic.
     pub(crate) async fn commit_cursor(
         &self,
         principal: &Principal,
@@ -218,6 +223,9 @@ impl Service {
         self.check_cursor(cursor).await?;
         // The coordinator assumes that a new commit refers to the current log.
         let cursor = &self.rewind_truncated(cursor).await?;
+        if self.node.feature_level() < CURSOR_REWIND_LEVEL {
+            self.reject_rewind(group, cursor).await?;
+        }
         let offset = |(partition, offset): (&u32, &i64)| v1::CommittedOffset {
             topic: cursor.topic.clone(),
             topic_id: cursor.topic_id.clone(),
@@ -233,6 +241,21 @@ impl Service {
             |address| async move { self.calls.forward_commit_offsets(&address, forwarded).await },
         );
         stored.await.map(drop)
+    }
+
+    /// Rejects a cursor that an older coordinator would accept without storing it.
+    async fn reject_rewind(&self, group: &str, cursor: &Cursor) -> Result<(), CallError> {
+        let committed = self.fetch_offsets_anywhere(group).await?.offsets;
+        let is_ahead = |it: &v1::CommittedOffset| {
+            it.topic_id == cursor.topic_id
+                && cursor.next.get(&it.partition).is_some_and(|next| *next < it.offset)
+        };
+        if !committed.iter().any(is_ahead) {
+            return Ok(());
+        }
+        let why = "is before the group's committed offsets, which requires that every node is \
+                   upgraded; until then, use 'broker-cli group reset-offsets'";
+        Err(BrokerError::InvalidArgument { field: "next".to_owned(), why: why.to_owned() }.into())
     }
 }
 

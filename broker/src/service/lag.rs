@@ -1,9 +1,14 @@
 //! Computes the lag of the consumer groups that this node coordinates, for `/metrics`.
 //!
-//! The values match `broker-cli group lag`. They are computed on demand and cached. Nothing is
-//! estimated: the age of the oldest uncommitted record is read from the log.
+//! The values are computed on demand and cached. Nothing is estimated: the age of the oldest
+//! uncommitted record is read from the log.
+//!
+//! Without a committed offset, a group may have started anywhere, so its lag is unknown. The
+//! records that arrive afterwards are its to process wherever it started. They count as lag, so
+//! that a group that is stuck before its first commit still raises an alert.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt};
@@ -35,6 +40,9 @@ pub(super) struct LagCache {
     bounds: HashMap<GroupId, (i64, i64)>,
     /// The timestamps of the records that groups will consume next.
     timestamps: HashMap<PartitionOffset, i64>,
+    /// For each consumer group and partition without a committed offset, the high watermark when
+    /// that was first observed.
+    first_observed_ends: HashMap<(String, GroupId), i64>,
     by_group_and_topic: BTreeMap<(String, String), TopicLag>,
 }
 
@@ -43,6 +51,8 @@ pub(super) struct LagCache {
 struct TopicLag {
     records: u64,
     oldest_ms: Option<i64>,
+    /// Partitions with older records that `records` does not cover.
+    partitions_without_offset: u64,
 }
 
 /// A group's committed offset in one partition.
@@ -55,21 +65,25 @@ struct Position<'a> {
     committed: Option<i64>,
 }
 
-/// Returns a group's next offset and its lag, in a partition that holds `start..end`.
-pub(super) fn next_and_lag(committed: Option<i64>, start: i64, end: i64) -> (i64, u64) {
-    let next = committed.unwrap_or(start).max(start);
-    (next, u64::try_from(end - next).unwrap_or(0))
+/// A group's lag in one partition.
+struct PartitionLag {
+    /// The first offset that `records` covers.
+    next: PartitionOffset,
+    records: u64,
+    /// Whether the group may also have older records to process.
+    is_lower_bound: bool,
+}
+
+/// Returns a group's next offset and its lag, in a partition that holds `offsets`. Without a
+/// committed offset, they are known only if the partition is empty.
+pub(super) fn next_and_lag(committed: Option<i64>, offsets: &Range<i64>) -> Option<(i64, u64)> {
+    let next = committed.or(offsets.is_empty().then_some(offsets.start))?.max(offsets.start);
+    Some((next, u64::try_from(offsets.end - next).unwrap_or(0)))
 }
 
 impl Position<'_> {
-    /// Returns the next offset and the lag, or `None` if the partition's offsets are unknown.
-    fn next_and_lag(
-        &self,
-        bounds: &HashMap<GroupId, (i64, i64)>,
-    ) -> Option<(PartitionOffset, u64)> {
-        let (start, end) = *bounds.get(&self.placement.group)?;
-        let (next, records) = next_and_lag(self.committed, start, end);
-        Some(((self.placement.group, next), records))
+    fn key(&self) -> (String, GroupId) {
+        (self.group.clone(), self.placement.group)
     }
 }
 
@@ -97,20 +111,46 @@ fn positions(view: &SharedView, observed: Vec<GroupOffsets>) -> Vec<Position<'_>
 }
 
 impl LagCache {
-    /// Sums the lag per group and topic. A sum that lacks a partition is omitted, because it would
-    /// be too low.
+    /// Records the high watermarks of the positions that are new and have no committed offset, and
+    /// forgets those that have one by now.
+    fn observe_ends(&mut self, positions: &[Position<'_>]) {
+        let ends = positions.iter().filter(|it| it.committed.is_none()).filter_map(|position| {
+            let key = position.key();
+            let end = self.bounds.get(&position.placement.group).map(|(_, end)| end);
+            // A recovery may have truncated the log since.
+            let first = self.first_observed_ends.get(&key).into_iter().chain(end).min()?;
+            Some((key, *first))
+        });
+        self.first_observed_ends = ends.collect();
+    }
+
+    /// Returns `None` if the partition's leader did not respond.
+    fn partition_lag(&self, position: &Position<'_>) -> Option<PartitionLag> {
+        let raft_group = position.placement.group;
+        let (start, end) = *self.bounds.get(&raft_group)?;
+        let first_observed = || self.first_observed_ends.get(&position.key()).copied();
+        let from = position.committed.or_else(first_observed);
+        let (next, records) = next_and_lag(from, &(start..end))?;
+        let is_lower_bound = position.committed.is_none() && next > start;
+        Some(PartitionLag { next: (raft_group, next), records, is_lower_bound })
+    }
+
+    /// Sums the lag per group and topic. A sum is omitted if the leader of one of its partitions
+    /// did not respond, because it would be too low.
     fn sum_up(&mut self, positions: &[Position<'_>]) {
         self.by_group_and_topic.clear();
         let mut incomplete = Vec::new();
         for position in positions {
             let name = (position.group.clone(), position.topic.clone());
-            let Some((at, records)) = position.next_and_lag(&self.bounds) else {
+            let Some(PartitionLag { next, records, is_lower_bound }) = self.partition_lag(position)
+            else {
                 incomplete.push(name);
                 continue;
             };
             let topic_lag = self.by_group_and_topic.entry(name).or_default();
             topic_lag.records += records;
-            if let Some(timestamp_ms) = self.timestamps.get(&at).filter(|_| records > 0) {
+            topic_lag.partitions_without_offset += u64::from(is_lower_bound);
+            if let Some(timestamp_ms) = self.timestamps.get(&next).filter(|_| records > 0) {
                 let oldest =
                     topic_lag.oldest_ms.map_or(*timestamp_ms, |oldest| oldest.min(*timestamp_ms));
                 topic_lag.oldest_ms = Some(oldest);
@@ -121,6 +161,13 @@ impl LagCache {
         }
     }
 
+    fn partitions_without_offset(&self) -> impl Iterator<Item = ((String, String), u64)> {
+        let all = self.by_group_and_topic.iter();
+        let unknown = all.filter(|(_, lag)| lag.partitions_without_offset > 0);
+        unknown.map(|(name, lag)| (name.clone(), lag.partitions_without_offset))
+    }
+
+    /// Returns the lags, except lower bounds of 0, which would look like a group that is caught up.
     fn lags(&self, now_ms: i64) -> Vec<GroupLag> {
         let lag = |((group, topic), topic_lag): (&(String, String), &TopicLag)| {
             let age_ms = topic_lag.oldest_ms.map(|oldest| now_ms.saturating_sub(oldest).max(0));
@@ -129,7 +176,8 @@ impl LagCache {
             let (group, topic) = (group.clone(), topic.clone());
             GroupLag { group, topic, records: topic_lag.records, seconds }
         };
-        self.by_group_and_topic.iter().map(lag).collect()
+        let all = self.by_group_and_topic.iter();
+        all.filter(|(_, it)| it.records > 0 || it.partitions_without_offset == 0).map(lag).collect()
     }
 }
 
@@ -140,6 +188,7 @@ impl Service {
         let now = self.clock.monotonic();
         if cache.refreshed_at.is_none_or(|at| now.saturating_sub(at) >= REFRESH_INTERVAL) {
             self.refresh_lags(&mut cache).await;
+            self.metrics.set_partitions_without_offset(cache.partitions_without_offset());
             cache.refreshed_at = Some(self.clock.monotonic());
         }
         cache.lags(self.clock.wall_ms())
@@ -147,17 +196,19 @@ impl Service {
 
     async fn refresh_lags(&self, cache: &mut LagCache) {
         let observed = tokio::time::timeout(RESPONSE_TIMEOUT, self.groups.observe()).await;
-        let view = self.node.shared_view();
         // On an error or timeout, report no groups.
-        let positions = positions(&view, observed.ok().and_then(Result::ok).unwrap_or_default());
+        let Ok(Ok(observed)) = observed else { return cache.by_group_and_topic.clear() };
+        let view = self.node.shared_view();
+        let positions = positions(&view, observed);
         let placements: BTreeMap<GroupId, &PartitionView> =
             positions.iter().map(|it| (it.placement.group, it.placement)).collect();
         cache.bounds =
             self.offset_bounds(&view, &placements.values().copied().collect::<Vec<_>>()).await;
-        let next = positions.iter().filter_map(|it| Some((it, it.next_and_lag(&cache.bounds)?)));
+        cache.observe_ends(&positions);
+        let next = positions.iter().filter_map(|it| Some((it, cache.partition_lag(it)?)));
         let next: HashMap<PartitionOffset, &Position<'_>> = next
-            .filter(|(_, (_, records))| *records > 0)
-            .map(|(position, (at, _))| (at, position))
+            .filter(|(_, lag)| lag.records > 0)
+            .map(|(position, lag)| (lag.next, position))
             .collect();
         // Keep the timestamps of positions that have not moved, to avoid reading them again.
         cache.timestamps.retain(|at, _| next.contains_key(at));
@@ -220,6 +271,7 @@ mod tests {
             timestamps: [((1, 7), 4_000), ((2, 5), 3_000)].into(),
             ..LagCache::default()
         };
+        cache.observe_ends(&positions);
         cache.sum_up(&positions);
         let lag = |records, seconds| GroupLag {
             group: "billing".into(),
@@ -235,5 +287,27 @@ mod tests {
         assert_eq!(cache.lags(5_000), [lag(0, Some(0.0))]);
         cache.sum_up(&[position(3, Some(1)), position(2, None)]);
         assert_eq!(cache.lags(5_000), [], "the leader of the fourth partition did not respond");
+    }
+
+    #[test]
+    fn without_a_committed_offset_only_later_records_count_as_lag() {
+        let placement = PartitionView { group: 1, ..Default::default() };
+        let mut cache = LagCache::default();
+        let mut refresh = |committed, bounds: Option<(i64, i64)>| {
+            let (group, topic) = ("billing".into(), "orders".into());
+            let positions =
+                [Position { group, topic, partition: 0, placement: &placement, committed }];
+            cache.bounds = bounds.map(|bounds| (1, bounds)).into_iter().collect();
+            cache.observe_ends(&positions);
+            cache.sum_up(&positions);
+            let unknown: u64 = cache.partitions_without_offset().map(|(_, count)| count).sum();
+            (cache.lags(0).first().map(|lag| lag.records), unknown)
+        };
+        assert_eq!(refresh(None, Some((0, 1_000))), (None, 1));
+        assert_eq!(refresh(None, Some((0, 1_003))), (Some(3), 1));
+        assert_eq!(refresh(None, None), (None, 0), "the leader did not respond");
+        assert_eq!(refresh(None, Some((0, 1_005))), (Some(5), 1));
+        assert_eq!(refresh(None, Some((1_001, 1_005))), (Some(4), 0), "the older ones are deleted");
+        assert_eq!(refresh(Some(1_005), Some((1_001, 1_005))), (Some(0), 0));
     }
 }

@@ -39,31 +39,39 @@ pub(super) fn at_time(time_ms: i64) -> Position {
     at(At::TimestampMs(time_ms))
 }
 
-/// Parses a start position in `topic`.
+/// Parses the parameter `from`: a start position in `topic`.
 pub(super) fn parse_start(
     topic: &str,
     text: &str,
     now_ms: i64,
 ) -> Result<StartPosition, HttpError> {
-    let invalid = || {
+    if let Some(position) = parse_position("from", text, now_ms)? {
+        return Ok(StartPosition::At(position));
+    }
+    parse_cursor(topic, text).map(StartPosition::Cursor).ok_or_else(|| {
         let why = format!(
             "'{text}' is not start, end, an offset, @TIME or a cursor from an earlier response"
         );
         HttpError::invalid("from", why)
-    };
-    match text {
-        "start" => Ok(StartPosition::At(start())),
-        "end" => Ok(StartPosition::At(end())),
-        _ if text.starts_with('@') => {
-            let time_ms =
-                parse_time(&text[1..], now_ms).map_err(|why| HttpError::invalid("from", why))?;
-            Ok(StartPosition::At(at_time(time_ms)))
-        }
-        _ => match text.parse::<i64>() {
-            Ok(number) if number >= 0 => Ok(StartPosition::At(offset(number))),
-            _ => parse_cursor(topic, text).map(StartPosition::Cursor).ok_or_else(invalid),
-        },
+    })
+}
+
+/// Parses `start`, `end`, an offset or `@TIME`, and returns `None` for any other text. An invalid
+/// time is an error in the parameter `field`.
+pub(super) fn parse_position(
+    field: &str,
+    text: &str,
+    now_ms: i64,
+) -> Result<Option<Position>, HttpError> {
+    if let Some(time) = text.strip_prefix('@') {
+        let time_ms = parse_time(time, now_ms).map_err(|why| HttpError::invalid(field, why))?;
+        return Ok(Some(at_time(time_ms)));
     }
+    Ok(match text {
+        "start" => Some(start()),
+        "end" => Some(end()),
+        _ => text.parse().ok().filter(|number| *number >= 0).map(offset),
+    })
 }
 
 /// The accepted time formats, for error messages.

@@ -62,8 +62,7 @@ async fn complete_lag(session: &Session, admin: &Admin, name: &str) -> Result<La
             return Ok(lag);
         }
         if env::now() + POLL_INTERVAL >= deadline {
-            let unknown =
-                group.partitions.iter().filter(|partition| partition.known_lag().is_none());
+            let unknown = group.partitions.iter().filter(|partition| partition.offsets().is_none());
             let unknown: Vec<_> = unknown
                 .map(|partition| format!("{}/{}", partition.topic, partition.partition))
                 .collect();
@@ -256,13 +255,19 @@ fn lag(lag: &LagView) -> String {
                 partition.partition.to_string(),
                 or_dash(partition.committed_offset),
                 partition.high_watermark.to_string(),
-                partition.lag.to_string(),
+                or_unknown(partition.lag),
                 format_lag_ms(partition.lag_ms),
             ]
         }),
     );
     let time = lag.lag_ms.map(|ms| format!(", {}", format_lag_ms(Some(ms)))).unwrap_or_default();
-    format!("{partitions}\ntotal: {} records{time} behind\n", lag.lag)
+    let unknown = format!("{} partition(s) have no committed offset", lag.unknown_partitions);
+    let total = match (lag.lag, lag.unknown_partitions) {
+        (None, _) => format!("unknown; {unknown}"),
+        (Some(records), 0) => format!("{records} records{time} behind"),
+        (Some(records), _) => format!("at least {records} records{time} behind; {unknown}"),
+    };
+    format!("{partitions}\ntotal: {total}\n")
 }
 
 fn format_lag_ms(lag_ms: Option<i64>) -> String {

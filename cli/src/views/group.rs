@@ -50,6 +50,7 @@ pub(crate) struct GroupPartitionView {
     /// Null if the partition's leader did not respond, as are `high_watermark` and `lag`.
     pub(crate) log_start_offset: Option<i64>,
     pub(crate) high_watermark: Option<i64>,
+    /// Also null if the partition has records and no committed offset.
     pub(crate) lag: Option<i64>,
     pub(crate) lag_ms: Option<i64>,
     pub(crate) status: String,
@@ -103,8 +104,11 @@ impl From<GroupDescription> for GroupView {
 #[derive(Debug, Serialize)]
 pub(crate) struct LagView {
     pub(crate) group: String,
-    pub(crate) lag: i64,
+    /// A lower bound if `unknown_partitions` is not 0, and then null instead of 0.
+    pub(crate) lag: Option<i64>,
     pub(crate) lag_ms: Option<i64>,
+    /// The number of partitions that have records and no committed offset.
+    pub(crate) unknown_partitions: usize,
     pub(crate) partitions: Vec<PartitionLagView>,
 }
 
@@ -114,30 +118,32 @@ pub(crate) struct PartitionLagView {
     pub(crate) partition: u32,
     pub(crate) committed_offset: Option<i64>,
     pub(crate) high_watermark: i64,
-    pub(crate) lag: i64,
+    pub(crate) lag: Option<i64>,
     pub(crate) lag_ms: Option<i64>,
 }
 
 impl LagView {
-    /// Returns `None` if the lag of any partition is unknown.
+    /// Returns `None` if the leader of any partition did not respond.
     pub(crate) fn complete(group: &GroupDescription) -> Option<Self> {
-        let lag = group.total_lag()?;
-        let partitions: Vec<PartitionLagView> = group
-            .partitions
-            .iter()
-            .map(|partition| PartitionLagView {
+        let partitions = group.partitions.iter().map(|partition| {
+            Some(PartitionLagView {
                 topic: partition.topic.clone(),
                 partition: partition.partition,
                 committed_offset: partition.committed_offset,
-                high_watermark: partition.high_watermark,
-                lag: partition.lag,
+                high_watermark: partition.offsets()?.end,
+                lag: partition.known_lag(),
                 lag_ms: partition.lag_ms,
             })
-            .collect();
+        });
+        let partitions: Vec<PartitionLagView> = partitions.collect::<Option<_>>()?;
+        let known: i64 = partitions.iter().filter_map(|partition| partition.lag).sum();
+        let unknown_partitions =
+            partitions.iter().filter(|partition| partition.lag.is_none()).count();
         Some(Self {
             group: group.group.clone(),
-            lag,
+            lag: (known > 0 || unknown_partitions == 0).then_some(known),
             lag_ms: partitions.iter().filter_map(|partition| partition.lag_ms).max(),
+            unknown_partitions,
             partitions,
         })
     }
@@ -225,12 +231,21 @@ mod tests {
         );
         assert_snapshot!(
             json(&GroupView::from(group())),
-            @r#"{"group":"billing","state":"stable","epoch":4,"coordinator":2,"members":[{"member_id":"m","static_id":"pod-1","client_id":"billing","connected":true,"topics":["orders"],"partitions":1}],"partitions":[{"topic":"orders","partition":0,"member_id":"m","committed_offset":7,"committed_at_ms":1769860800000,"log_start_offset":1,"high_watermark":9,"lag":2,"lag_ms":1500,"status":"out of credit"},{"topic":"orders","partition":1,"member_id":null,"committed_offset":null,"committed_at_ms":null,"log_start_offset":1,"high_watermark":9,"lag":8,"lag_ms":null,"status":"not assigned"}]}"#
+            @r#"{"group":"billing","state":"stable","epoch":4,"coordinator":2,"members":[{"member_id":"m","static_id":"pod-1","client_id":"billing","connected":true,"topics":["orders"],"partitions":1}],"partitions":[{"topic":"orders","partition":0,"member_id":"m","committed_offset":7,"committed_at_ms":1769860800000,"log_start_offset":1,"high_watermark":9,"lag":2,"lag_ms":1500,"status":"out of credit"},{"topic":"orders","partition":1,"member_id":null,"committed_offset":null,"committed_at_ms":null,"log_start_offset":1,"high_watermark":9,"lag":null,"lag_ms":null,"status":"not assigned"}]}"#
         );
         assert_snapshot!(
             json(&LagView::complete(&group())),
-            @r#"{"group":"billing","lag":10,"lag_ms":1500,"partitions":[{"topic":"orders","partition":0,"committed_offset":7,"high_watermark":9,"lag":2,"lag_ms":1500},{"topic":"orders","partition":1,"committed_offset":null,"high_watermark":9,"lag":8,"lag_ms":null}]}"#
+            @r#"{"group":"billing","lag":2,"lag_ms":1500,"unknown_partitions":1,"partitions":[{"topic":"orders","partition":0,"committed_offset":7,"high_watermark":9,"lag":2,"lag_ms":1500},{"topic":"orders","partition":1,"committed_offset":null,"high_watermark":9,"lag":null,"lag_ms":null}]}"#
         );
+    }
+
+    #[test]
+    fn total_lag_is_0_only_if_every_partition_is_known() {
+        let mut group = group();
+        (group.partitions[0].committed_offset, group.partitions[0].lag) = (Some(9), 0);
+        assert_eq!(LagView::complete(&group).unwrap().lag, None);
+        group.partitions.pop();
+        assert_eq!(LagView::complete(&group).unwrap().lag, Some(0));
     }
 
     #[test]

@@ -19,8 +19,9 @@ impl Admin {
     /// Describes a consumer group: members, partitions, lag, and for each partition that is not
     /// being read, the reason.
     ///
-    /// The lag of a partition whose leader does not respond is unknown: see
-    /// [`GroupPartition::known_lag`] and [`GroupDescription::total_lag`].
+    /// The lag of a partition is unknown if its leader does not respond, or if the group has no
+    /// committed offset in it: see [`GroupPartition::known_lag`] and
+    /// [`GroupDescription::total_lag`].
     pub async fn describe_group(&self, group: &str) -> Result<GroupDescription, AdminError> {
         let request = v1::GroupServiceDescribeRequest { group: group.to_owned() };
         let described = self
@@ -82,8 +83,7 @@ impl Admin {
         mut partition: GroupPartition,
     ) -> Result<GroupPartition, AdminError> {
         let has_leader = partition.flow != types::PartitionFlow::LeaderMissing;
-        if partition.lag > 0 && has_leader {
-            let from = partition.committed_offset.unwrap_or(partition.log_start_offset);
+        if let Some(from) = partition.committed_offset.filter(|_| partition.lag > 0 && has_leader) {
             let start = Start::Offset(from.max(partition.log_start_offset));
             let options =
                 FetchOptions { start, records_max: 1, bytes_max: 1, ..Default::default() };
@@ -108,7 +108,9 @@ impl Admin {
         Ok(response.offsets.into_iter().map(Into::into).collect())
     }
 
-    /// Commits offsets for a consumer group without members. Offsets only move forward; use
+    /// Commits offsets for a consumer group without members, all or none.
+    ///
+    /// Offsets only move forward: one below the committed offset fails with `INVALID_ARGUMENT`. Use
     /// [`Admin::reset_group_offsets`] to rewind.
     pub async fn commit_group_offsets(
         &self,

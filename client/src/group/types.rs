@@ -140,6 +140,9 @@ pub enum PartitionFlow {
     LeaderMissing,
     /// Retention has deleted the next event.
     RetentionPassed,
+    /// The group has committed nothing in this partition, so its position is unknown. The member
+    /// may be waiting at the end, or may not have processed its first event.
+    NoCommittedOffset,
 }
 
 impl std::fmt::Display for PartitionFlow {
@@ -154,6 +157,7 @@ impl std::fmt::Display for PartitionFlow {
             Self::Paused => "paused",
             Self::LeaderMissing => "leader missing",
             Self::RetentionPassed => "retention passed",
+            Self::NoCommittedOffset => "no committed offset",
         })
     }
 }
@@ -180,10 +184,11 @@ pub struct GroupPartition {
     /// First offset that is not readable yet.
     pub high_watermark: i64,
     /// The number of offsets from the committed offset, or else the log start offset, to the high
-    /// watermark.
+    /// watermark. Without a committed offset this is only an upper bound; prefer
+    /// [`GroupPartition::known_lag`].
     pub lag: i64,
-    /// The age of the first unconsumed record in milliseconds; `None` if there is none or it cannot
-    /// be read.
+    /// The age of the first unconsumed record in milliseconds; `None` if there is none, it cannot
+    /// be read, or the group has no committed offset.
     pub lag_ms: Option<i64>,
     /// Whether the partition is being consumed, and if not, why.
     pub flow: PartitionFlow,
@@ -198,9 +203,11 @@ impl GroupPartition {
         (!is_unknown).then_some(self.log_start_offset..self.high_watermark)
     }
 
-    /// Returns the lag, or `None` if the partition's leader did not respond.
+    /// Returns the lag, or `None` if it is unknown: the partition's leader did not respond, or the
+    /// partition has records and the group has no committed offset in it.
     pub fn known_lag(&self) -> Option<i64> {
-        self.offsets().map(|_| self.lag)
+        let has_position = self.committed_offset.is_some() || self.lag == 0;
+        self.offsets().filter(|_| has_position).map(|_| self.lag)
     }
 }
 
@@ -246,6 +253,7 @@ pub(super) fn partition(
         _ if lag == 0 => PartitionFlow::CaughtUp,
         Activity::NoLeader => PartitionFlow::LeaderMissing,
         Activity::OutOfCredit => PartitionFlow::OutOfCredit,
+        _ if described.committed_offset.is_none() => PartitionFlow::NoCommittedOffset,
         Activity::CaughtUp | Activity::Reading | Activity::Unspecified => PartitionFlow::Reading,
     };
     GroupPartition {
@@ -293,7 +301,14 @@ mod tests {
             flow_of(Activity::Reading, Some(9), "m", log),
             (PartitionFlow::CaughtUp, Some(0))
         );
-        assert_eq!(flow_of(Activity::Reading, None, "m", log), (PartitionFlow::Reading, Some(4)));
+        assert_eq!(
+            flow_of(Activity::CaughtUp, None, "m", log),
+            (PartitionFlow::NoCommittedOffset, None)
+        );
+        assert_eq!(
+            flow_of(Activity::Unspecified, None, "m", Some(&(9..9))),
+            (PartitionFlow::CaughtUp, Some(0))
+        );
         assert_eq!(
             flow_of(Activity::Reading, Some(3), "m", log),
             (PartitionFlow::RetentionPassed, Some(4))

@@ -19,7 +19,7 @@ use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
-use crate::web::positions::{self, StartPosition};
+use crate::web::positions;
 
 /// Explains a partition's flow state in plain words.
 fn explain_flow(flow: ConsumptionState) -> &'static str {
@@ -38,6 +38,9 @@ fn explain_flow(flow: ConsumptionState) -> &'static str {
         ConsumptionState::LeaderMissing => "waiting for a leader: too few replicas are reachable",
         ConsumptionState::RetentionPassed => {
             "its next events were deleted before they were processed"
+        }
+        ConsumptionState::NoCommittedOffset => {
+            "the consumer has committed nothing yet; it may be waiting for new events, or be stuck"
         }
     }
 }
@@ -186,11 +189,9 @@ impl Reset {
             value.ok_or_else(|| HttpError::invalid(name, "is required"))
         };
         let (topic, to) = (required_field("topic")?, required_field("to")?);
-        match positions::parse_start(&topic, &to, web.service.clock.wall_ms())? {
-            StartPosition::At(position) => Ok(Self { topic, to, position }),
-            StartPosition::Cursor(_) => {
-                Err(HttpError::invalid("to", "must be start, end, an offset or @TIME"))
-            }
+        match positions::parse_position("to", &to, web.service.clock.wall_ms())? {
+            Some(position) => Ok(Self { topic, to, position }),
+            None => Err(HttpError::invalid("to", "must be start, end, an offset or @TIME")),
         }
     }
 

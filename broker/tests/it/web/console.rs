@@ -1,5 +1,7 @@
 //! The console's pages: content, forms and escaping of user input.
 
+mod groups;
+
 use highwater_client::{Client, NewTopic, Record};
 use highwater_proto::v1;
 

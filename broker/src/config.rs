@@ -5,6 +5,7 @@
 
 mod addresses;
 mod credentials;
+mod groups;
 mod keys;
 mod sources;
 #[cfg(test)]
@@ -24,7 +25,6 @@ use highwater_proto::typed::excerpt;
 use litemap::LiteMap;
 
 use crate::cluster::{ConfirmationPolicy, NodeConfig, NodeId};
-use crate::groups::GroupOptions;
 
 use addresses::{check_reachable, is_unspecified};
 pub(crate) use addresses::{is_loopback, split_address};
@@ -768,22 +768,6 @@ impl Config {
         let has_internal_tls = self.internal_tls.cert_file.is_some();
         let age_max = Duration::from_millis(self.auth_metadata_age_ms_max);
         ConfirmationPolicy { age_max, has_internal_tls }
-    }
-
-    /// Returns the settings of consumer group coordinators.
-    pub(crate) fn to_group_options(&self) -> GroupOptions {
-        let size = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
-        let groups = &self.groups;
-        GroupOptions {
-            offsets_partitions: groups.offsets_partitions,
-            offsets_replication_factor: groups.offsets_replication_factor,
-            initial_delay: Duration::from_millis(self.kafka.first_rebalance_ms),
-            offsets_retention: Duration::from_millis(groups.offsets_retention_ms),
-            session_timeout: Duration::from_millis(groups.session_timeout_ms.into()),
-            progress_timeout: Duration::from_millis(groups.progress_timeout_ms.into()),
-            groups_max: size(groups.groups),
-            members_max: size(groups.members),
-        }
     }
 }
 

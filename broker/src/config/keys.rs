@@ -471,7 +471,7 @@ pub(super) fn defaults() -> Config {
             offsets_partitions: 16,
             offsets_replication_factor: 3,
             offsets_retention_ms: 604_800_000,
-            session_timeout_ms: 10_000,
+            session_timeout_ms: super::groups::SESSION_TIMEOUT_MS,
             progress_timeout_ms: 300_000,
             groups: 10_000,
             members: 1_000,

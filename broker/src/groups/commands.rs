@@ -5,8 +5,11 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 
-use super::classic::{ClassicDescription, ClassicError, JoinRequest, Reply};
-use super::engine::{JoinSpec, OwnedPartition, RemovalReason, TopicPartition};
+use super::classic::{ClassicDescription, ClassicError, JoinRequest, Phase, Reply};
+use super::consumer_protocol::{HeartbeatRequest, HeartbeatResponse, MemberError, TopicFilter};
+use super::engine::{
+    Assignor, JoinSpec, MemberProtocol, OwnedPartition, RemovalReason, TopicPartition,
+};
 use super::offsets::{CommittedOffset, NewOffset};
 use crate::error::BrokerError;
 
@@ -39,8 +42,6 @@ pub(crate) struct MemberOffset {
     pub(crate) offset: i64,
     pub(crate) metadata: String,
     pub(crate) leader_epoch: Option<i32>,
-    /// Whether it replaces a higher offset. Kafka clients seek backwards, also after a truncation.
-    pub(crate) may_rewind: bool,
 }
 
 /// A member's self-reported activity on a partition, opaque to the coordinator.
@@ -71,14 +72,24 @@ pub(crate) enum GroupStatus {
     Stable,
 }
 
+/// A group's type, as Kafka clients see it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum GroupType {
+    #[default]
+    Classic,
+    /// The group has KIP-848 members, or its last members were such.
+    Consumer,
+}
+
 /// A group's entry in a listing.
 #[derive(Debug)]
 pub(crate) struct GroupSummary {
     pub(crate) group: String,
     pub(crate) status: GroupStatus,
     pub(crate) members: usize,
-    /// The classic protocol's state, if the group uses it.
-    pub(crate) classic: Option<ClassicDescription>,
+    pub(crate) group_type: GroupType,
+    /// The phase and protocol type, if the group has only classic members.
+    pub(crate) classic: Option<(Phase, String)>,
 }
 
 /// The description of a group.
@@ -88,7 +99,9 @@ pub(crate) struct DescribedGroup {
     pub(crate) epoch: u64,
     pub(crate) members: Vec<DescribedMember>,
     pub(crate) partitions: Vec<DescribedPartition>,
-    /// The classic protocol's state, if the group uses it.
+    pub(crate) group_type: GroupType,
+    pub(crate) assignor: Assignor,
+    /// The classic protocol's state, if the group has only classic members.
     pub(crate) classic: Option<ClassicDescription>,
 }
 
@@ -101,7 +114,10 @@ pub(crate) struct DescribedMember {
     pub(crate) member_id: String,
     pub(crate) static_id: String,
     pub(crate) client_id: String,
+    pub(crate) client_host: String,
+    pub(crate) protocol: MemberProtocol,
     pub(crate) is_connected: bool,
+    /// The subscribed topics, including those that its pattern matches.
     pub(crate) topics: Vec<String>,
     pub(crate) partitions: usize,
     pub(crate) session_ends_in: Duration,
@@ -114,6 +130,10 @@ pub(crate) struct DescribedPartition {
     pub(crate) topic_partition: TopicPartition,
     /// The owner's member id; empty while the partition is unassigned.
     pub(crate) member_id: String,
+    /// The member that will own the partition once the rebalance completes; empty if none will.
+    pub(crate) target_member_id: String,
+    /// The topic's id, if the engine assigns the partition.
+    pub(crate) topic_id: String,
     pub(crate) epoch: u64,
     pub(crate) is_moving: bool,
     pub(crate) activity: Activity,
@@ -125,6 +145,8 @@ impl DescribedPartition {
         Self {
             topic_partition,
             member_id: String::new(),
+            target_member_id: String::new(),
+            topic_id: String::new(),
             epoch: 0,
             is_moving: false,
             activity: Activity::default(),
@@ -145,7 +167,6 @@ pub(crate) struct MemberSession {
 pub(super) type ResponseSender<T> = oneshot::Sender<Result<T, BrokerError>>;
 
 /// A request to a coordinator.
-#[derive(Debug)]
 pub(super) enum Command {
     Join {
         session: MemberSession,
@@ -206,6 +227,45 @@ pub(super) enum Command {
         group: String,
         call: ClassicCall,
     },
+    ConsumerHeartbeat {
+        request: Box<HeartbeatRequest>,
+        is_visible: TopicFilter,
+        reply_to: ResponseSender<Result<HeartbeatResponse, MemberError>>,
+    },
+    /// Kafka's `OffsetCommit`, in either protocol.
+    KafkaCommit {
+        group: String,
+        member: MemberName,
+        /// The generation of a classic member, or the epoch of a KIP-848 member.
+        generation: i32,
+        offsets: Vec<NewOffset>,
+        reply_to: ResponseSender<KafkaCommitResult>,
+    },
+}
+
+impl Command {
+    /// Returns the group whose members or deadlines the command may change.
+    pub(super) fn affected_group(&self) -> Option<&str> {
+        match self {
+            Self::Join { session, .. }
+            | Self::Heartbeat(session, _)
+            | Self::Release(session, _)
+            | Self::Commit { session, .. }
+            | Self::Leave(session) => Some(&session.group),
+            Self::Classic { group, .. } | Self::KafkaCommit { group, .. } => Some(group),
+            Self::ConsumerHeartbeat { request, .. } => Some(&request.group),
+            Self::SkipDeleted(..)
+            | Self::Disconnected(_)
+            | Self::CommitAsNonMember { .. }
+            | Self::Reset { .. }
+            | Self::Fetch { .. }
+            | Self::Describe { .. }
+            | Self::Delete { .. }
+            | Self::List { .. }
+            | Self::Observe { .. }
+            | Self::DeleteOffsets { .. } => None,
+        }
+    }
 }
 
 /// A member's id and optional static id.
@@ -235,13 +295,16 @@ pub(super) enum ClassicCall {
         members: Vec<MemberName>,
         reply_to: ResponseSender<Vec<Result<(), ClassicError>>>,
     },
-    /// Commits offsets. The response lists those that were not stored.
-    Commit {
-        member: MemberName,
-        generation: i32,
-        offsets: Vec<NewOffset>,
-        reply_to: ResponseSender<Result<Vec<(TopicPartition, OffsetRejection)>, ClassicError>>,
-    },
+}
+
+/// The offsets that a Kafka commit did not store, or why it stored none.
+pub(crate) type KafkaCommitResult = Result<Vec<(TopicPartition, OffsetRejection)>, CommitRejection>;
+
+/// Why the sender of a Kafka commit may not commit.
+#[derive(Debug)]
+pub(crate) enum CommitRejection {
+    Classic(ClassicError),
+    Consumer(MemberError),
 }
 
 /// Why one offset of a commit was not stored, although the others were.
@@ -249,6 +312,4 @@ pub(super) enum ClassicCall {
 pub(crate) enum OffsetRejection {
     NoSuchPartition,
     MetadataTooLarge,
-    /// The member no longer owns the partition.
-    NotOwned,
 }

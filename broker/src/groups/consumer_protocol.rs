@@ -1,35 +1,30 @@
-//! Adapts Kafka's consumer group protocol (KIP-848), whose members send heartbeat requests instead
-//! of holding a stream.
+//! Kafka's consumer group protocol (KIP-848), whose members send heartbeat requests instead of
+//! holding a stream.
 //!
-//! The engine treats them as ordinary members, so they can share a group with streaming ones. This
-//! module tracks what each has sent and received. The engine assigns the partitions.
+//! The engine stores these members and assigns their partitions. A member's epoch is the group's
+//! epoch at its last response, so heartbeats change nothing that is stored, and a new coordinator
+//! can tell from a member's epoch which of its partitions it has received.
 
-use std::collections::{BTreeSet, HashMap};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use tokio::sync::mpsc;
-
-use super::commands::{AssignedPartition, Heartbeat, MemberOffset, OffsetRejection, ToMember};
-use super::coordinator::{Groups, MemberConnection};
-use super::engine::{JoinSpec, OwnedPartition, RemovalReason, TopicPartition};
-use super::offsets::NewOffset;
+use super::engine::{Assignor, Group, TopicPartition};
 use crate::error::BrokerError;
 
 /// Special member epochs: join, leave, and leave temporarily as a static member.
-const JOIN_EPOCH: i32 = 0;
-const LEAVE_EPOCH: i32 = -1;
-const STATIC_LEAVE_EPOCH: i32 = -2;
-/// Timeout for a new member's first assignment, and for a commit.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const JOIN_EPOCH: i32 = 0;
+pub(super) const LEAVE_EPOCH: i32 = -1;
+pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
 /// Number of heartbeats per session timeout.
 const HEARTBEATS_PER_SESSION: u32 = 5;
 /// Maximum heartbeat interval, which bounds how late a member learns of a new assignment.
 const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(3);
 
+/// Decides whether the sender of a heartbeat may see a topic.
+pub(crate) type TopicFilter = Box<dyn FnMut(&str) -> bool + Send>;
+
 /// A member's heartbeat. A `None` field is unchanged since its previous one.
-#[derive(Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct HeartbeatRequest {
     pub(crate) group: String,
     pub(crate) member_id: String,
@@ -37,13 +32,20 @@ pub(crate) struct HeartbeatRequest {
     pub(crate) epoch: i32,
     pub(crate) static_id: Option<String>,
     pub(crate) client_id: String,
+    pub(crate) client_host: String,
+    pub(crate) rack: Option<String>,
+    /// How long the member may take to release a revoked partition.
+    pub(crate) rebalance_timeout: Option<Duration>,
     pub(crate) topics: Option<BTreeSet<String>>,
+    /// A regular expression for topic names; empty to remove it.
+    pub(crate) pattern: Option<String>,
+    pub(crate) assignor: Option<Assignor>,
     /// The partitions that it owns, by topic id.
     pub(crate) owned: Option<BTreeSet<TopicPartition>>,
 }
 
 /// The response to a heartbeat.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct HeartbeatResponse {
     pub(crate) epoch: i32,
     /// The heartbeat interval.
@@ -53,323 +55,127 @@ pub(crate) struct HeartbeatResponse {
 }
 
 /// Why a heartbeat or commit failed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum MemberError {
-    /// The member is unknown, and must rejoin.
+    #[error("the member is not in the group, and must rejoin")]
     Unknown,
-    /// Another process has its static id.
+    #[error("another member has taken over this group.instance.id")]
     Replaced,
-    /// The member's epoch is stale, so it must rejoin.
+    #[error("another member with this group.instance.id has not left the group yet")]
+    InstanceInUse,
+    #[error("the member's epoch is not valid, so it must give up its partitions and rejoin")]
     Fenced,
-    Broker(BrokerError),
+    #[error("the member's epoch is out of date")]
+    StaleEpoch,
+    #[error("a member must subscribe to topics or a pattern when it joins")]
+    NoSubscription,
+    #[error("the subscription is not a valid regular expression: {0}")]
+    InvalidPattern(String),
+    #[error(transparent)]
+    Rejected(#[from] JoinRejection),
+    #[error(transparent)]
+    Broker(#[from] BrokerError),
 }
 
-impl From<BrokerError> for MemberError {
-    fn from(error: BrokerError) -> Self {
-        Self::Broker(error)
-    }
+/// Why a group cannot take a member.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum JoinRejection {
+    /// Its members cannot share partitions with this one, for the given reason.
+    #[error("the group {0}")]
+    Incompatible(&'static str),
+    #[error(transparent)]
+    Full(BrokerError),
 }
 
-/// A group name and member id.
-type SessionKey = (String, String);
+/// Converts a group or ownership epoch to a member epoch. Beyond `i32::MAX` epochs no longer tell
+/// requests apart, but assignment and revocation still work.
+pub(crate) fn member_epoch(epoch: u64) -> i32 {
+    i32::try_from(epoch).unwrap_or(i32::MAX).max(1)
+}
 
-/// The sessions of the KIP-848 members that this node coordinates.
+/// What this coordinator has exchanged with one member. Partitions are identified by topic id.
 #[derive(Debug, Default)]
-pub(super) struct HeartbeatSessions(Mutex<HashMap<SessionKey, Arc<tokio::sync::Mutex<Session>>>>);
-
-/// The state of one KIP-848 member.
-#[derive(Debug)]
-struct Session {
-    group: String,
-    spec: JoinSpec,
-    /// The full subscription. The engine sees only the topics that exist.
-    topics: BTreeSet<String>,
-    /// The connection to the coordinator; `None` until one of the topics exists.
-    connection: Option<(MemberConnection, mpsc::Receiver<ToMember>)>,
-    owned: Vec<AssignedPartition>,
-    group_epoch: u64,
-    /// The last member epoch sent. The previous one stays valid, because the response may have been
-    /// lost.
-    epoch: i32,
-    previous_epoch: i32,
-    last_sent: BTreeSet<TopicPartition>,
-    last_request_id: u64,
-}
-
-/// Returns a partition's topic id and number.
-fn partition_key(assigned: &AssignedPartition) -> TopicPartition {
-    (assigned.topic_id.clone(), assigned.owned.partition)
+pub(super) struct Session {
+    /// The highest epoch in a request. A lower one belongs to a delayed request.
+    received_epoch: i32,
+    sent_epoch: i32,
+    /// The assignment that the member has been sent; `None` if it must be sent again.
+    sent: Option<BTreeSet<TopicPartition>>,
+    /// The partitions that the member may be reading. Only others can be reassigned.
+    held: BTreeSet<TopicPartition>,
+    /// The metadata index at which the member's pattern was last matched.
+    pub(super) matched_at: Option<u64>,
 }
 
 impl Session {
-    /// Whether the coordinator has closed the connection.
-    fn is_closed(&self) -> bool {
-        self.connection.as_ref().is_some_and(|(_, messages)| messages.is_closed())
+    /// Whether a heartbeat with this epoch can come from the live member.
+    pub(super) fn accepts(&self, epoch: i32, group: &Group) -> bool {
+        (self.received_epoch..=member_epoch(group.epoch)).contains(&epoch)
     }
 
-    /// Joins or rejoins if the set of existing subscribed topics has changed.
-    async fn sync_subscription(&mut self, groups: &Groups) -> Result<(), MemberError> {
-        let existing = groups.existing_topics(&self.topics)?;
-        if existing.is_empty() || (self.connection.is_some() && existing == self.spec.topics) {
-            return Ok(());
-        }
-        self.spec.topics = existing;
-        let is_rejoin = self.connection.is_some();
-        self.connection = Some(groups.join(&self.group, self.spec.clone(), is_rejoin).await?);
-        // Every join is followed by an assignment.
-        self.receive_until(|message| matches!(message, ToMember::Assignment { .. })).await.map(drop)
-    }
-
-    /// Processes the coordinator's pending messages.
-    fn receive_pending(&mut self) -> Result<(), MemberError> {
-        while let Some((_, messages)) = &mut self.connection {
-            match messages.try_recv() {
-                Ok(message) => self.apply_message(&message)?,
-                Err(mpsc::error::TryRecvError::Empty) => break,
-                Err(mpsc::error::TryRecvError::Disconnected) => {
-                    return Err(BrokerError::NotCoordinator { leader: None }.into());
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Processes the coordinator's messages until one matches, and returns it.
-    async fn receive_until(
-        &mut self,
-        is_match: impl Fn(&ToMember) -> bool,
-    ) -> Result<Option<ToMember>, MemberError> {
-        let receive = async {
-            while let Some((_, messages)) = &mut self.connection {
-                let not_coordinator = || BrokerError::NotCoordinator { leader: None };
-                let message = messages.recv().await.ok_or_else(not_coordinator)?;
-                self.apply_message(&message)?;
-                if is_match(&message) {
-                    return Ok(Some(message));
-                }
-            }
-            Ok(None)
-        };
-        let timed_out = |_| {
-            Err(BrokerError::Timeout { what: "a response from the group coordinator".to_owned() }
-                .into())
-        };
-        tokio::time::timeout(RESPONSE_TIMEOUT, receive).await.unwrap_or_else(timed_out)
-    }
-
-    fn apply_message(&mut self, message: &ToMember) -> Result<(), MemberError> {
-        match message {
-            ToMember::Assignment { epoch, partitions } => {
-                self.owned.clone_from(partitions);
-                self.group_epoch = *epoch;
-            }
-            ToMember::Removed(RemovalReason::Replaced) => return Err(MemberError::Replaced),
-            ToMember::Removed(_) => return Err(MemberError::Unknown),
-            ToMember::Committed { .. } | ToMember::Heartbeat { .. } => {}
-        }
-        Ok(())
-    }
-
-    /// Releases revoked partitions that the member no longer owns or was never sent.
-    async fn release(&mut self, reported: Option<&BTreeSet<TopicPartition>>) {
-        let Some((connection, _)) = &self.connection else { return };
-        let is_released = |it: &AssignedPartition| {
-            let key = partition_key(it);
-            let is_dropped = reported.is_some_and(|reported| !reported.contains(&key));
-            it.is_revoking && (is_dropped || !self.last_sent.contains(&key))
-        };
-        let (released, kept): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut self.owned).into_iter().partition(is_released);
-        self.owned = kept;
-        if !released.is_empty() {
-            connection.release(released.into_iter().map(|it| it.owned).collect()).await;
-        }
-    }
-
-    /// Builds the response. The member advances to the group's epoch once it has released all
-    /// revoked partitions.
-    fn build_response(
-        &mut self,
-        is_full_request: bool,
-        mut is_visible: impl FnMut(&str) -> bool,
-    ) -> HeartbeatResponse {
-        let epoch = i32::try_from(self.group_epoch).unwrap_or(i32::MAX).max(1);
-        let is_reconciled = !self.owned.iter().any(|it| it.is_revoking);
-        if is_reconciled || self.epoch == JOIN_EPOCH {
-            (self.previous_epoch, self.epoch) = (self.epoch, epoch);
-        }
-        let kept = self.owned.iter().filter(|it| !it.is_revoking);
-        let assignment = kept.filter(|it| is_visible(&it.owned.topic)).map(partition_key).collect();
-        let must_send = is_full_request || self.last_sent != assignment;
-        self.last_sent.clone_from(&assignment);
-        let interval =
-            (self.spec.session_timeout / HEARTBEATS_PER_SESSION).min(HEARTBEAT_INTERVAL_MAX);
-        HeartbeatResponse {
-            epoch: self.epoch,
-            interval,
-            assignment: must_send.then_some(assignment),
-        }
-    }
-
-    /// Commits the offsets of owned partitions, and returns the others.
-    async fn commit(
-        &mut self,
-        offsets: Vec<NewOffset>,
-    ) -> Result<Vec<(TopicPartition, OffsetRejection)>, MemberError> {
-        self.receive_pending()?;
-        let mut rejected = Vec::new();
-        let mut owned_offsets = Vec::new();
-        for new in offsets {
-            let is_match = |it: &&AssignedPartition| {
-                it.owned.topic == new.topic && it.owned.partition == new.partition
-            };
-            match self.owned.iter().find(is_match) {
-                Some(it) => owned_offsets.push(MemberOffset {
-                    owned: it.owned.clone(),
-                    offset: new.offset,
-                    metadata: new.metadata,
-                    leader_epoch: new.leader_epoch,
-                    may_rewind: true,
-                }),
-                None => rejected.push(((new.topic, new.partition), OffsetRejection::NotOwned)),
-            }
-        }
-        let Some((connection, _)) = self.connection.as_ref().filter(|_| !owned_offsets.is_empty())
-        else {
-            return Ok(rejected);
-        };
-        self.last_request_id += 1;
-        let commit_id = self.last_request_id;
-        connection.commit(commit_id, owned_offsets).await;
-        let is_match = |message: &ToMember| matches!(message, ToMember::Committed { request_id, .. } if *request_id == commit_id);
-        if let Some(ToMember::Committed { outcome, .. }) = self.receive_until(is_match).await? {
-            let fenced = |it: OwnedPartition| ((it.topic, it.partition), OffsetRejection::NotOwned);
-            rejected.extend(outcome?.into_iter().map(fenced));
-        }
-        Ok(rejected)
-    }
-}
-
-impl HeartbeatSessions {
-    fn find(&self, key: &SessionKey) -> Option<Arc<tokio::sync::Mutex<Session>>> {
-        self.0.lock().get(key).cloned()
-    }
-
-    fn insert_session(
+    /// Whether a member may commit these partitions at `epoch`. As in Kafka, its current epoch is
+    /// valid for any partition. An earlier one is valid for those that it has owned ever since
+    /// (KIP-1251), so that a rebalance does not fail the commits in flight.
+    pub(super) fn may_commit(
         &self,
-        key: SessionKey,
-        session: Session,
-    ) -> Arc<tokio::sync::Mutex<Session>> {
-        let session = Arc::new(tokio::sync::Mutex::new(session));
-        let mut all = self.0.lock();
-        // Drop the sessions of members that disappeared without leaving.
-        all.retain(|_, it| it.try_lock().map_or(true, |it| !it.is_closed()));
-        all.insert(key, Arc::clone(&session));
-        session
-    }
-
-    fn remove(&self, key: &SessionKey) -> Option<Arc<tokio::sync::Mutex<Session>>> {
-        self.0.lock().remove(key)
-    }
-}
-
-impl Groups {
-    /// Handles a heartbeat, and returns the member's assignment in the topics that `is_visible`
-    /// accepts.
-    pub(crate) async fn consumer_heartbeat(
-        &self,
-        request: HeartbeatRequest,
-        is_visible: impl FnMut(&str) -> bool,
-    ) -> Result<HeartbeatResponse, MemberError> {
-        let key = (request.group.clone(), request.member_id.clone());
-        if [LEAVE_EPOCH, STATIC_LEAVE_EPOCH].contains(&request.epoch) {
-            let Some(session) = self.heartbeat_sessions().remove(&key) else {
-                return Err(MemberError::Unknown);
-            };
-            if let Some((connection, _)) = &session.lock().await.connection {
-                match request.epoch {
-                    LEAVE_EPOCH => connection.leave().await,
-                    _ => connection.disconnected().await,
-                }
-            }
-            return Ok(HeartbeatResponse {
-                epoch: request.epoch,
-                interval: HEARTBEAT_INTERVAL_MAX,
-                assignment: None,
-            });
-        }
-        let session = match request.epoch {
-            JOIN_EPOCH => {
-                let session = self.new_session(&request);
-                self.heartbeat_sessions().insert_session(key.clone(), session)
-            }
-            _ => self.heartbeat_sessions().find(&key).ok_or(MemberError::Unknown)?,
-        };
-        let mut session = session.lock().await;
-        let outcome = self.handle_heartbeat(&mut session, request, is_visible).await;
-        if outcome.is_err() {
-            self.heartbeat_sessions().remove(&key);
-        }
-        outcome
-    }
-
-    fn new_session(&self, request: &HeartbeatRequest) -> Session {
-        let options = self.options();
-        Session {
-            group: request.group.clone(),
-            spec: JoinSpec {
-                member_id: request.member_id.clone(),
-                static_id: request.static_id.clone().unwrap_or_default(),
-                client_id: request.client_id.clone(),
-                topics: BTreeSet::new(),
-                session_timeout: options.session_timeout(0),
-                // A Kafka client that makes no progress leaves the group on its own.
-                progress_timeout: options.progress_timeout(0),
-            },
-            topics: BTreeSet::new(),
-            connection: None,
-            owned: Vec::new(),
-            group_epoch: 0,
-            epoch: JOIN_EPOCH,
-            previous_epoch: JOIN_EPOCH,
-            last_sent: BTreeSet::new(),
-            last_request_id: 0,
-        }
-    }
-
-    async fn handle_heartbeat(
-        &self,
-        session: &mut Session,
-        request: HeartbeatRequest,
-        is_visible: impl FnMut(&str) -> bool,
-    ) -> Result<HeartbeatResponse, MemberError> {
-        if request.epoch != session.epoch && request.epoch != session.previous_epoch {
-            return Err(MemberError::Fenced);
-        }
-        let is_full_request = request.topics.is_some();
-        if let Some(topics) = request.topics {
-            session.topics = topics;
-        }
-        session.receive_pending()?;
-        session.sync_subscription(self).await?;
-        if let Some((connection, _)) = &session.connection {
-            let (sequence, has_progressed) = (0, true);
-            let (extend, reports) = (Duration::ZERO, Vec::new());
-            connection.heartbeat(Heartbeat { sequence, has_progressed, extend, reports }).await;
-        }
-        session.release(request.owned.as_ref()).await;
-        Ok(session.build_response(is_full_request, is_visible))
-    }
-
-    /// Commits offsets for a KIP-848 member. Returns `None` if there is no such member.
-    pub(crate) async fn commit_consumer(
-        &self,
-        group: &str,
+        group: &Group,
         member_id: &str,
-        offsets: &[NewOffset],
-    ) -> Option<Result<Vec<(TopicPartition, OffsetRejection)>, MemberError>> {
-        let session = self.heartbeat_sessions().find(&(group.to_owned(), member_id.to_owned()))?;
-        let stored = session.lock().await.commit(offsets.to_vec()).await;
-        Some(stored)
+        epoch: i32,
+        mut partitions: impl Iterator<Item = TopicPartition>,
+    ) -> bool {
+        let has_owned = |partition| {
+            group.owners.get(&partition).is_some_and(|owner| {
+                owner.member_id == member_id && member_epoch(owner.epoch) <= epoch
+            })
+        };
+        (1..=member_epoch(group.epoch)).contains(&epoch)
+            && (epoch >= self.sent_epoch || partitions.all(has_owned))
+    }
+
+    pub(super) fn holds(&self, topic_id: &str, partition: u32) -> bool {
+        self.held.contains(&(topic_id.to_owned(), partition))
+    }
+
+    /// Updates what the member holds from its heartbeat.
+    pub(super) fn receive(&mut self, group: &Group, request: &HeartbeatRequest) {
+        if request.epoch != self.sent_epoch {
+            // The last response was lost, or came from another coordinator.
+            let received =
+                group.owned_by(&request.member_id).filter_map(|((topic, number), owner)| {
+                    let id = &group.topics().get(topic)?.id;
+                    (member_epoch(owner.epoch) <= request.epoch).then(|| (id.clone(), *number))
+                });
+            (self.held, self.sent) = (received.collect(), None);
+        }
+        self.received_epoch = request.epoch;
+        if let Some(owned) = &request.owned {
+            // A member reports a new partition only after it has run its callbacks.
+            self.held = owned.iter().chain(self.sent.iter().flatten()).cloned().collect();
+        }
+        if request.topics.is_some() || request.pattern.is_some() {
+            // Clients send their subscription again after an error.
+            self.sent = None;
+        }
+    }
+
+    /// Builds the response, with the member's partitions in the topics that `is_visible` accepts.
+    pub(super) fn respond(
+        &mut self,
+        group: &Group,
+        member_id: &str,
+        session_timeout: Duration,
+        mut is_visible: TopicFilter,
+    ) -> HeartbeatResponse {
+        let assigned = group.owned_by(member_id).filter_map(|((topic, number), owner)| {
+            let id = &group.topics().get(topic)?.id;
+            (!owner.is_revoking && is_visible(topic)).then(|| (id.clone(), *number))
+        });
+        let assigned: BTreeSet<TopicPartition> = assigned.collect();
+        let assignment = (self.sent.as_ref() != Some(&assigned)).then(|| assigned.clone());
+        self.held.extend(assignment.iter().flatten().cloned());
+        self.sent = Some(assigned);
+        self.sent_epoch = member_epoch(group.epoch);
+        let interval = (session_timeout / HEARTBEATS_PER_SESSION).min(HEARTBEAT_INTERVAL_MAX);
+        HeartbeatResponse { epoch: self.sent_epoch, interval, assignment }
     }
 }

@@ -1,28 +1,39 @@
 //! Consumer groups: partition assignment and committed offsets, independent of the transport.
 //!
-//! [`engine`] is a group's state machine, and [`records`] its stored form. [`coordinator`] and
-//! [`shard`] run the groups whose partition of the offsets topic this node leads.
+//! [`engine`] assigns partitions to native and KIP-848 members, and [`classic`] implements Kafka's
+//! classic protocol. [`state`] combines them into one group, and [`records`] is its stored form.
+//! [`coordinator`] and [`shard`] run the groups whose partition of the offsets topic this node
+//! leads.
 
+mod chunks;
 pub(crate) mod classic;
 mod commands;
 mod consumer_protocol;
+mod context;
 mod coordinator;
 mod dead_letters;
 mod engine;
+mod loader;
 mod offsets;
 mod options;
+mod pattern;
 mod records;
 mod rejected_joins;
 mod shard;
 mod state;
 
 pub(crate) use commands::{
-    Activity, ActivityReport, AssignedPartition, DescribedGroup, DescribedMember, GroupOffsets,
-    GroupStatus, GroupSummary, Heartbeat, MemberName, MemberOffset, OffsetRejection, ToMember,
+    Activity, ActivityReport, AssignedPartition, CommitRejection, DescribedGroup, DescribedMember,
+    DescribedPartition, GroupOffsets, GroupStatus, GroupSummary, GroupType, Heartbeat, MemberName,
+    MemberOffset, OffsetRejection, ToMember,
 };
-pub(crate) use consumer_protocol::{HeartbeatRequest, HeartbeatResponse, MemberError};
+pub(crate) use consumer_protocol::{
+    HeartbeatRequest, HeartbeatResponse, JoinRejection, MemberError, member_epoch,
+};
 pub(crate) use coordinator::{Groups, MemberConnection, check_partition_count};
 pub(crate) use dead_letters::{dead_letter_topic_of, is_dead_letter_topic, requeue_group_of};
-pub(crate) use engine::{JoinSpec, OwnedPartition, RemovalReason, TopicPartition};
+pub(crate) use engine::{
+    Assignor, JoinSpec, MemberProtocol, OwnedPartition, RemovalReason, TopicPartition,
+};
 pub(crate) use offsets::{CommittedOffset, NewOffset};
 pub(crate) use options::{GroupOptions, OFFSETS_TOPIC};

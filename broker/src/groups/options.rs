@@ -7,11 +7,11 @@ pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// Maximum length of a group name or static id.
 pub(super) const NAME_BYTES_MAX: usize = 249;
-/// Maximum length of a member id.
+/// Maximum length of a member id that the client generates.
 pub(super) const MEMBER_ID_BYTES_MAX: usize = 64;
 /// Length to which client ids are truncated.
 pub(super) const CLIENT_ID_BYTES_MAX: usize = 128;
-/// Maximum number of topics per member.
+/// Maximum number of topics per native member. Only the size of its group limits a Kafka member.
 pub(super) const MEMBER_TOPICS_MAX: usize = 32;
 /// Maximum size of a committed offset's metadata.
 pub(super) const METADATA_BYTES_MAX: usize = 4 << 10;
@@ -19,9 +19,9 @@ pub(super) const METADATA_BYTES_MAX: usize = 4 << 10;
 pub(super) const COMMIT_OFFSETS_MAX: usize = 20_000;
 /// Maximum size of a stored group, below the record size limit.
 pub(super) const GROUP_BYTES_MAX: usize = 768 << 10;
-/// Maximum time for which a coordinator responds to members after its last committed write, which
-/// proved its leadership. A new coordinator extends the members' deadlines by this much, since the
-/// old one may still have responded for that long.
+/// Maximum time for which a coordinator responds to members after it last confirmed its leadership.
+/// A new coordinator extends the members' deadlines by this much, since the old one may still have
+/// responded for that long.
 pub(super) const LEADERSHIP_LEASE: Duration = Duration::from_secs(2);
 /// Bounds of the session timeout.
 const SESSION_TIMEOUT_MIN: Duration = Duration::from_millis(500);
@@ -41,6 +41,8 @@ pub(crate) struct GroupOptions {
     pub(crate) offsets_retention: Duration,
     /// The default session timeout.
     pub(crate) session_timeout: Duration,
+    /// The session timeout of KIP-848 members, which cannot choose one.
+    pub(crate) consumer_session_timeout: Duration,
     /// The default progress timeout.
     pub(crate) progress_timeout: Duration,
     /// How long an empty classic group delays its first rebalance for more members.

@@ -4,16 +4,18 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::batch::RecordView;
 use highwater_proto::internal::group_key::Subject;
 use highwater_proto::internal::{
-    CoordinatorKey, GroupKey, GroupValue, MemberValue, OffsetKey, OffsetValue, OwnedTopic, SeenKey,
-    SeenValue, TopicValue,
+    ClassicChunk, ClassicKey, ConsumerValue, CoordinatorKey, GroupKey, GroupValue, MemberValue,
+    OffsetKey, OffsetValue, OwnedTopic, SeenKey, SeenValue, TopicValue,
 };
 use litemap::LiteMap;
 use prost::Message;
 
-use super::engine::{Group, JoinSpec, OwnedPartition, Topic, TopicPartition};
+use super::commands::GroupType;
+use super::engine::{
+    Assignor, ConsumerSpec, Group, JoinSpec, MemberProtocol, OwnedPartition, Topic, TopicPartition,
+};
 use super::offsets::CommittedOffset;
 use super::options::GROUP_BYTES_MAX;
 
@@ -32,6 +34,8 @@ pub(super) type EncodedRecord = (Bytes, Option<Bytes>);
 pub(super) enum DecodedRecord {
     /// A group; `None` if it was deleted.
     Group(String, Option<GroupValue>),
+    /// A chunk of a group's classic members, with its index; `None` if it was deleted.
+    ClassicChunk(String, u32, Option<ClassicChunk>),
     /// A committed offset; `None` if it was deleted.
     Offset(String, TopicPartition, Option<CommittedOffset>),
     /// The metadata index that a coordinator had applied.
@@ -44,7 +48,7 @@ fn key(subject: Subject) -> Bytes {
     GroupKey { version: VERSION, subject: Some(subject) }.encode_to_vec().into()
 }
 
-/// Encodes the marker that a coordinator commits to prove its leadership.
+/// Encodes the marker that a coordinator commits before it loads the log.
 pub(super) fn leadership_marker() -> EncodedRecord {
     (key(Subject::Coordinator(CoordinatorKey {})), Some(Bytes::new()))
 }
@@ -56,8 +60,21 @@ pub(super) fn metadata_index(metadata_index: u64) -> EncodedRecord {
 }
 
 /// Encodes a group's current state.
-pub(super) fn group(name: &str, group: &Group, empty_for: Duration) -> EncodedRecord {
-    (key(Subject::Group(name.to_owned())), Some(value(group, empty_for).encode_to_vec().into()))
+pub(super) fn group(
+    name: &str,
+    group: &Group,
+    group_type: GroupType,
+    empty_for: Duration,
+) -> EncodedRecord {
+    let is_consumer_type = group_type == GroupType::Consumer;
+    let value = GroupValue { is_consumer_type, ..value(group, empty_for) };
+    (key(Subject::Group(name.to_owned())), Some(value.encode_to_vec().into()))
+}
+
+/// Encodes a chunk of a group's classic members, or its tombstone.
+pub(super) fn classic_chunk(group: &str, index: u32, chunk: Option<ClassicChunk>) -> EncodedRecord {
+    let subject = Subject::Classic(ClassicKey { group: group.to_owned(), index });
+    (key(subject), chunk.map(|chunk| chunk.encode_to_vec().into()))
 }
 
 /// Encodes a group's tombstone.
@@ -72,9 +89,14 @@ pub(super) fn partitions_max(group: &Group) -> Option<usize> {
     for member in &mut members.members {
         member.owned.clear();
     }
-    let topics: usize = members.members.iter().map(|member| member.topics.len()).sum();
-    let bytes = members.encoded_len() + topics * OWNED_TOPIC_BYTES_MAX;
-    Some(GROUP_BYTES_MAX.checked_sub(bytes)? / PARTITION_BYTES_MAX)
+    members.is_consumer_type = true;
+    let free = GROUP_BYTES_MAX.checked_sub(members.encoded_len())?;
+    // A member has at most one entry per subscribed topic, and each entry holds a partition. Either
+    // fact bounds the size, so use the better one.
+    let subscriptions: usize = members.members.iter().map(|member| member.topics.len()).sum();
+    let by_subscriptions = free.saturating_sub(subscriptions * OWNED_TOPIC_BYTES_MAX);
+    let by_partitions = free / (PARTITION_BYTES_MAX + OWNED_TOPIC_BYTES_MAX);
+    Some((by_subscriptions / PARTITION_BYTES_MAX).max(by_partitions))
 }
 
 /// Encodes a committed offset or its tombstone.
@@ -99,8 +121,13 @@ pub(super) fn offset(
     (key(Subject::Offset(name)), value.map(|value| value.encode_to_vec().into()))
 }
 
+/// Converts a timeout for storage.
+pub(super) fn millis(duration: Duration) -> u32 {
+    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
+}
+
 fn value(group: &Group, empty_for: Duration) -> GroupValue {
-    let topics = group.subscribed_topics();
+    let topics = group.topics_in_use();
     let numbers: HashMap<&str, u32> = topics.iter().copied().zip(0..).collect();
     let number = |topic: &str| numbers.get(topic).copied().unwrap_or(u32::MAX);
     let mut owned: HashMap<&str, LiteMap<u32, OwnedTopic>> = HashMap::new();
@@ -121,7 +148,6 @@ fn value(group: &Group, empty_for: Duration) -> GroupValue {
         }
     };
     let topics = topics.iter().map(topic_value).collect();
-    let millis = |duration: Duration| u32::try_from(duration.as_millis()).unwrap_or(u32::MAX);
     let members = group.members.iter().map(|(id, member)| MemberValue {
         member_id: id.clone(),
         static_id: member.spec.static_id.clone(),
@@ -129,6 +155,15 @@ fn value(group: &Group, empty_for: Duration) -> GroupValue {
         topics: member.spec.topics.iter().map(|topic| number(topic)).collect(),
         session_timeout_ms: millis(member.spec.session_timeout),
         progress_timeout_ms: millis(member.spec.progress_timeout),
+        client_host: member.spec.client_host.clone(),
+        assignor: member.spec.assignor.map_or("", Assignor::name).to_owned(),
+        consumer: member.spec.consumer().map(|consumer| ConsumerValue {
+            pattern: consumer.pattern.clone(),
+            named_topics: consumer.named_topics.iter().map(|topic| number(topic)).collect(),
+            rack: consumer.rack.clone(),
+            is_suspended: consumer.is_suspended,
+        }),
+        is_classic: member.spec.is_classic(),
         owned: owned
             .remove(id.as_str())
             .unwrap_or_default()
@@ -137,7 +172,8 @@ fn value(group: &Group, empty_for: Duration) -> GroupValue {
             .collect(),
     });
     let empty_for_ms = u64::try_from(empty_for.as_millis()).unwrap_or(u64::MAX);
-    GroupValue { epoch: group.epoch, members: members.collect(), empty_for_ms, topics }
+    let members = members.collect();
+    GroupValue { epoch: group.epoch, members, empty_for_ms, topics, is_consumer_type: false }
 }
 
 /// Restores a group from its record. Its members' timeouts start at `now`.
@@ -156,7 +192,20 @@ pub(super) fn restore(now: Duration, value: GroupValue) -> Group {
             Some(partitions.into_iter().zip(epochs).map(one))
         });
         let owned = owned.flatten();
+        let protocol = match member.consumer {
+            Some(consumer) => MemberProtocol::Consumer(ConsumerSpec {
+                pattern: consumer.pattern,
+                named_topics: consumer.named_topics.into_iter().filter_map(name).collect(),
+                rack: consumer.rack,
+                is_suspended: consumer.is_suspended,
+            }),
+            None if member.is_classic => MemberProtocol::Classic,
+            None => MemberProtocol::Native,
+        };
         let spec = JoinSpec {
+            protocol,
+            assignor: Assignor::from_name(&member.assignor),
+            client_host: member.client_host,
             member_id: member.member_id,
             static_id: member.static_id,
             client_id: member.client_id,
@@ -174,22 +223,22 @@ pub(super) fn restore(now: Duration, value: GroupValue) -> Group {
 }
 
 /// Decodes a record. One that is undecodable or from a later version is `Other`.
-pub(super) fn read(record: &RecordView) -> DecodedRecord {
-    let Some(Ok(key)) = record.key.clone().map(GroupKey::decode) else {
+pub(super) fn read(key: Option<Bytes>, value: Option<Bytes>) -> DecodedRecord {
+    let Some(Ok(key)) = key.map(GroupKey::decode) else {
         return DecodedRecord::Other;
     };
     if key.version != VERSION {
         return DecodedRecord::Other;
     }
     match key.subject {
-        Some(Subject::Group(name)) => match record.value.clone().map(GroupValue::decode) {
+        Some(Subject::Group(name)) => match value.map(GroupValue::decode) {
             None => DecodedRecord::Group(name, None),
             Some(Ok(value)) => DecodedRecord::Group(name, Some(value)),
             Some(Err(_)) => DecodedRecord::Other,
         },
         Some(Subject::Offset(OffsetKey { group, topic, partition })) => {
             let topic_partition = (topic, partition);
-            match record.value.clone().map(OffsetValue::decode) {
+            match value.map(OffsetValue::decode) {
                 None => DecodedRecord::Offset(group, topic_partition, None),
                 Some(Ok(value)) => {
                     let OffsetValue {
@@ -213,7 +262,13 @@ pub(super) fn read(record: &RecordView) -> DecodedRecord {
                 Some(Err(_)) => DecodedRecord::Other,
             }
         }
-        Some(Subject::Seen(_)) => match record.value.clone().map(SeenValue::decode) {
+        Some(Subject::Classic(ClassicKey { group, index })) => {
+            match value.map(ClassicChunk::decode).transpose() {
+                Ok(chunk) => DecodedRecord::ClassicChunk(group, index, chunk),
+                Err(_) => DecodedRecord::Other,
+            }
+        }
+        Some(Subject::Seen(_)) => match value.map(SeenValue::decode) {
             Some(Ok(value)) => DecodedRecord::MetadataIndex(value.metadata_index),
             None | Some(Err(_)) => DecodedRecord::Other,
         },
@@ -239,6 +294,7 @@ mod tests {
                 topics: topics.clone(),
                 session_timeout: Duration::from_secs(1_800),
                 progress_timeout: Duration::from_secs(86_400),
+                ..JoinSpec::default()
             };
             group.join(Duration::ZERO, spec);
         }
@@ -252,7 +308,7 @@ mod tests {
 
     #[test]
     fn largest_group_fits_in_its_record() {
-        let (_, stored) = group("g", &large(), Duration::MAX);
+        let (_, stored) = group("g", &large(), GroupType::Consumer, Duration::MAX);
         assert!(stored.unwrap().len() <= GROUP_BYTES_MAX);
     }
 
@@ -277,6 +333,7 @@ mod tests {
                 topics: BTreeSet::from(["orders".to_owned()]),
                 session_timeout: Duration::from_secs(10),
                 progress_timeout: Duration::from_secs(10),
+                ..JoinSpec::default()
             };
             group.join(Duration::ZERO, spec);
         }

@@ -5,7 +5,7 @@
 //! up. Any write failure stops the task and discards its state. The next coordinator reloads the
 //! log.
 
-mod classic;
+mod kafka;
 mod truncation;
 
 use std::collections::HashMap;
@@ -17,18 +17,18 @@ use tokio::sync::mpsc;
 
 use self::truncation::to_committed_offset;
 use super::commands::{
-    ActivityReport, Command, GroupSummary, Heartbeat, MemberOffset, MemberSession, ResponseSender,
-    ToMember,
+    ActivityReport, Command, Heartbeat, MemberOffset, MemberSession, ResponseSender, ToMember,
 };
+use super::consumer_protocol::JoinRejection;
+use super::context::Context;
 use super::dead_letters::is_exempt_from_expiry;
 use super::engine::{Group, JoinSpec, OwnedPartition, TopicPartition};
+use super::loader::Loader;
 use super::offsets::{CommittedOffset, NewOffset};
-use super::options::{
-    GROUP_BYTES_MAX, GroupOptions, LEADERSHIP_LEASE, METADATA_BYTES_MAX, PROGRESS_TIMEOUT_MAX,
-};
-use super::records::{self, DecodedRecord, EncodedRecord};
+use super::options::{GroupOptions, LEADERSHIP_LEASE, METADATA_BYTES_MAX, PROGRESS_TIMEOUT_MAX};
+use super::records::{self, EncodedRecord};
 use super::rejected_joins::RejectedJoins;
-use super::state::{GroupState, Message, PendingOutput, topic_of};
+use super::state::{GroupState, Message, PendingOutput};
 use crate::cluster::{Node, SharedView};
 use crate::env::Clock;
 use crate::error::{Argument, BrokerError};
@@ -61,9 +61,6 @@ pub(super) struct CoordinatorDeps {
     pub(super) rejected_joins: Arc<RejectedJoins>,
 }
 
-/// A response that is sent once the current iteration's records are committed.
-type PendingResponse = Box<dyn FnOnce() + Send>;
-
 /// The coordinator of the groups in one partition of the offsets topic.
 pub(super) struct Shard {
     deps: CoordinatorDeps,
@@ -72,7 +69,6 @@ pub(super) struct Shard {
     leader_epoch: u64,
     groups: HashMap<String, GroupState>,
     output: PendingOutput,
-    pending_responses: Vec<PendingResponse>,
     /// The view for the current iteration, fixed so that all of its commands see the same topics.
     view: Arc<SharedView>,
     /// The metadata index up to which topic changes have been applied.
@@ -80,7 +76,8 @@ pub(super) struct Shard {
     /// The highest `applied_index` that is stored in the offsets topic.
     stored_index: u64,
     next_expiry_check: Duration,
-    /// When the last committed write was started. No other coordinator had taken over by then.
+    /// When the last committed write or leadership check was started. No other coordinator had
+    /// taken over by then.
     leadership_confirmed_at: Duration,
     gauges: GroupGauges,
 }
@@ -94,7 +91,6 @@ impl Shard {
             leader_epoch,
             groups: HashMap::new(),
             output: PendingOutput::default(),
-            pending_responses: Vec::new(),
             view: Arc::default(),
             applied_index: 0,
             stored_index: 0,
@@ -123,7 +119,11 @@ impl Shard {
             }
             self.apply_topic_changes();
             for command in command_batch.drain(..) {
+                let affected = command.affected_group().map(str::to_owned);
                 self.handle_command(command);
+                if let Some(state) = affected.and_then(|name| self.groups.get_mut(&name)) {
+                    state.due = Duration::ZERO;
+                }
             }
             self.tick();
             if let Err(error) = self.flush().await {
@@ -143,7 +143,7 @@ impl Shard {
     }
 
     fn time_until_next_deadline(&self) -> Duration {
-        let due = self.groups.values().filter_map(GroupState::next_deadline).min();
+        let due = self.groups.values().map(|state| state.due).min();
         let wait = due.map_or(POLL_INTERVAL, |due| due.saturating_sub(self.now()));
         // A timer may fire early. Wait at least a millisecond, and accept an idle iteration rather
         // than a late one.
@@ -153,7 +153,7 @@ impl Shard {
     /// Loads everything committed before this leader epoch, up to a marker that it writes first.
     async fn load(&mut self) -> Result<(), BrokerError> {
         let end = self.write(vec![records::leadership_marker()]).await?;
-        let mut values = HashMap::new();
+        let mut loader = Loader::default();
         let mut from = self.handle.log_start_offset();
         while from < end {
             self.handle.wait_readable(from, Source::Leader).await?;
@@ -169,40 +169,18 @@ impl Shard {
                 };
                 let batch = BatchView::parse(entry.payload).map_err(unreadable)?;
                 for record in batch.records().map_err(unreadable)? {
-                    match records::read(&record.map_err(unreadable)?) {
-                        DecodedRecord::Group(name, Some(value)) => _ = values.insert(name, value),
-                        DecodedRecord::Group(name, None) => _ = values.remove(&name),
-                        DecodedRecord::Offset(name, topic_partition, Some(committed)) => {
-                            self.groups
-                                .entry(name)
-                                .or_default()
-                                .offsets
-                                .set(topic_partition, committed);
-                        }
-                        DecodedRecord::Offset(name, topic_partition, None) => {
-                            self.groups.entry(name).or_default().offsets.remove(&topic_partition);
-                        }
-                        DecodedRecord::MetadataIndex(index) => {
-                            self.stored_index = self.stored_index.max(index)
-                        }
-                        DecodedRecord::Other => {}
-                    }
+                    let record = record.map_err(unreadable)?;
+                    loader.apply(records::read(record.key, record.value));
                 }
             }
             from = stored.next_offset;
             // Let other tasks run.
             tokio::task::yield_now().await;
         }
+        self.stored_index = loader.metadata_index;
         self.wait_for_metadata().await?;
         // Only this coordinator can have written after the marker, so the state is complete.
-        self.groups.retain(|name, state| values.contains_key(name) || !state.offsets.is_empty());
-        let now = self.now();
-        for (name, value) in values {
-            let empty_for = Duration::from_millis(value.empty_for_ms);
-            // The old coordinator may have kept renewing sessions for `LEADERSHIP_LEASE`.
-            let group = records::restore(now + LEADERSHIP_LEASE, value);
-            self.groups.entry(name).or_default().restore(now, group, empty_for);
-        }
+        self.groups = loader.finish(self.now(), end);
         tracing::info!(groups = self.groups.len(), "coordinating consumer groups");
         Ok(())
     }
@@ -248,23 +226,34 @@ impl Shard {
         Ok(end)
     }
 
+    /// Confirms leadership if half of the lease has passed, since this node may have been deposed.
+    /// ReadIndex writes nothing, so stable groups do not grow the log.
+    async fn renew_lease(&mut self) -> Result<(), BrokerError> {
+        let started = self.now();
+        if started.saturating_sub(self.leadership_confirmed_at) <= LEADERSHIP_LEASE / 2 {
+            return Ok(());
+        }
+        self.handle.end_offset().await?;
+        if !self.is_leader() {
+            return Err(BrokerError::NotCoordinator { leader: None });
+        }
+        self.leadership_confirmed_at = started;
+        Ok(())
+    }
+
     /// Commits this iteration's records, then sends its messages and responses.
     async fn flush(&mut self) -> Result<(), BrokerError> {
-        let PendingOutput { mut records, messages, has_rebalanced } =
+        let PendingOutput { mut records, messages, responses, has_rebalanced } =
             std::mem::take(&mut self.output);
-        let pending_responses = std::mem::take(&mut self.pending_responses);
-        let has_output = !messages.is_empty() || !pending_responses.is_empty();
-        let lease_age = self.now().saturating_sub(self.leadership_confirmed_at);
-        if records.is_empty() && has_output && lease_age > LEADERSHIP_LEASE / 2 {
-            // Prove leadership with a write before responding: this node may have been deposed.
-            records.push(records::leadership_marker());
-        }
+        let has_output = !messages.is_empty() || !responses.is_empty();
         if !records.is_empty() {
             if self.applied_index > self.stored_index {
                 self.stored_index = self.applied_index;
                 records.push(records::metadata_index(self.stored_index));
             }
             self.write(records).await?;
+        } else if has_output {
+            self.renew_lease().await?;
         }
         if has_rebalanced {
             self.deps.metrics.group_rebalanced();
@@ -277,7 +266,7 @@ impl Shard {
                 state.disconnected(&to.member_id, to.stream_id);
             }
         }
-        for send in pending_responses {
+        for send in responses {
             send();
         }
         Ok(())
@@ -300,8 +289,9 @@ impl Shard {
             if !is_new && state.group.unassigned_over_limit() == 0 {
                 continue;
             }
-            state.apply_topic_changes(name, &previous_view, &self.view, now_ms, &mut self.output);
-            state.apply_effects(name, now, &mut self.output);
+            let context = Context { name, now, catalog: &*self.view };
+            state.apply_topic_changes(context, &*previous_view, now_ms, &mut self.output);
+            state.apply_effects(context, &mut self.output);
         }
         if is_new && !self.view.log_history.has_same_recoveries(&previous_view.log_history) {
             self.rewind_truncated();
@@ -318,9 +308,9 @@ impl Shard {
         }
         let mut expired = Vec::new();
         for (name, state) in &mut self.groups {
-            state.tick_classic(now);
-            state.group.tick(now);
-            state.apply_effects(name, now, &mut self.output);
+            if state.due <= now {
+                state.tick(Context { name, now, catalog: &*self.view }, &mut self.output);
+            }
             if is_expiry_due
                 && state.is_expired(now, retention)
                 && !is_exempt_from_expiry(name, &self.view)
@@ -334,7 +324,6 @@ impl Shard {
         for name in expired {
             self.groups.remove(&name);
         }
-        self.send_classic_replies();
     }
 
     /// Queues a response until this iteration's records are committed.
@@ -343,8 +332,7 @@ impl Shard {
         reply_to: ResponseSender<T>,
         value: Result<T, BrokerError>,
     ) {
-        // The caller may have stopped waiting.
-        self.pending_responses.push(Box::new(move || _ = reply_to.send(value)));
+        self.output.respond(reply_to, value);
     }
 
     fn handle_command(&mut self, command: Command) {
@@ -405,13 +393,7 @@ impl Shard {
             }
             Command::List { reply_to } => {
                 self.apply_all_effects();
-                let listed = self.groups.iter().map(|(group, state)| GroupSummary {
-                    group: group.clone(),
-                    status: state.status(),
-                    members: state.members(),
-                    classic: state.describe_classic(),
-                });
-                let listed = listed.collect();
+                let listed = self.groups.iter().map(|(name, state)| state.summary(name)).collect();
                 self.respond(reply_to, Ok(listed));
             }
             Command::Observe { reply_to } => {
@@ -419,8 +401,7 @@ impl Shard {
                 let now = self.now();
                 let groups = self.groups.iter();
                 let observed = groups.map(|(name, it)| (name.clone(), it.describe(now).partitions));
-                // Respond immediately, without proving leadership, which would cost a write each
-                // time.
+                // Metrics may be stale, so do not wake the Raft group to confirm leadership.
                 let _ = reply_to.send(Ok(observed.collect()));
             }
             Command::DeleteOffsets { group, topic_partitions, reply_to } => {
@@ -428,14 +409,21 @@ impl Shard {
                 self.respond(reply_to, skipped);
             }
             Command::Classic { group, call } => self.handle_classic(group, call),
+            Command::ConsumerHeartbeat { request, is_visible, reply_to } => {
+                self.consumer_heartbeat(*request, is_visible, reply_to);
+            }
+            Command::KafkaCommit { group, member, generation, offsets, reply_to } => {
+                let result = self.commit_for_kafka(&group, &member, generation, offsets);
+                self.respond(reply_to, result);
+            }
         }
     }
 
     /// Applies pending effects, for commands that read the groups during an iteration.
     fn apply_all_effects(&mut self) {
         let now = self.now();
-        for (name, state) in &mut self.groups {
-            state.apply_effects(name, now, &mut self.output);
+        for (name, state) in self.groups.iter_mut().filter(|(_, state)| state.due <= now) {
+            state.apply_effects(Context { name, now, catalog: &*self.view }, &mut self.output);
         }
     }
 
@@ -443,10 +431,13 @@ impl Shard {
         self.deps.rejected_joins.record(self.now(), group, error.to_string());
     }
 
-    /// Returns a group, creating it if the limit allows.
-    fn group(&mut self, name: &str) -> Result<&mut GroupState, BrokerError> {
+    /// Creates a group unless it exists.
+    fn create_group(&mut self, name: &str) -> Result<(), BrokerError> {
+        if self.groups.contains_key(name) {
+            return Ok(());
+        }
         let groups_max = self.deps.options.groups_max;
-        if !self.groups.contains_key(name) && self.groups.len() >= groups_max {
+        if self.groups.len() >= groups_max {
             let limit = groups_max.to_string();
             return Err(BrokerError::Overloaded {
                 what: "groups of one coordinator (groups.groups)",
@@ -456,8 +447,8 @@ impl Shard {
         // Each record raises a group's epoch by at most one, so no earlier group of this name
         // reached an epoch above the log position.
         let epoch = self.handle.high_watermark() + self.output.records.len() as u64;
-        let new = || GroupState::new(Group::new(epoch));
-        Ok(self.groups.entry(name.to_owned()).or_insert_with(new))
+        self.groups.insert(name.to_owned(), GroupState::new(Group::new(epoch)));
+        Ok(())
     }
 
     fn join(
@@ -467,38 +458,21 @@ impl Shard {
         is_rejoin: bool,
         outbox: mpsc::Sender<ToMember>,
     ) -> Result<(), BrokerError> {
-        let now = self.now();
-        let view = Arc::clone(&self.view);
-        let members_max = self.deps.options.members_max;
-        let state = self.group(&session.group)?;
+        self.create_group(&session.group)?;
+        let context = Context { name: &session.group, now: self.now(), catalog: &*self.view };
+        let state = self.groups.entry(session.group.clone()).or_default();
         if is_rejoin && state.group.was_replaced(&spec) {
             return Err(BrokerError::member_replaced());
         }
-        if !state.classic.is_empty() {
-            let why = "has members that use Kafka's classic protocol; stop them first, or use another group".to_owned();
-            return Err(BrokerError::InvalidArgument {
+        let members_max = self.deps.options.members_max;
+        let joined = state.join(context, spec, members_max, (session, outbox), &mut self.output);
+        joined.map_err(|rejection| match rejection {
+            JoinRejection::Incompatible(why) => BrokerError::InvalidArgument {
                 field: format!("group '{}'", session.group),
-                why,
-            });
-        }
-        let members = &state.group.members;
-        if !members.contains_key(&spec.member_id) && members.len() >= members_max {
-            return Err(group_full(members_max));
-        }
-        // Try the join on a copy, so that the group never grows too large to store.
-        let mut grown = state.group.clone();
-        grown.join(now, spec.clone());
-        grown.set_topics(|name| topic_of(&view, name), usize::MAX);
-        if records::partitions_max(&grown).is_none_or(|max| max < grown.partitions().count()) {
-            let limit = format!("{GROUP_BYTES_MAX} bytes of members and partitions");
-            return Err(BrokerError::Overloaded { what: "the group", limit });
-        }
-        let mut output = std::mem::take(&mut self.output);
-        let state = self.group(&session.group)?;
-        state.join(now, spec, session, outbox, &mut output);
-        state.set_topics(&session.group, &view);
-        self.output = output;
-        Ok(())
+                why: why.to_owned(),
+            },
+            JoinRejection::Full(limit) => limit,
+        })
     }
 
     /// Runs `act` if `session` is the member's current stream. The effects of all joins and
@@ -542,7 +516,7 @@ impl Shard {
             let body = ToMember::Committed { request_id, outcome: Err(error) };
             return state.send(&session.member_id, body, &mut self.output);
         }
-        for MemberOffset { owned, offset, metadata, leader_epoch, may_rewind } in offsets {
+        for MemberOffset { owned, offset, metadata, leader_epoch } in offsets {
             let topic = state.group.topics().get(&owned.topic);
             let (true, Some(topic)) = (state.group.owns(&session.member_id, &owned), topic) else {
                 fenced.push(owned);
@@ -553,8 +527,7 @@ impl Shard {
             let OwnedPartition { topic, partition, .. } = owned;
             let new = NewOffset { topic, topic_id, partition, offset, metadata, leader_epoch };
             let (topic_partition, committed) = to_committed_offset(&self.view, new, wall_ms);
-            let store = if may_rewind { GroupState::reset } else { GroupState::advance };
-            store(state, &session.group, topic_partition, committed, &mut self.output);
+            state.advance(&session.group, topic_partition, committed, &mut self.output);
         }
         self.deps.metrics.group_committed();
         let body = ToMember::Committed { request_id, outcome: Ok(fenced) };
@@ -630,22 +603,22 @@ impl Shard {
         self.check_non_member_commit(group, &offsets)?;
         let (now, wall_ms) = (self.now(), self.deps.clock.wall_ms());
         let view = Arc::clone(&self.view);
-        self.group(group)?;
-        let mut output = std::mem::take(&mut self.output);
+        self.create_group(group)?;
         let state = self.groups.entry(group.to_owned()).or_default();
-        state.touch(group, now, &mut output);
+        state.touch(group, now, &mut self.output);
         for new in offsets {
             let topic_id = view.topics.get(&new.topic).map(|it| it.id.clone()).unwrap_or_default();
             let (topic_partition, committed) =
                 to_committed_offset(&view, NewOffset { topic_id, ..new }, wall_ms);
-            store(state, group, topic_partition, committed, &mut output);
+            store(state, group, topic_partition, committed, &mut self.output);
         }
-        self.output = output;
         Ok(())
     }
 
     fn delete(&mut self, group: String) -> Result<(), BrokerError> {
-        let Some(state) = self.groups.get(&group) else {
+        // A member that has just left may still await its response.
+        self.apply_all_effects();
+        let Some(state) = self.groups.get_mut(&group) else {
             return Err(BrokerError::UnknownGroup { group });
         };
         let members = state.members();
@@ -656,11 +629,6 @@ impl Shard {
         self.groups.remove(&group);
         Ok(())
     }
-}
-
-fn group_full(members_max: usize) -> BrokerError {
-    let (what, limit) = ("members of one group (groups.members)", members_max.to_string());
-    BrokerError::Overloaded { what, limit }
 }
 
 fn check_offset(offset: i64, metadata: &str) -> Option<BrokerError> {

@@ -1,25 +1,34 @@
-//! A coordinator's state for one group: the engine, the committed offsets and the connected
-//! members.
+//! A coordinator's state for one group: its members of every protocol, and its committed offsets.
 //!
-//! This module does no I/O. Records and messages are returned as data, and `shard` sends the
-//! messages only after the records are committed.
+//! This module does no I/O. Records, messages and responses are returned as data, and `shard` sends
+//! the messages and responses only after the records are committed.
 
-use std::collections::{BTreeMap, HashMap};
+mod consumers;
+mod describe;
+mod mixed;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
 use std::time::Duration;
 
 use litemap::LiteMap;
 use tokio::sync::mpsc;
 
-use super::classic::consumer::{self, CONSUMER};
-use super::classic::{ClassicDescription, ClassicGroup, Phase, Reply};
+use self::consumers::PendingHeartbeat;
+use super::chunks::StoredChunks;
+use super::classic::{ClassicGroup, Reply};
 use super::commands::{
-    Activity, AssignedPartition, DescribedGroup, DescribedMember, DescribedPartition, GroupStatus,
-    MemberSession, ResponseSender, ToMember,
+    Activity, AssignedPartition, GroupType, MemberSession, ResponseSender, ToMember,
 };
+use super::consumer_protocol::{JoinRejection, Session};
+use super::context::{Catalog, Context};
 use super::engine::{Group, JoinSpec, OwnedPartition, RemovalReason, Topic, TopicPartition};
+use super::loader::StoredGroup;
 use super::offsets::{CommittedOffset, Offsets};
+use super::options::LEADERSHIP_LEASE;
 use super::records::{self, EncodedRecord};
-use crate::cluster::SharedView;
+use crate::error::BrokerError;
 
 /// A connected member's stream.
 #[derive(Debug)]
@@ -42,22 +51,41 @@ pub(super) struct Message {
     pub(super) body: ToMember,
 }
 
-/// The output of one iteration: records to commit, then messages to send.
-#[derive(Debug, Default)]
+/// The output of one iteration: records to commit, then messages and responses to send.
+#[derive(Default)]
 pub(super) struct PendingOutput {
     pub(super) records: Vec<EncodedRecord>,
     pub(super) messages: Vec<Message>,
+    pub(super) responses: Vec<Box<dyn FnOnce() + Send>>,
     /// Whether membership or ownership changed.
     pub(super) has_rebalanced: bool,
 }
 
+impl PendingOutput {
+    /// Queues a response until the records are committed.
+    pub(super) fn respond<T: Send + 'static>(
+        &mut self,
+        reply_to: ResponseSender<T>,
+        value: Result<T, BrokerError>,
+    ) {
+        // The caller may have stopped waiting.
+        self.responses.push(Box::new(move || _ = reply_to.send(value)));
+    }
+}
+
 /// One group's members, committed offsets and connections.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct GroupState {
     pub(super) group: Group,
-    /// The classic members. A group never has both kinds of member.
     pub(super) classic: ClassicGroup<ResponseSender<Reply>>,
     pub(super) offsets: Offsets,
+    /// When the group next needs [`Self::tick`]. Zero after a command has changed it.
+    pub(super) due: Duration,
+    group_type: GroupType,
+    classic_chunks: StoredChunks,
+    /// The KIP-848 members that have sent this coordinator a heartbeat.
+    sessions: HashMap<String, Session>,
+    pending_heartbeats: Vec<PendingHeartbeat>,
     /// When this coordinator first saw the group empty.
     empty_since: Option<Duration>,
     /// How long it was empty under earlier coordinators. This is a duration, not a timestamp,
@@ -74,11 +102,36 @@ impl GroupState {
         Self { group, ..Self::default() }
     }
 
-    /// Installs a stored group that had been empty for `empty_for`.
-    pub(super) fn restore(&mut self, now: Duration, group: Group, empty_for: Duration) {
-        self.empty_since = group.members.is_empty().then_some(now);
-        self.group = group;
-        (self.empty_before, self.empty_stored) = (empty_for, empty_for);
+    /// Restores a stored group. Its members get a full session timeout to find this coordinator.
+    pub(super) fn restore(now: Duration, stored: StoredGroup) -> Self {
+        // The old coordinator may have kept renewing sessions for `LEADERSHIP_LEASE`.
+        let start = now + LEADERSHIP_LEASE;
+        let value = stored.value.unwrap_or_default();
+        let empty_for = Duration::from_millis(value.empty_for_ms);
+        let (classic_chunks, classic) = StoredChunks::load(&stored.classic_chunks);
+        let mut state = Self {
+            group_type: if value.is_consumer_type {
+                GroupType::Consumer
+            } else {
+                GroupType::Classic
+            },
+            group: records::restore(start, value),
+            classic: classic.map(|it| ClassicGroup::restore(start, it)).unwrap_or_default(),
+            classic_chunks,
+            offsets: stored.offsets,
+            empty_before: empty_for,
+            empty_stored: empty_for,
+            ..Self::default()
+        };
+        state.update_empty_since(now);
+        state
+    }
+
+    fn update_empty_since(&mut self, now: Duration) {
+        match self.is_empty() {
+            true => _ = self.empty_since.get_or_insert(now),
+            false => (self.empty_since, self.empty_before) = (None, Duration::ZERO),
+        }
     }
 
     /// Returns how long the group has been empty.
@@ -89,7 +142,7 @@ impl GroupState {
 
     /// Restarts the retention period of the group's committed offsets, as every commit does.
     pub(super) fn touch(&mut self, name: &str, now: Duration, output: &mut PendingOutput) {
-        self.empty_since = Some(now);
+        self.empty_since = self.is_empty().then_some(now);
         self.empty_before = Duration::ZERO;
         if self.offsets.is_empty() || !self.empty_stored.is_zero() {
             self.store(name, now, output);
@@ -98,7 +151,7 @@ impl GroupState {
 
     fn store(&mut self, name: &str, now: Duration, output: &mut PendingOutput) {
         self.empty_stored = self.empty_for(now);
-        output.records.push(records::group(name, &self.group, self.empty_stored));
+        output.records.push(records::group(name, &self.group, self.group_type, self.empty_stored));
     }
 
     /// Stores how long the group has been empty, if that has grown by `step` or was reset by a
@@ -115,28 +168,34 @@ impl GroupState {
         }
     }
 
+    /// Adds a native member, or gives it a new stream.
     pub(super) fn join(
         &mut self,
-        now: Duration,
+        context: Context<'_>,
         spec: JoinSpec,
-        session: &MemberSession,
-        outbox: mpsc::Sender<ToMember>,
+        members_max: usize,
+        (session, outbox): (&MemberSession, mpsc::Sender<ToMember>),
         output: &mut PendingOutput,
-    ) {
+    ) -> Result<(), JoinRejection> {
         let id = spec.member_id.clone();
-        (self.empty_since, self.empty_before) = (None, Duration::ZERO);
-        self.group.join(now, spec);
-        let connection = Connection { session: session.clone(), outbox };
-        if let Some(old) = self.connections.insert(id, connection) {
-            output.messages.push(old.message(ToMember::Removed(RemovalReason::Replaced)));
+        self.add_member(context, spec, members_max)?;
+        self.sessions.remove(&id);
+        self.close_stream(&id, RemovalReason::Replaced, output);
+        self.connections.insert(id, Connection { session: session.clone(), outbox });
+        Ok(())
+    }
+
+    fn close_stream(&mut self, member_id: &str, why: RemovalReason, output: &mut PendingOutput) {
+        if let Some(connection) = self.connections.remove(member_id) {
+            output.messages.push(connection.message(ToMember::Removed(why)));
         }
     }
 
-    /// Updates the group's topics from `view`, up to the size limit of its record.
-    pub(super) fn set_topics(&mut self, name: &str, view: &SharedView) {
+    /// Updates the group's topics from the metadata, up to the size limit of its record.
+    fn set_topics(&mut self, Context { name, catalog, .. }: Context<'_>) {
         let before = self.group.unassigned_over_limit();
         let partitions_max = records::partitions_max(&self.group).unwrap_or(0);
-        self.group.set_topics(|topic| topic_of(view, topic), partitions_max);
+        self.group.set_topics(|topic| catalog.topic(topic), partitions_max);
         let unassigned_over_limit = self.group.unassigned_over_limit();
         if unassigned_over_limit != before {
             tracing::warn!(
@@ -147,14 +206,13 @@ impl GroupState {
         }
     }
 
-    /// Applies the topic changes since `previous_view`. Partitions newer than the group are read
+    /// Applies the topic changes since `previous`. Partitions newer than the group are read
     /// from their first event, regardless of the members' start position. Otherwise events
     /// published before the members noticed would be skipped.
     pub(super) fn apply_topic_changes(
         &mut self,
-        name: &str,
-        previous_view: &SharedView,
-        view: &SharedView,
+        context: Context<'_>,
+        previous: &dyn Catalog,
         now_ms: i64,
         output: &mut PendingOutput,
     ) {
@@ -165,21 +223,20 @@ impl GroupState {
         for (topic, id) in self.offsets.topics() {
             // A new coordinator assumes that its predecessor had seen all partitions.
             let all = || Topic { id: id.to_owned(), partitions: u32::MAX };
-            let previous =
-                || topic_of(previous_view, topic).filter(|it| it.id == id).unwrap_or_else(all);
-            known.entry(topic.to_owned()).or_insert_with(|| (false, Some(previous())));
+            let before = || previous.topic(topic).filter(|it| it.id == id).unwrap_or_else(all);
+            known.entry(topic.to_owned()).or_insert_with(|| (false, Some(before())));
         }
-        self.set_topics(name, view);
+        self.set_topics(context);
         for (topic, (is_subscribed, known)) in known {
             let now = match is_subscribed {
                 true => self.group.topics().get(&topic).cloned(),
-                false => topic_of(view, &topic),
+                false => context.catalog.topic(&topic),
             };
             let changes =
                 self.offsets.apply_topic_change(&topic, known.as_ref(), now.as_ref(), now_ms);
             let record =
                 |(topic_partition, committed): (TopicPartition, Option<CommittedOffset>)| {
-                    records::offset(name, &topic_partition, committed.as_ref())
+                    records::offset(context.name, &topic_partition, committed.as_ref())
                 };
             output.records.extend(changes.into_iter().map(record));
         }
@@ -218,26 +275,47 @@ impl GroupState {
         }
     }
 
-    /// Turns the engine's effects into records and messages.
-    pub(super) fn apply_effects(&mut self, name: &str, now: Duration, output: &mut PendingOutput) {
+    /// Processes timeouts, and completes the commands since the last call.
+    pub(super) fn tick(&mut self, context: Context<'_>, output: &mut PendingOutput) {
+        self.classic.tick(context.now);
+        self.group.tick(context.now);
+        self.apply_effects(context, output);
+    }
+
+    /// Rebalances, and turns the effects into records, messages and responses.
+    pub(super) fn apply_effects(&mut self, context: Context<'_>, output: &mut PendingOutput) {
+        let Context { name, now, catalog } = context;
+        self.sync_classic_members(context);
+        self.group.balance();
+        self.release_for_kafka_members();
         let effects = self.group.take_effects();
-        if effects.must_store {
-            output.has_rebalanced = true;
-            if self.group.members.is_empty() {
-                self.empty_since.get_or_insert(now);
-            }
+        self.classic.deliver_assignments(now, &self.group);
+        self.update_empty_since(now);
+        let has_new_type = self.update_type();
+        if effects.must_store || has_new_type {
+            output.has_rebalanced |= effects.must_store;
             let owners = &self.group.owners;
             self.activity.retain(|topic_partition, _| owners.contains_key(topic_partition));
             self.store(name, now, output);
         }
-        for id in effects.notify {
-            self.send(&id, self.assignment(&id), output);
+        if catalog.stores_classic_members()
+            && let Some(value) = self.classic.take_changed_value()
+        {
+            output.records.extend(self.classic_chunks.replace(name, &value));
+        }
+        for id in effects.notify.iter().filter(|id| self.connections.contains_key(*id)) {
+            self.send(id, self.assignment(id), output);
         }
         for (id, why) in effects.removed {
-            if let Some(connection) = self.connections.remove(&id) {
-                output.messages.push(connection.message(ToMember::Removed(why)));
-            }
+            self.sessions.remove(&id);
+            self.close_stream(&id, why, output);
         }
+        self.respond_to_heartbeats(now, output);
+        for (waiter, reply) in self.classic.take_replies() {
+            output.respond(waiter, Ok(reply));
+        }
+        let deadlines = self.group.next_deadline().into_iter().chain(self.classic.next_deadline());
+        self.due = deadlines.min().unwrap_or(Duration::MAX);
     }
 
     fn assignment(&self, member_id: &str) -> ToMember {
@@ -260,113 +338,19 @@ impl GroupState {
         ToMember::Assignment { epoch: self.group.epoch, partitions: partitions.collect() }
     }
 
-    /// Returns the number of members of either kind.
+    /// Returns the number of members of all protocols.
     pub(super) fn members(&self) -> usize {
-        self.group.members.len() + self.classic.len()
+        self.non_classic_members().count() + self.classic.len()
     }
 
-    /// Processes the classic protocol's timeouts, and updates how long the group has been empty.
-    pub(super) fn tick_classic(&mut self, now: Duration) {
-        self.classic.tick(now);
-        if !self.classic.is_empty() {
-            (self.empty_since, self.empty_before) = (None, Duration::ZERO);
-        } else if self.group.members.is_empty() {
-            self.empty_since.get_or_insert(now);
-        }
-    }
-
-    /// Returns the next time at which a timeout expires.
-    pub(super) fn next_deadline(&self) -> Option<Duration> {
-        self.group.next_deadline().into_iter().chain(self.classic.next_deadline()).min()
-    }
-
-    /// Describes the classic members, if there are any.
-    pub(super) fn describe_classic(&self) -> Option<ClassicDescription> {
-        (!self.classic.is_empty()).then(|| self.classic.describe())
+    /// Whether the group has no members, not even pending ones.
+    fn is_empty(&self) -> bool {
+        self.classic.is_empty() && self.non_classic_members().next().is_none()
     }
 
     /// Whether any member may subscribe to `topic`.
     pub(super) fn may_be_subscribed_to(&self, topic: &str) -> bool {
         self.group.subscribed_topics().contains(topic) || self.classic.may_be_subscribed_to(topic)
-    }
-
-    pub(super) fn status(&self) -> GroupStatus {
-        match self.classic.phase() {
-            Phase::Empty => {}
-            Phase::Stable => return GroupStatus::Stable,
-            Phase::Preparing | Phase::Completing => return GroupStatus::Rebalancing,
-        }
-        match (self.group.members.is_empty(), self.group.is_stable()) {
-            (true, _) => GroupStatus::Empty,
-            (false, true) => GroupStatus::Stable,
-            (false, false) => GroupStatus::Rebalancing,
-        }
-    }
-
-    pub(super) fn describe(&self, now: Duration) -> DescribedGroup {
-        let members = self.group.members.iter().map(|(id, member)| DescribedMember {
-            member_id: id.clone(),
-            static_id: member.spec.static_id.clone(),
-            client_id: member.spec.client_id.clone(),
-            is_connected: self.connections.contains_key(id),
-            topics: member.spec.topics.iter().cloned().collect(),
-            partitions: self.group.owned_by(id).count(),
-            session_ends_in: member.session_deadline.saturating_sub(now),
-            progress_due_in: member.progress_deadline.saturating_sub(now),
-        });
-        let mut topic_partitions: BTreeMap<TopicPartition, DescribedPartition> = self
-            .group
-            .partitions()
-            .map(|topic_partition| {
-                (topic_partition.clone(), DescribedPartition::unassigned(topic_partition))
-            })
-            .collect();
-        for (topic_partition, owner) in &self.group.owners {
-            let described = topic_partitions
-                .entry(topic_partition.clone())
-                .or_insert_with(|| DescribedPartition::unassigned(topic_partition.clone()));
-            described.member_id.clone_from(&owner.member_id);
-            described.epoch = owner.epoch;
-            described.is_moving = owner.is_revoking;
-            described.activity = self.activity.get(topic_partition).copied().unwrap_or_default();
-        }
-        for (topic_partition, committed) in self.offsets.iter() {
-            let described = topic_partitions
-                .entry(topic_partition.clone())
-                .or_insert_with(|| DescribedPartition::unassigned(topic_partition.clone()));
-            described.committed = Some(committed.clone());
-        }
-        let classic = self.describe_classic();
-        let mut members: Vec<DescribedMember> = members.collect();
-        for member in classic.iter().flat_map(|it| &it.members) {
-            let assigned = match classic.as_ref().is_some_and(|it| it.protocol_type == CONSUMER) {
-                true => consumer::assigned_partitions(&member.assignment),
-                false => Vec::new(),
-            };
-            members.push(DescribedMember {
-                member_id: member.member_id.clone(),
-                static_id: member.instance_id.clone().unwrap_or_default(),
-                client_id: member.client_id.clone(),
-                is_connected: true,
-                topics: consumer::subscribed_topics(&member.metadata),
-                partitions: assigned.len(),
-                session_ends_in: Duration::ZERO,
-                progress_due_in: Duration::ZERO,
-            });
-            for topic_partition in assigned {
-                let described = topic_partitions
-                    .entry(topic_partition.clone())
-                    .or_insert_with(|| DescribedPartition::unassigned(topic_partition));
-                described.member_id.clone_from(&member.member_id);
-            }
-        }
-        DescribedGroup {
-            status: self.status(),
-            epoch: self.group.epoch,
-            members,
-            partitions: topic_partitions.into_values().collect(),
-            classic,
-        }
     }
 
     /// Deletes a partition's committed offset.
@@ -406,7 +390,8 @@ impl GroupState {
     }
 
     /// Writes tombstones for all of the group's records.
-    pub(super) fn write_tombstones(&self, name: &str, output: &mut PendingOutput) {
+    pub(super) fn write_tombstones(&mut self, name: &str, output: &mut PendingOutput) {
+        output.records.extend(self.classic_chunks.truncate(name, 0));
         for topic_partition in self.offsets.topic_partitions() {
             output.records.push(records::offset(name, topic_partition, None));
         }
@@ -416,63 +401,6 @@ impl GroupState {
     /// Whether the group is empty, and its offsets have expired or there are none.
     pub(super) fn is_expired(&self, now: Duration, retention: Duration) -> bool {
         let is_old = self.empty_for(now) >= retention;
-        self.members() == 0 && self.classic.is_empty() && (is_old || self.offsets.is_empty())
-    }
-}
-
-/// Looks up a topic's id and partition count.
-pub(super) fn topic_of(view: &SharedView, name: &str) -> Option<Topic> {
-    let topic = view.topics.get(name)?;
-    let partitions = u32::try_from(topic.partitions.len()).ok()?;
-    Some(Topic { id: topic.id.clone(), partitions })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const HOUR: Duration = Duration::from_secs(3_600);
-
-    #[test]
-    fn empty_duration_carries_over_to_next_coordinator() {
-        let mut output = PendingOutput::default();
-        let mut state = GroupState::default();
-        let committed = CommittedOffset {
-            offset: 1,
-            topic_id: "1".into(),
-            metadata: String::new(),
-            committed_at_ms: 0,
-            leader_epoch: None,
-            recovery_epoch: 0,
-        };
-        state.offsets.set(("orders".into(), 0), committed);
-        // The new coordinator's clock reading is unrelated to the group's age.
-        state.restore(HOUR, Group::new(0), HOUR * 5);
-        assert!(!state.is_expired(HOUR * 5, HOUR * 10));
-        state.store_empty_duration("g", HOUR + HOUR / 2, HOUR, &mut output);
-        assert_eq!(output.records.len(), 0, "the change in age is too small to store");
-        state.store_empty_duration("g", HOUR * 2, HOUR, &mut output);
-        state.store_empty_duration("g", HOUR * 2, HOUR, &mut output);
-        let (key, value) = output.records.pop().unwrap();
-        assert_eq!(output.records.len(), 0, "the age is stored only once");
-        assert_eq!((key, value), records::group("g", &state.group, HOUR * 6));
-        assert!(state.is_expired(HOUR * 6, HOUR * 10));
-        state.touch("g", HOUR * 6, &mut output);
-        assert!(!state.is_expired(HOUR * 15, HOUR * 10));
-        assert!(state.is_expired(HOUR * 16, HOUR * 10));
-    }
-
-    #[test]
-    fn commits_restart_retention_and_rewrite_group_record_only_once() {
-        let (mut state, mut output) = (GroupState::default(), PendingOutput::default());
-        let topic = Topic { id: "a".into(), partitions: 1 };
-        state.offsets.apply_topic_change("orders", None, Some(&topic), 0);
-        state.restore(Duration::ZERO, Group::new(0), HOUR * 9);
-        for hour in 0..20 {
-            assert!(!state.is_expired(HOUR * hour, HOUR * 10));
-            state.touch("g", HOUR * hour, &mut output);
-        }
-        assert_eq!(output.records, [records::group("g", &state.group, Duration::ZERO)]);
-        assert!(state.is_expired(HOUR * 29, HOUR * 10));
+        self.is_empty() && (is_old || self.offsets.is_empty())
     }
 }

@@ -96,6 +96,7 @@ pub(super) const APIS: &[Api] = &[
     api(51, "Kafka/AlterUserScramCredentials", 0, 0, 0),
     api(60, "Kafka/DescribeCluster", 0, 1, 0),
     api(68, "Kafka/ConsumerGroupHeartbeat", 0, 1, 0),
+    api(69, "Kafka/ConsumerGroupDescribe", 0, 1, 0),
 ];
 
 /// Returns the API with this key.

@@ -30,7 +30,6 @@ fn partition_code(topic: &TopicKey, error: PartitionError) -> i16 {
         PartitionError::TopicDenied => errors::TOPIC_AUTHORIZATION_FAILED,
         PartitionError::UnknownPartition => topic.code(errors::UNKNOWN_TOPIC_OR_PARTITION),
         PartitionError::MetadataTooLarge => errors::OFFSET_METADATA_TOO_LARGE,
-        PartitionError::NotOwned => errors::STALE_MEMBER_EPOCH,
         PartitionError::Subscribed => errors::GROUP_SUBSCRIBED_TO_TOPIC,
     }
 }

@@ -366,6 +366,7 @@ async fn dispatch(kafka: &Kafka, client: &Client, mut request: Request) -> Respo
         11 => kafka.join_group(version, &client_id, &client.host, body, out_ref).await?,
         12 => kafka.heartbeat(version, body, out_ref).await?,
         68 => kafka.consumer_group_heartbeat(version, &client_id, body, out_ref).await?,
+        69 => kafka.describe_consumer_groups(version, body, out_ref).await?,
         13 => kafka.leave_group(version, body, out_ref).await?,
         14 => kafka.sync_group(version, body, out_ref).await?,
         15 => kafka.describe_groups(version, body, out_ref).await?,

@@ -2,14 +2,15 @@
 //! partitions, and returns its assignment. The rules are in [`groups`](crate::groups).
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use litemap::LiteMap;
 use uuid::Uuid;
 
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
-use crate::groups::{HeartbeatRequest, TopicPartition};
-use crate::service::{ASSIGNORS, ConsumerHeartbeat, HeartbeatError};
+use crate::groups::{Assignor, HeartbeatRequest, TopicPartition};
+use crate::service::HeartbeatError;
 
 /// A ConsumerGroupHeartbeat response.
 #[derive(Default)]
@@ -38,10 +39,9 @@ impl Kafka {
     ) -> Result<(), ProtocolError> {
         let (group, member_id, epoch) = (body.string()?, body.string()?, body.i32()?);
         let static_id = body.nullable_string()?;
-        // The rack and the rebalance timeout are ignored: revocation is bounded by the session
-        // timeout.
-        body.nullable_string()?;
-        body.i32()?;
+        let rack = body.nullable_string()?;
+        // -1 means unchanged.
+        let rebalance_timeout = u64::try_from(body.i32()?).ok().map(Duration::from_millis);
         let topics = body.nullable_list(Reader::string)?;
         let pattern = if version >= 1 { body.nullable_string()? } else { None };
         let assignor = body.nullable_string()?;
@@ -62,16 +62,34 @@ impl Kafka {
             true => Uuid::new_v4().to_string(),
             false => member_id,
         };
-        let (client_id, topics) = (client_id.to_owned(), topics.map(BTreeSet::from_iter));
-        let member =
-            HeartbeatRequest { group, member_id, epoch, static_id, client_id, topics, owned };
-        write(&self.run_heartbeat(ConsumerHeartbeat { member, pattern, assignor }).await, out);
+        let request = HeartbeatRequest {
+            group,
+            member_id,
+            epoch,
+            static_id,
+            client_id: client_id.to_owned(),
+            client_host: self.caller.host().to_owned(),
+            rack,
+            rebalance_timeout,
+            topics: topics.map(BTreeSet::from_iter),
+            pattern,
+            assignor: assignor.as_deref().and_then(Assignor::from_name),
+            owned,
+        };
+        let response = match (assignor, request.assignor) {
+            (Some(name), None) => HeartbeatResponse::error(
+                errors::UNSUPPORTED_ASSIGNOR,
+                format!("the assignor {name:?} is not supported: use uniform or range"),
+            ),
+            _ => self.run_heartbeat(request).await,
+        };
+        write(&response, out);
         Ok(())
     }
 
-    async fn run_heartbeat(&self, heartbeat: ConsumerHeartbeat) -> HeartbeatResponse {
-        let member_id = heartbeat.member.member_id.clone();
-        match self.service.consumer_heartbeat(&self.caller, heartbeat).await {
+    async fn run_heartbeat(&self, request: HeartbeatRequest) -> HeartbeatResponse {
+        let member_id = request.member_id.clone();
+        match self.service.consumer_heartbeat(&self.caller, request).await {
             Ok(heartbeat) => HeartbeatResponse {
                 member_id,
                 epoch: heartbeat.epoch,
@@ -83,20 +101,14 @@ impl Kafka {
                 code: errors::TOPIC_AUTHORIZATION_FAILED,
                 ..HeartbeatResponse::default()
             },
-            Err(HeartbeatError::UnsupportedPattern) => {
-                let message = "broker-side patterns are not supported: use subscribe(java.util.regex.Pattern), or list the topics";
-                HeartbeatResponse::error(errors::INVALID_REGULAR_EXPRESSION, message)
-            }
-            Err(HeartbeatError::UnsupportedAssignor) => {
-                let message =
-                    format!("unknown assignor; the supported ones are {}", ASSIGNORS.join(" and "));
-                HeartbeatResponse::error(errors::UNSUPPORTED_ASSIGNOR, message)
-            }
             Err(HeartbeatError::Member(error)) => match errors::code_for_member(&error) {
                 code @ errors::GROUP_AUTHORIZATION_FAILED => {
                     HeartbeatResponse { code, ..HeartbeatResponse::default() }
                 }
-                code => HeartbeatResponse { code, member_id, ..HeartbeatResponse::default() },
+                code => HeartbeatResponse {
+                    member_id,
+                    ..HeartbeatResponse::error(code, error.to_string())
+                },
             },
         }
     }

@@ -6,8 +6,8 @@
 use highwater_proto::batch::BatchError;
 
 use crate::error::{Argument, BrokerError};
-use crate::groups::MemberError;
 use crate::groups::classic::ClassicError;
+use crate::groups::{JoinRejection, MemberError};
 use crate::service::CallError;
 
 pub(super) const UNKNOWN_SERVER_ERROR: i16 = -1;
@@ -64,12 +64,13 @@ pub(super) const UNSUPPORTED_SASL_MECHANISM: i16 = 33;
 pub(super) const SASL_AUTHENTICATION_FAILED: i16 = 58;
 pub(super) const RESOURCE_NOT_FOUND: i16 = 91;
 pub(super) const UNKNOWN_TOPIC_ID: i16 = 100;
-pub(super) const FENCED_MEMBER_EPOCH: i16 = 110;
+const FENCED_MEMBER_EPOCH: i16 = 110;
+const UNRELEASED_INSTANCE_ID: i16 = 111;
 pub(super) const UNSUPPORTED_ASSIGNOR: i16 = 112;
-pub(super) const STALE_MEMBER_EPOCH: i16 = 113;
+const STALE_MEMBER_EPOCH: i16 = 113;
 pub(super) const MISMATCHED_ENDPOINT_TYPE: i16 = 114;
 pub(super) const UNSUPPORTED_ENDPOINT_TYPE: i16 = 115;
-pub(super) const INVALID_REGULAR_EXPRESSION: i16 = 128;
+const INVALID_REGULAR_EXPRESSION: i16 = 128;
 
 /// The attribute bit of control batches, which only brokers may write.
 const ATTRIBUTE_CONTROL: i16 = 1 << 5;
@@ -202,7 +203,13 @@ pub(super) fn code_for_member(error: &MemberError) -> i16 {
     match error {
         MemberError::Unknown => UNKNOWN_MEMBER_ID,
         MemberError::Replaced => FENCED_INSTANCE_ID,
+        MemberError::InstanceInUse => UNRELEASED_INSTANCE_ID,
         MemberError::Fenced => FENCED_MEMBER_EPOCH,
+        MemberError::StaleEpoch => STALE_MEMBER_EPOCH,
+        MemberError::NoSubscription => INVALID_REQUEST,
+        MemberError::InvalidPattern(_) => INVALID_REGULAR_EXPRESSION,
+        MemberError::Rejected(JoinRejection::Incompatible(_)) => GROUP_ID_NOT_FOUND,
+        MemberError::Rejected(JoinRejection::Full(_)) => GROUP_MAX_SIZE_REACHED,
         MemberError::Broker(error) => code_for_group(error),
     }
 }

@@ -1,5 +1,5 @@
-//! DescribeGroups, ListGroups and DeleteGroups. Native groups are presented as classic consumer
-//! groups, so that Kafka's tools show both kinds.
+//! DescribeGroups, ListGroups and DeleteGroups. DescribeGroups presents every group as a classic
+//! one, so that older tools also show native and KIP-848 groups.
 
 use std::collections::HashSet;
 
@@ -8,12 +8,10 @@ use super::{Kafka, errors};
 use crate::error::BrokerError;
 use crate::groups::classic::consumer::{self, CONSUMER};
 use crate::groups::classic::{ClassicDescription, ClassicMember, Phase};
-use crate::groups::{DescribedGroup, GroupStatus};
+use crate::groups::{DescribedGroup, GroupStatus, GroupSummary, GroupType};
 
 /// The authorized-operations value if the client did not request it, or the group has an error.
-const OPERATIONS_OMITTED: i32 = i32::MIN;
-/// The group type that is reported.
-const CLASSIC: &str = "classic";
+pub(super) const OPERATIONS_OMITTED: i32 = i32::MIN;
 
 /// Returns Kafka's name for a group state.
 fn state(phase: Phase) -> &'static str {
@@ -22,6 +20,40 @@ fn state(phase: Phase) -> &'static str {
         Phase::Preparing => "PreparingRebalance",
         Phase::Completing => "CompletingRebalance",
         Phase::Stable => "Stable",
+    }
+}
+
+/// Returns Kafka's name for the state of a KIP-848 group.
+pub(super) fn consumer_state(status: GroupStatus) -> &'static str {
+    match status {
+        GroupStatus::Empty => "Empty",
+        GroupStatus::Rebalancing => "Reconciling",
+        GroupStatus::Stable => "Stable",
+    }
+}
+
+/// Formats a client's IP address as Kafka does.
+pub(super) fn client_host(address: &str) -> String {
+    if address.is_empty() { String::new() } else { format!("/{address}") }
+}
+
+/// One group in a ListGroups response.
+struct ListedGroup {
+    name: String,
+    protocol_type: String,
+    state: &'static str,
+    group_type: &'static str,
+}
+
+impl From<GroupSummary> for ListedGroup {
+    fn from(summary: GroupSummary) -> Self {
+        let (classic_phase, protocol_type) =
+            summary.classic.unwrap_or_else(|| (phase(summary.status), CONSUMER.to_owned()));
+        let (state, group_type) = match summary.group_type {
+            GroupType::Classic => (state(classic_phase), "classic"),
+            GroupType::Consumer => (consumer_state(summary.status), "consumer"),
+        };
+        Self { name: summary.group, protocol_type, state, group_type }
     }
 }
 
@@ -45,7 +77,7 @@ fn as_classic(group: DescribedGroup) -> ClassicDescription {
             member_id: member.member_id.clone(),
             instance_id: Some(member.static_id.clone()).filter(|id| !id.is_empty()),
             client_id: member.client_id.clone(),
-            client_host: String::new(),
+            client_host: member.client_host.clone(),
             metadata: consumer::encode_subscription(member.topics.iter()),
             assignment: consumer::encode_assignment(owned.map(|it| &it.topic_partition)),
         }
@@ -105,7 +137,7 @@ impl Kafka {
                     out.nullable_string(member.instance_id.as_deref());
                 }
                 out.string(&member.client_id);
-                out.string(&member.client_host);
+                out.string(&client_host(&member.client_host));
                 out.bytes(if is_stable { &member.metadata } else { &[] });
                 out.bytes(&member.assignment);
                 out.tags();
@@ -136,27 +168,27 @@ impl Kafka {
         let is_requested = |requested: &[String], value: &str| {
             requested.is_empty() || requested.iter().any(|it| it.eq_ignore_ascii_case(value))
         };
-        let rows = listed.into_iter().map(|it| match it.classic {
-            Some(classic) => (it.group, classic.protocol_type, state(classic.phase)),
-            None => (it.group, CONSUMER.to_owned(), state(phase(it.status))),
-        });
-        let rows = rows
-            .filter(|(.., state)| is_requested(&states, state) && is_requested(&kinds, CLASSIC));
+        let rows = listed.into_iter().map(ListedGroup::from);
+        let rows =
+            rows.filter(|it| is_requested(&states, it.state) && is_requested(&kinds, it.group_type));
         if version >= 1 {
             out.i32(0);
         }
         out.i16(code);
-        out.list(rows.collect::<Vec<_>>(), |out, (group, protocol_type, state)| {
-            out.string(&group);
-            out.string(&protocol_type);
-            if version >= 4 {
-                out.string(state);
-            }
-            if version >= 5 {
-                out.string(CLASSIC);
-            }
-            out.tags();
-        });
+        out.list(
+            rows.collect::<Vec<_>>(),
+            |out, ListedGroup { name, protocol_type, state, group_type }| {
+                out.string(&name);
+                out.string(&protocol_type);
+                if version >= 4 {
+                    out.string(state);
+                }
+                if version >= 5 {
+                    out.string(group_type);
+                }
+                out.tags();
+            },
+        );
         Ok(())
     }
 

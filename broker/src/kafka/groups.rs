@@ -128,7 +128,7 @@ impl Kafka {
             member_id: member_id.clone(),
             instance_id,
             client_id: client_id.to_owned(),
-            client_host: format!("/{host}"),
+            client_host: host.to_owned(),
             session_timeout: millis(session_ms),
             rebalance_timeout: millis(rebalance_ms),
             protocol_type,

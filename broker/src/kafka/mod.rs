@@ -9,6 +9,7 @@ mod apis;
 mod committed_offsets;
 mod configs;
 mod connection;
+mod consumer_group_describe;
 mod consumer_groups;
 mod errors;
 mod fetch;

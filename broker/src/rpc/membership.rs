@@ -174,7 +174,6 @@ async fn handle_request(
                 offset: it.offset,
                 metadata: it.metadata,
                 leader_epoch: None,
-                may_rewind: false,
             };
             let offsets = commit.offsets.into_iter().map(offset).collect();
             if let Err(error) = session.commit(commit.request_id, offsets).await {

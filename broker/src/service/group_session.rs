@@ -13,7 +13,7 @@ use super::{FaultPoint, Service};
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::groups::{
-    Heartbeat, JoinSpec, MemberConnection, MemberOffset, OwnedPartition, ToMember,
+    Heartbeat, JoinSpec, MemberConnection, MemberOffset, MemberProtocol, OwnedPartition, ToMember,
 };
 use crate::net::wait_until_set;
 
@@ -49,7 +49,10 @@ impl Service {
             member_id: init.member_id,
             static_id: init.static_id,
             client_id: init.client.map(|client| client.client_id).unwrap_or_default(),
+            client_host: principal.host().to_owned(),
             topics: init.topics.into_iter().collect(),
+            assignor: None,
+            protocol: MemberProtocol::Native,
         };
         let (connection, inbox) = self.groups.join(&init.group, spec.clone(), init.returns).await?;
         let stopping = self.node.watch_stopping();

@@ -7,21 +7,13 @@ use highwater_proto::v1;
 use super::Service;
 use crate::access::{Principal, Resource};
 use crate::groups::classic::consumer::{self, CONSUMER};
-use crate::groups::{DescribedGroup, dead_letter_topic_of};
+use crate::groups::{DescribedGroup, MemberProtocol, dead_letter_topic_of};
 
 impl Service {
     /// Returns a predicate for the topics that `principal` may see. It decides each topic once, so
     /// it must not outlive the request.
     pub(super) fn topic_filter(&self, principal: &Principal) -> impl FnMut(&str) -> bool + Send {
-        let mut decided: HashMap<String, bool> = HashMap::new();
-        move |topic| {
-            if let Some(is_visible) = decided.get(topic) {
-                return *is_visible;
-            }
-            let is_visible = self.may_see(principal, Resource::Topic(topic));
-            decided.insert(topic.to_owned(), is_visible);
-            is_visible
-        }
+        memoize(move |topic| self.may_see(principal, Resource::Topic(topic)))
     }
 
     /// Whether a group may appear in a list for `principal`.
@@ -34,6 +26,15 @@ impl Service {
     pub(super) fn is_named_after_hidden_topic(&self, principal: &Principal, group: &str) -> bool {
         dead_letter_topic_of(group)
             .is_some_and(|topic| !self.may_see(principal, Resource::Topic(topic)))
+    }
+}
+
+/// Wraps a predicate so that it is evaluated once for each topic.
+pub(super) fn memoize(is_visible: impl Fn(&str) -> bool + Send) -> impl FnMut(&str) -> bool + Send {
+    let mut decided: HashMap<String, bool> = HashMap::new();
+    move |topic| match decided.get(topic) {
+        Some(decision) => *decision,
+        None => *decided.entry(topic.to_owned()).or_insert(is_visible(topic)),
     }
 }
 
@@ -67,6 +68,9 @@ pub(super) fn hide_topics_of_members(
         group.partitions.extract_if(.., |it| !is_visible(&it.topic_partition.0)).collect();
     for member in &mut group.members {
         member.topics.retain(|topic| is_visible(topic));
+        if let MemberProtocol::Consumer(consumer) = &mut member.protocol {
+            consumer.named_topics.retain(|topic| is_visible(topic));
+        }
         member.partitions =
             group.partitions.iter().filter(|it| it.member_id == member.member_id).count();
     }

@@ -1,10 +1,12 @@
 //! Membership in Kafka's two group protocols, with the permissions that Kafka requires.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::group_visibility::memoize;
 use super::{NodeId, NodeView, Service};
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
@@ -14,9 +16,6 @@ use crate::groups::{HeartbeatRequest, HeartbeatResponse, MemberError, MemberName
 
 /// The longest session and rebalance timeouts of a classic member.
 const TIMEOUT_MAX: Duration = Duration::from_secs(1_800);
-/// The server-side assignors that clients may specify. Both select the broker's only assignor,
-/// which balances evenly and moves few partitions.
-pub(crate) const ASSIGNORS: [&str; 2] = ["uniform", "range"];
 
 /// Why a classic member did not join.
 #[derive(Debug)]
@@ -33,22 +32,11 @@ impl From<BrokerError> for JoinError {
     }
 }
 
-/// A heartbeat of the consumer protocol (KIP-848).
-#[derive(Debug)]
-pub(crate) struct ConsumerHeartbeat {
-    pub(crate) member: HeartbeatRequest,
-    /// A regular expression for the broker to find topics by.
-    pub(crate) pattern: Option<String>,
-    pub(crate) assignor: Option<String>,
-}
-
-/// Why a [`ConsumerHeartbeat`] failed.
+/// Why a heartbeat of the consumer protocol (KIP-848) failed.
 #[derive(Debug)]
 pub(crate) enum HeartbeatError {
     /// The subscription names a topic that the caller may not see.
     HiddenTopic,
-    UnsupportedPattern,
-    UnsupportedAssignor,
     Member(MemberError),
 }
 
@@ -156,26 +144,22 @@ impl Service {
     }
 
     /// Handles a heartbeat of the consumer protocol. Requires `consume` on the group, and `see` on
-    /// the subscribed topics; Fetch and OffsetCommit check `consume` on those.
+    /// the subscribed topics; Fetch and OffsetCommit check `consume` on those. A pattern matches
+    /// only topics that the caller may see.
     pub(crate) async fn consumer_heartbeat(
-        &self,
+        self: &Arc<Self>,
         principal: &Principal,
-        heartbeat: ConsumerHeartbeat,
+        request: HeartbeatRequest,
     ) -> Result<HeartbeatResponse, HeartbeatError> {
-        let ConsumerHeartbeat { member, pattern, assignor } = heartbeat;
-        self.authorize(principal, Right::Consume, Resource::Group(&member.group))
+        self.authorize(principal, Right::Consume, Resource::Group(&request.group))
             .map_err(|error| HeartbeatError::Member(error.into()))?;
-        for topic in member.topics.iter().flatten() {
+        for topic in request.topics.iter().flatten() {
             self.authorize(principal, Right::See, Resource::Topic(topic))
                 .map_err(|_| HeartbeatError::HiddenTopic)?;
         }
-        if pattern.is_some_and(|pattern| !pattern.is_empty()) {
-            return Err(HeartbeatError::UnsupportedPattern);
-        }
-        if assignor.is_some_and(|assignor| !ASSIGNORS.contains(&assignor.as_str())) {
-            return Err(HeartbeatError::UnsupportedAssignor);
-        }
-        let response = self.groups.consumer_heartbeat(member, self.topic_filter(principal)).await;
+        let (service, principal) = (Arc::clone(self), principal.clone());
+        let is_visible = memoize(move |topic| service.may_see(&principal, Resource::Topic(topic)));
+        let response = self.groups.consumer_heartbeat(request, Box::new(is_visible)).await;
         response.map_err(HeartbeatError::Member)
     }
 }

@@ -8,7 +8,8 @@ use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::groups::classic::ClassicError;
 use crate::groups::{
-    CommittedOffset, MemberError, MemberName, NewOffset, OffsetRejection, TopicPartition,
+    CommitRejection, CommittedOffset, MemberError, MemberName, NewOffset, OffsetRejection,
+    TopicPartition,
 };
 
 /// Why one partition of a request was left out.
@@ -17,8 +18,6 @@ pub(crate) enum PartitionError {
     TopicDenied,
     UnknownPartition,
     MetadataTooLarge,
-    /// The member no longer owns the partition.
-    NotOwned,
     /// The offset cannot be deleted while members subscribe to the topic.
     Subscribed,
 }
@@ -28,7 +27,6 @@ impl From<OffsetRejection> for PartitionError {
         match why {
             OffsetRejection::NoSuchPartition => Self::UnknownPartition,
             OffsetRejection::MetadataTooLarge => Self::MetadataTooLarge,
-            OffsetRejection::NotOwned => Self::NotOwned,
         }
     }
 }
@@ -82,12 +80,11 @@ impl Service {
             // Even an empty commit would create the group, or restart its retention period.
             return CommitOutcome { rejected, others: Ok(()) };
         }
-        let stored = match self.groups.commit_consumer(group, &member.0, &offsets).await {
-            Some(stored) => stored.map_err(CommitError::ConsumerMember),
-            None => match self.groups.commit_classic(group, member, generation, offsets).await {
-                Ok(stored) => stored.map_err(CommitError::ClassicMember),
-                Err(error) => Err(CommitError::Group(error)),
-            },
+        let stored = match self.groups.commit_for_kafka(group, member, generation, offsets).await {
+            Ok(Ok(not_stored)) => Ok(not_stored),
+            Ok(Err(CommitRejection::Classic(error))) => Err(CommitError::ClassicMember(error)),
+            Ok(Err(CommitRejection::Consumer(error))) => Err(CommitError::ConsumerMember(error)),
+            Err(error) => Err(CommitError::Group(error)),
         };
         let others = stored.map(|not_stored| {
             rejected.extend(not_stored.into_iter().map(|(partition, why)| (partition, why.into())));

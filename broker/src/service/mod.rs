@@ -92,7 +92,7 @@ pub use fault_hook::{FaultHook, FaultPoint};
 pub(crate) use group_reports::{ConsumptionState, GroupReport, Lag, PartitionReport};
 pub(crate) use group_session::GroupSession;
 pub(crate) use groups_everywhere::GatheredResults;
-pub(crate) use kafka_members::{ASSIGNORS, ConsumerHeartbeat, HeartbeatError, JoinError};
+pub(crate) use kafka_members::{HeartbeatError, JoinError};
 pub(crate) use kafka_offsets::{CommitError, CommitOutcome, PartitionError, VisibleOffsets};
 pub(crate) use leadership::Election;
 pub(crate) use ordered::OrderedLanes;

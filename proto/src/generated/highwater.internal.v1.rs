@@ -315,7 +315,7 @@ pub struct GroupKey {
     #[prost(uint32, tag = "1")]
     pub version: u32,
     /// The record type.
-    #[prost(oneof = "group_key::Subject", tags = "2, 3, 4, 5")]
+    #[prost(oneof = "group_key::Subject", tags = "2, 3, 4, 5, 6")]
     pub subject: ::core::option::Option<group_key::Subject>,
 }
 /// Nested message and enum types in `GroupKey`.
@@ -336,6 +336,9 @@ pub mod group_key {
         /// The latest metadata index that a coordinator has seen; the value is a SeenValue.
         #[prost(message, tag = "5")]
         Seen(super::SeenKey),
+        /// A part of a group's classic members; the value is a ClassicChunk. From feature level 6.
+        #[prost(message, tag = "6")]
+        Classic(super::ClassicKey),
     }
 }
 /// The key of a new coordinator's barrier record.
@@ -401,9 +404,12 @@ pub struct GroupValue {
     /// 0 while it has members.
     #[prost(uint64, tag = "3")]
     pub empty_for_ms: u64,
-    /// The subscribed topics. Other fields refer to a topic by its index in this list.
+    /// The subscribed or owned topics. Other fields refer to a topic by its index in this list.
     #[prost(message, repeated, tag = "4")]
     pub topics: ::prost::alloc::vec::Vec<TopicValue>,
+    /// Whether Kafka clients see the group's type as `consumer` (KIP-848) rather than `classic`.
+    #[prost(bool, tag = "5")]
+    pub is_consumer_type: bool,
 }
 /// A topic that members of a group read.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -442,6 +448,34 @@ pub struct MemberValue {
     /// Its assigned partitions.
     #[prost(message, repeated, tag = "7")]
     pub owned: ::prost::alloc::vec::Vec<OwnedTopic>,
+    /// Its IP address.
+    #[prost(string, tag = "8")]
+    pub client_host: ::prost::alloc::string::String,
+    /// The name of the assignor that it prefers, or empty.
+    #[prost(string, tag = "9")]
+    pub assignor: ::prost::alloc::string::String,
+    /// Set if it uses Kafka's consumer protocol (KIP-848).
+    #[prost(message, optional, tag = "10")]
+    pub consumer: ::core::option::Option<ConsumerValue>,
+    /// Whether it represents a member of the group's ClassicGroupValue.
+    #[prost(bool, tag = "11")]
+    pub is_classic: bool,
+}
+/// The fields that only a KIP-848 member has.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConsumerValue {
+    /// The regular expression that it subscribes to, or empty.
+    #[prost(string, tag = "1")]
+    pub pattern: ::prost::alloc::string::String,
+    /// If it has a pattern, the topics that it also names, as indexes into GroupValue.topics.
+    #[prost(uint32, repeated, tag = "2")]
+    pub named_topics: ::prost::alloc::vec::Vec<u32>,
+    /// Its rack, or empty.
+    #[prost(string, tag = "3")]
+    pub rack: ::prost::alloc::string::String,
+    /// Whether it is a static member that has left, and whose partitions await its next process.
+    #[prost(bool, tag = "4")]
+    pub is_suspended: bool,
 }
 /// Partitions of one topic that a member owns.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -455,6 +489,132 @@ pub struct OwnedTopic {
     /// Their assignment epochs, in the same order.
     #[prost(uint64, repeated, tag = "3")]
     pub epochs: ::prost::alloc::vec::Vec<u64>,
+}
+/// The key of a ClassicChunk.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClassicKey {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The chunk's position, from 0.
+    #[prost(uint32, tag = "2")]
+    pub index: u32,
+}
+/// A part of an encoded ClassicGroupValue, which may exceed the size limit of a record.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClassicChunk {
+    /// The number of chunks.
+    #[prost(uint32, tag = "1")]
+    pub count: u32,
+    /// CRC-32C of the whole value. It reveals a write that replaced only some of the chunks.
+    #[prost(uint32, tag = "2")]
+    pub checksum: u32,
+    /// This chunk's bytes.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub data: ::prost::bytes::Bytes,
+}
+/// The members of a group that use Kafka's classic protocol.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClassicGroupValue {
+    /// The rebalance phase.
+    #[prost(enumeration = "ClassicPhase", tag = "1")]
+    pub phase: i32,
+    /// The generation.
+    #[prost(int32, tag = "2")]
+    pub generation: i32,
+    /// The protocol type, such as `consumer` or `connect`.
+    #[prost(string, tag = "3")]
+    pub protocol_type: ::prost::alloc::string::String,
+    /// The selected assignment protocol.
+    #[prost(string, tag = "4")]
+    pub protocol: ::prost::alloc::string::String,
+    /// The leader's member id.
+    #[prost(string, tag = "5")]
+    pub leader_id: ::prost::alloc::string::String,
+    /// Whether the coordinator assigns the partitions, because the group also has other members.
+    #[prost(bool, tag = "6")]
+    pub is_managed: bool,
+    /// The members.
+    #[prost(message, repeated, tag = "7")]
+    pub members: ::prost::alloc::vec::Vec<ClassicMemberValue>,
+}
+/// A classic member: its last JoinGroup request and its assignment.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClassicMemberValue {
+    /// Its id.
+    #[prost(string, tag = "1")]
+    pub member_id: ::prost::alloc::string::String,
+    /// Its static id.
+    #[prost(string, optional, tag = "2")]
+    pub instance_id: ::core::option::Option<::prost::alloc::string::String>,
+    /// Its client id.
+    #[prost(string, tag = "3")]
+    pub client_id: ::prost::alloc::string::String,
+    /// Its IP address.
+    #[prost(string, tag = "4")]
+    pub client_host: ::prost::alloc::string::String,
+    /// Its session timeout.
+    #[prost(uint32, tag = "5")]
+    pub session_timeout_ms: u32,
+    /// Its rebalance timeout.
+    #[prost(uint32, tag = "6")]
+    pub rebalance_timeout_ms: u32,
+    /// Its assignment protocols, in order of preference.
+    #[prost(message, repeated, tag = "7")]
+    pub protocols: ::prost::alloc::vec::Vec<ClassicProtocol>,
+    /// Its encoded assignment.
+    #[prost(bytes = "bytes", tag = "8")]
+    pub assignment: ::prost::bytes::Bytes,
+    /// Whether it has sent SyncGroup since it joined.
+    #[prost(bool, tag = "9")]
+    pub has_synced: bool,
+}
+/// An assignment protocol that a classic member supports.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClassicProtocol {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The member's metadata for it.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub metadata: ::prost::bytes::Bytes,
+}
+/// The rebalance phase of a classic group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ClassicPhase {
+    /// The group is empty.
+    Unspecified = 0,
+    /// Waiting for members to join.
+    Preparing = 1,
+    /// Waiting for the leader's assignment.
+    Completing = 2,
+    /// The assignment is complete.
+    Stable = 3,
+}
+impl ClassicPhase {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "CLASSIC_PHASE_UNSPECIFIED",
+            Self::Preparing => "CLASSIC_PHASE_PREPARING",
+            Self::Completing => "CLASSIC_PHASE_COMPLETING",
+            Self::Stable => "CLASSIC_PHASE_STABLE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CLASSIC_PHASE_UNSPECIFIED" => Some(Self::Unspecified),
+            "CLASSIC_PHASE_PREPARING" => Some(Self::Preparing),
+            "CLASSIC_PHASE_COMPLETING" => Some(Self::Completing),
+            "CLASSIC_PHASE_STABLE" => Some(Self::Stable),
+            _ => None,
+        }
+    }
 }
 /// A partition is about to be recovered from one copy. Applying the command twice has no further
 /// effect.

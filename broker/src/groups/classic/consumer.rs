@@ -1,9 +1,8 @@
 //! Kafka's embedded consumer protocol: the subscriptions and assignments that classic members
 //! exchange.
 //!
-//! The broker decodes these to describe groups and to hide topics that a caller may not see, and
-//! encodes them to describe members of other protocols. It never uses them to assign partitions.
-//! Undecodable bytes yield no topics.
+//! The broker decodes these to describe groups, to hide topics that a caller may not see, and to
+//! assign partitions in a [`managed`](super::managed) group. Undecodable bytes yield no topics.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use litemap::LiteMap;
@@ -26,15 +25,22 @@ pub(super) fn decode_topics(subscription: &Bytes) -> Option<Vec<String>> {
 
 /// Returns a subscription's topics, and those of the partitions that it reports as owned.
 pub(crate) fn topics_mentioned(subscription: &Bytes) -> Vec<String> {
+    let owned = decode_owned(subscription).into_iter().flatten().map(|(topic, _)| topic);
+    subscribed_topics(subscription).into_iter().chain(owned).collect()
+}
+
+/// Returns the partitions that a subscription reports as owned.
+pub(crate) fn owned_partitions(subscription: &Bytes) -> Vec<TopicPartition> {
+    flatten(decode_owned(subscription))
+}
+
+fn decode_owned(subscription: &Bytes) -> Option<Vec<(String, Vec<u32>)>> {
     let mut rest = subscription.clone();
-    let mut topics = read_version(&mut rest).and_then(|()| read_array(&mut rest, read_string));
-    if let Some(topics) = &mut topics {
-        // Version 0 ends after the user data.
-        let owned =
-            skip_user_data(&mut rest).and_then(|()| read_array(&mut rest, read_topic_partitions));
-        topics.extend(owned.into_iter().flatten().map(|(topic, _)| topic));
-    }
-    topics.unwrap_or_default()
+    read_version(&mut rest)?;
+    read_array(&mut rest, read_string)?;
+    // Version 0 ends after the user data.
+    skip_user_data(&mut rest)?;
+    read_array(&mut rest, read_topic_partitions)
 }
 
 /// Re-encodes a subscription with only the topics that `keep` accepts and no other fields.
@@ -55,9 +61,21 @@ pub(crate) fn filter_assignment(encoded: &Bytes, mut keep: impl FnMut(&str) -> b
 
 /// Decodes the partitions of an assignment.
 pub(crate) fn assigned_partitions(assignment: &Bytes) -> Vec<TopicPartition> {
+    flatten(read_assigned(&mut assignment.clone()))
+}
+
+/// Whether an assignment carries data from the leader's assignor.
+pub(super) fn has_user_data(assignment: &Bytes) -> bool {
     let mut rest = assignment.clone();
-    let topics =
-        read_version(&mut rest).and_then(|()| read_array(&mut rest, read_topic_partitions));
+    read_assigned(&mut rest).is_some() && rest.try_get_i32().is_ok_and(|length| length > 0)
+}
+
+fn read_assigned(rest: &mut Bytes) -> Option<Vec<(String, Vec<u32>)>> {
+    read_version(rest)?;
+    read_array(rest, read_topic_partitions)
+}
+
+fn flatten(topics: Option<Vec<(String, Vec<u32>)>>) -> Vec<TopicPartition> {
     let expand = |(topic, partitions): (String, Vec<u32>)| {
         partitions.into_iter().map(move |partition| (topic.clone(), partition))
     };

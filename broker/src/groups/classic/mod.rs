@@ -2,10 +2,13 @@
 //! assigns partitions. Subscriptions and assignments are passed through.
 //!
 //! It uses no clock, randomness or I/O: time is an argument, and each response is returned with the
-//! caller's waiter token `W`. Nothing is persisted. Members rejoin a new coordinator, and cannot
-//! commit until they have, which costs a rebalance but loses no event.
+//! caller's waiter token `W`. [`stored`] lets a new coordinator continue the current generation, and
+//! [`managed`] lets classic members share a group with members of other protocols.
 
 pub(crate) mod consumer;
+mod managed;
+mod messages;
+mod stored;
 #[cfg(test)]
 mod tests;
 
@@ -15,92 +18,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use litemap::LiteMap;
 
-/// A `JoinGroup` request.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct JoinRequest {
-    /// The id assigned earlier; empty for a new member.
-    pub(crate) member_id: String,
-    /// A unique id from the protocol layer, assigned if the member is new.
-    pub(crate) generated_id: String,
-    /// The static membership id (KIP-345), which identifies a member across restarts.
-    pub(crate) instance_id: Option<String>,
-    pub(crate) client_id: String,
-    pub(crate) client_host: String,
-    /// How long the member stays alive without a heartbeat.
-    pub(crate) session_timeout: Duration,
-    /// How long a rebalance waits for the member.
-    pub(crate) rebalance_timeout: Duration,
-    pub(crate) protocol_type: String,
-    /// Supported assignment protocols in order of preference, each with its metadata.
-    pub(crate) protocols: Vec<(String, Bytes)>,
-    /// Whether a new member must first obtain an id and rejoin with it (KIP-394), so that a lost
-    /// response leaves no ghost member.
-    pub(crate) requires_known_member_id: bool,
-    /// Whether the client can be made leader without computing a new assignment (KIP-814).
-    pub(crate) may_skip_assignment: bool,
-}
-
-/// A successful `JoinGroup` response.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct JoinResponse {
-    pub(crate) generation: i32,
-    pub(crate) protocol_type: String,
-    pub(crate) protocol: String,
-    pub(crate) leader_id: String,
-    pub(crate) member_id: String,
-    /// For the leader only: each member's id, static id and protocol metadata.
-    pub(crate) members: Vec<(String, Option<String>, Bytes)>,
-    pub(crate) skips_assignment: bool,
-}
-
-/// A successful `SyncGroup` response.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct SyncResponse {
-    pub(crate) protocol_type: String,
-    pub(crate) protocol: String,
-    pub(crate) assignment: Bytes,
-}
-
-/// A response to a pending `JoinGroup` or `SyncGroup` request.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Reply {
-    Joined(JoinResponse),
-    Synced(SyncResponse),
-    Error(ClassicError),
-}
-
-/// An error of the classic protocol.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ClassicError {
-    /// `MEMBER_ID_REQUIRED`: rejoin with this id.
-    MemberIdRequired(String),
-    UnknownMember,
-    IllegalGeneration,
-    RebalanceInProgress,
-    InconsistentProtocol,
-    /// Another process has taken over the static id.
-    FencedInstance,
-    GroupFull,
-}
-
-/// The sender of a request: its member id and optional static id.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct MemberIdentity<'a> {
-    pub(crate) member_id: &'a str,
-    pub(crate) instance_id: Option<&'a str>,
-}
-
-/// The state of a classic group.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Phase {
-    #[default]
-    Empty,
-    /// Waiting for members to join.
-    Preparing,
-    /// Waiting for the leader's assignment.
-    Completing,
-    Stable,
-}
+pub(crate) use self::messages::{
+    ClassicDescription, ClassicError, ClassicMember, JoinRequest, JoinResponse, MemberIdentity,
+    Phase, Reply, SyncResponse,
+};
 
 #[derive(Debug)]
 pub(super) struct Member<W> {
@@ -111,13 +32,58 @@ pub(super) struct Member<W> {
     has_synced: bool,
     pending_join: Option<W>,
     pending_sync: Option<W>,
+    /// In a managed group, the deadline for fetching a changed assignment.
+    rejoin_deadline: Option<Duration>,
 }
 
 impl<W> Member<W> {
-    /// Returns the member's metadata for a protocol.
-    fn metadata(&self, protocol: &str) -> Bytes {
-        let found = self.request.protocols.iter().find(|(name, _)| name == protocol);
-        found.map(|(_, metadata)| metadata.clone()).unwrap_or_default()
+    fn new(now: Duration, request: JoinRequest) -> Self {
+        Self {
+            session_deadline: now + request.session_timeout,
+            request,
+            assignment: Bytes::new(),
+            has_synced: false,
+            pending_join: None,
+            pending_sync: None,
+            rejoin_deadline: None,
+        }
+    }
+
+    /// Returns the name and metadata of the group's `selected` protocol, or of the member's first
+    /// choice if it does not support that one.
+    fn protocol(&self, selected: &str) -> (String, Bytes) {
+        let protocols = &self.request.protocols;
+        let found = protocols.iter().find(|(name, _)| name == selected).or(protocols.first());
+        found.cloned().unwrap_or_default()
+    }
+
+    fn metadata(&self, selected: &str) -> Bytes {
+        self.protocol(selected).1
+    }
+
+    /// Returns when the member expires; `None` while it has a pending request.
+    fn deadline(&self) -> Option<Duration> {
+        let is_waiting = self.pending_join.is_some() || self.pending_sync.is_some();
+        (!is_waiting)
+            .then(|| self.session_deadline.min(self.rejoin_deadline.unwrap_or(Duration::MAX)))
+    }
+
+    /// Fails the member's pending requests.
+    fn fail_pending(&mut self, error: &ClassicError, replies: &mut Vec<(W, Reply)>) {
+        let waiters = self.pending_join.take().into_iter().chain(self.pending_sync.take());
+        replies.extend(waiters.map(|waiter| (waiter, Reply::Error(error.clone()))));
+    }
+
+    /// Responds to the member's pending `SyncGroup` request, if it has one.
+    fn complete_sync(&mut self, now: Duration, selected: &str, replies: &mut Vec<(W, Reply)>) {
+        let Some(waiter) = self.pending_sync.take() else { return };
+        self.session_deadline = now + self.request.session_timeout;
+        let synced = SyncResponse {
+            protocol_type: self.request.protocol_type.clone(),
+            protocol: self.protocol(selected).0,
+            assignment: self.assignment.clone(),
+        };
+        replies.push((waiter, Reply::Synced(synced)));
     }
 }
 
@@ -136,6 +102,10 @@ pub(crate) struct ClassicGroup<W> {
     phase_deadline: Duration,
     /// The latest time to which the initial rebalance may be delayed for more members.
     initial_delay_limit: Option<Duration>,
+    /// Whether the coordinator assigns the partitions; see [`managed`].
+    is_managed: bool,
+    /// Whether the stored form is out of date.
+    must_store: bool,
     replies: Vec<(W, Reply)>,
 }
 
@@ -151,29 +121,11 @@ impl<W> Default for ClassicGroup<W> {
             pending_ids: HashMap::new(),
             phase_deadline: Duration::ZERO,
             initial_delay_limit: None,
+            is_managed: false,
+            must_store: false,
             replies: Vec::new(),
         }
     }
-}
-
-/// The description of a classic group.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ClassicDescription {
-    pub(crate) phase: Phase,
-    pub(crate) protocol_type: String,
-    pub(crate) protocol: String,
-    pub(crate) members: Vec<ClassicMember>,
-}
-
-/// The description of a classic member.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ClassicMember {
-    pub(crate) member_id: String,
-    pub(crate) instance_id: Option<String>,
-    pub(crate) client_id: String,
-    pub(crate) client_host: String,
-    pub(crate) metadata: Bytes,
-    pub(crate) assignment: Bytes,
 }
 
 impl<W> ClassicGroup<W> {
@@ -192,6 +144,15 @@ impl<W> ClassicGroup<W> {
 
     pub(crate) fn phase(&self) -> Phase {
         self.phase
+    }
+
+    /// Returns the protocol type of the current or last members; empty if there never were any.
+    pub(crate) fn protocol_type(&self) -> &str {
+        &self.protocol_type
+    }
+
+    pub(crate) fn contains(&self, member_id: &str) -> bool {
+        self.members.contains_key(member_id)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -236,6 +197,7 @@ impl<W> ClassicGroup<W> {
                 self.replies.push((waiter, Reply::Error(error)));
                 return has_capacity;
             }
+            Ok(admission) if self.is_managed => self.join_managed(now, admission, request, waiter),
             Ok(Admission::Replaces(old)) => self.replace(now, &old, request, waiter),
             Ok(Admission::New(id)) => self.add(now, id, request, initial_delay, waiter),
             Ok(Admission::Rejoin(id)) => self.rejoin(now, &id, request, waiter),
@@ -310,15 +272,7 @@ impl<W> ClassicGroup<W> {
         let was_empty = self.members.is_empty();
         let timeout = request.rebalance_timeout;
         self.protocol_type.clone_from(&request.protocol_type);
-        let member = Member {
-            session_deadline: now + request.session_timeout,
-            request,
-            assignment: Bytes::new(),
-            has_synced: false,
-            pending_join: Some(waiter),
-            pending_sync: None,
-        };
-        self.members.insert(id, member);
+        self.members.insert(id, Member { pending_join: Some(waiter), ..Member::new(now, request) });
         if was_empty && self.phase == Phase::Empty {
             self.phase = Phase::Preparing;
             self.phase_deadline = now + initial_delay;
@@ -336,9 +290,8 @@ impl<W> ClassicGroup<W> {
     /// Replaces a static member with its new process, under a new member id.
     fn replace(&mut self, now: Duration, old: &str, request: JoinRequest, waiter: W) {
         let Some(mut member) = self.members.remove(old) else { return };
-        for waiter in member.pending_join.take().into_iter().chain(member.pending_sync.take()) {
-            self.replies.push((waiter, Reply::Error(ClassicError::FencedInstance)));
-        }
+        member.fail_pending(&ClassicError::FencedInstance, &mut self.replies);
+        self.must_store = true;
         let id = request.generated_id.clone();
         let previous = member.metadata(&self.protocol);
         let may_skip = request.may_skip_assignment;
@@ -412,6 +365,7 @@ impl<W> ClassicGroup<W> {
         self.phase = Phase::Preparing;
         self.phase_deadline = now + timeout.unwrap_or_default();
         self.initial_delay_limit = None;
+        self.must_store = true;
     }
 
     /// Ends the join phase if every member has joined.
@@ -429,6 +383,7 @@ impl<W> ClassicGroup<W> {
     fn begin_generation(&mut self, now: Duration) {
         // Increment even for an empty generation, so that no member can return to an old one.
         self.generation = self.generation.checked_add(1).unwrap_or(1);
+        self.must_store = true;
         self.initial_delay_limit = None;
         let has_joined = |member: &Member<W>| member.pending_join.is_some();
         self.members.retain(|_, member| has_joined(member) || member.request.instance_id.is_some());
@@ -479,6 +434,11 @@ impl<W> ClassicGroup<W> {
         best.map(|(name, _)| name.to_owned()).unwrap_or_default()
     }
 
+    /// Returns the name of the protocol that a member uses.
+    fn protocol_of(&self, id: &str) -> String {
+        self.members.get(id).map(|member| member.protocol(&self.protocol).0).unwrap_or_default()
+    }
+
     fn join_response(&self, id: &str) -> JoinResponse {
         let member = |(id, member): (&String, &Member<W>)| {
             (id.clone(), member.request.instance_id.clone(), member.metadata(&self.protocol))
@@ -487,7 +447,7 @@ impl<W> ClassicGroup<W> {
         JoinResponse {
             generation: self.generation,
             protocol_type: self.protocol_type.clone(),
-            protocol: self.protocol.clone(),
+            protocol: self.protocol_of(id),
             leader_id: self.leader_id.clone(),
             member_id: id.to_owned(),
             members: if is_leader { self.members.iter().map(member).collect() } else { Vec::new() },
@@ -533,7 +493,7 @@ impl<W> ClassicGroup<W> {
     ) {
         let is_mismatch = |(kind, name): (&str, &str)| {
             (!kind.is_empty() && kind != self.protocol_type)
-                || (!name.is_empty() && name != self.protocol)
+                || (!name.is_empty() && name != self.protocol_of(sender.member_id))
         };
         let error = match self.check_member(sender, Some(generation)) {
             Err(error) => Some(error),
@@ -558,26 +518,16 @@ impl<W> ClassicGroup<W> {
                 }
             }
             self.phase = Phase::Stable;
+            self.must_store = true;
         }
-        if self.phase == Phase::Stable {
-            self.complete_syncs(now);
-        }
-    }
-
-    fn complete_syncs(&mut self, now: Duration) {
-        for (_, member) in &mut self.members {
-            let Some(waiter) = member.pending_sync.take() else { continue };
-            member.session_deadline = now + member.request.session_timeout;
-            let synced = SyncResponse {
-                protocol_type: self.protocol_type.clone(),
-                protocol: self.protocol.clone(),
-                assignment: member.assignment.clone(),
-            };
-            self.replies.push((waiter, Reply::Synced(synced)));
+        if self.phase == Phase::Stable && !self.is_managed {
+            for (_, member) in &mut self.members {
+                member.complete_sync(now, &self.protocol, &mut self.replies);
+            }
         }
     }
 
-    /// Handles `Heartbeat`. Fails with `RebalanceInProgress` throughout the join phase.
+    /// Handles `Heartbeat`. Fails with `RebalanceInProgress` as long as the member must rejoin.
     pub(crate) fn heartbeat(
         &mut self,
         now: Duration,
@@ -585,12 +535,12 @@ impl<W> ClassicGroup<W> {
         generation: i32,
     ) -> Result<(), ClassicError> {
         self.check_member(sender, Some(generation))?;
-        if let Some(member) = self.members.get_mut(sender.member_id) {
-            member.session_deadline = now + member.request.session_timeout;
-        }
-        match self.phase {
-            Phase::Preparing => Err(ClassicError::RebalanceInProgress),
-            _ => Ok(()),
+        let member = self.members.get_mut(sender.member_id).ok_or(ClassicError::UnknownMember)?;
+        member.session_deadline = now + member.request.session_timeout;
+        let is_outdated = member.has_synced && member.rejoin_deadline.is_some();
+        match self.phase == Phase::Preparing || is_outdated {
+            true => Err(ClassicError::RebalanceInProgress),
+            false => Ok(()),
         }
     }
 
@@ -617,9 +567,12 @@ impl<W> ClassicGroup<W> {
     }
 
     fn remove(&mut self, now: Duration, id: &str) {
-        let Some(member) = self.members.remove(id) else { return };
-        for waiter in member.pending_join.into_iter().chain(member.pending_sync) {
-            self.replies.push((waiter, Reply::Error(ClassicError::UnknownMember)));
+        let Some(mut member) = self.members.remove(id) else { return };
+        member.fail_pending(&ClassicError::UnknownMember, &mut self.replies);
+        // Otherwise the next coordinator would wait a session timeout for the member.
+        self.must_store = true;
+        if self.is_managed {
+            return;
         }
         if self.members.is_empty() && self.initial_delay_limit.is_none() {
             self.begin_generation(now);
@@ -654,12 +607,8 @@ impl<W> ClassicGroup<W> {
     pub(crate) fn tick(&mut self, now: Duration) {
         let pending_before = self.pending_ids.len();
         self.pending_ids.retain(|_, until| now < *until);
-        // A member with a pending request counts as alive.
-        let is_expired = |member: &Member<W>| {
-            now >= member.session_deadline
-                && member.pending_join.is_none()
-                && member.pending_sync.is_none()
-        };
+        let is_expired =
+            |member: &Member<W>| member.deadline().is_some_and(|deadline| now >= deadline);
         let expired = self.members.iter().filter(|(_, member)| is_expired(member));
         for id in expired.map(|(id, _)| id.clone()).collect::<Vec<String>>() {
             self.remove(now, &id);
@@ -685,11 +634,7 @@ impl<W> ClassicGroup<W> {
 
     /// Returns the next time at which `tick` has work.
     pub(crate) fn next_deadline(&self) -> Option<Duration> {
-        let sessions = self
-            .members
-            .values()
-            .filter(|member| member.pending_join.is_none() && member.pending_sync.is_none())
-            .map(|member| member.session_deadline);
+        let sessions = self.members.values().filter_map(Member::deadline);
         let phase = matches!(self.phase, Phase::Preparing | Phase::Completing);
         let all = sessions.chain(self.pending_ids.values().copied());
         all.chain(phase.then_some(self.phase_deadline)).min()

@@ -1,20 +1,66 @@
-//! Computes a group's target assignment: balanced, with the fewest moves.
-//!
-//! Each unowned partition goes to the least loaded subscriber. Then partitions move from the most
-//! to the least loaded member, as long as the difference is at least two and the recipient
-//! subscribes to the topic. If all members subscribe to the same topics, the final counts differ by
-//! at most one. The number of moves is then minimal, because each move reduces a surplus, a
-//! deficit, or both when both exist.
+//! The assignors, which compute a group's target assignment.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use litemap::LiteMap;
 
-use super::TopicPartition;
+use super::{JoinSpec, Topic, TopicPartition};
 
-/// Returns the target owner of each subscribed partition. `owner_of` returns the current owner,
-/// which must subscribe to its topic.
-pub(super) fn target<'a>(
+/// A strategy for assigning partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Assignor {
+    /// See [`uniform`].
+    Uniform,
+    /// See [`range`].
+    Range,
+}
+
+impl Assignor {
+    /// Returns Kafka's name for the assignor.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Uniform => "uniform",
+            Self::Range => "range",
+        }
+    }
+
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        [Self::Uniform, Self::Range].into_iter().find(|assignor| assignor.name() == name)
+    }
+}
+
+/// Splits each topic into contiguous ranges, one for each subscriber. Topics with the same
+/// subscribers and partition count are split alike, which joins between them rely on.
+pub(super) fn range(
+    topics: &LiteMap<String, Topic>,
+    mut members: Vec<&JoinSpec>,
+) -> BTreeMap<TopicPartition, String> {
+    // A static member keeps its range when it restarts under a new member id.
+    members.sort_by_key(|&spec| (spec.static_id.is_empty(), &spec.static_id, &spec.member_id));
+    let mut target = BTreeMap::new();
+    for (name, topic) in topics {
+        let subscribers: Vec<&JoinSpec> =
+            members.iter().copied().filter(|spec| spec.topics.contains(name)).collect();
+        let mut unassigned = 0..topic.partitions;
+        for (index, spec) in subscribers.iter().enumerate() {
+            let share = unassigned.len().div_ceil(subscribers.len() - index);
+            for partition in unassigned.by_ref().take(share) {
+                target.insert((name.clone(), partition), spec.member_id.clone());
+            }
+        }
+    }
+    target
+}
+
+/// Balances the partitions with the fewest moves. `owner_of` returns the current owner, which must
+/// subscribe to the topic.
+///
+/// Each unowned partition goes to the least loaded subscriber. Then partitions move from the most
+/// to the least loaded member, as long as the difference is at least two and the recipient
+/// subscribes to the topic. If all members subscribe to the same topics, the final counts differ by
+/// at most one. The number of moves is then minimal, because each move reduces a surplus, a
+/// deficit, or both when both exist.
+pub(super) fn uniform<'a>(
     partitions: &BTreeSet<TopicPartition>,
     members: &LiteMap<&'a str, &'a BTreeSet<String>>,
     owner_of: impl Fn(&TopicPartition) -> Option<&'a str>,

@@ -8,6 +8,7 @@
 //! group. Partitions that do not move are not paused.
 
 mod assign;
+mod member;
 #[cfg(test)]
 mod properties;
 #[cfg(test)]
@@ -17,6 +18,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use litemap::LiteMap;
+
+pub(crate) use self::assign::Assignor;
+pub(crate) use self::member::{ConsumerSpec, JoinSpec, Member, MemberProtocol};
 
 /// A topic name and partition number.
 pub(crate) type TopicPartition = (String, u32);
@@ -29,22 +33,6 @@ pub(crate) struct Topic {
     pub(crate) partitions: u32,
 }
 
-/// A member's join parameters. The timeouts are already clamped.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct JoinSpec {
-    /// The id that the member generated.
-    pub(crate) member_id: String,
-    /// The static id; empty if there is none.
-    pub(crate) static_id: String,
-    pub(crate) client_id: String,
-    /// The subscribed topics.
-    pub(crate) topics: BTreeSet<String>,
-    /// How long the member stays alive without a heartbeat.
-    pub(crate) session_timeout: Duration,
-    /// How long it may hold partitions without progress.
-    pub(crate) progress_timeout: Duration,
-}
-
 /// A partition with the epoch at which it was assigned. Members include the epoch in every request
 /// about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,23 +42,13 @@ pub(crate) struct OwnedPartition {
     pub(crate) epoch: u64,
 }
 
-/// A member and its deadlines.
-#[derive(Clone, Debug)]
-pub(crate) struct Member {
-    pub(crate) spec: JoinSpec,
-    /// When the session expires without another heartbeat.
-    pub(crate) session_deadline: Duration,
-    /// The deadline for reporting progress.
-    pub(crate) progress_deadline: Duration,
-}
-
 /// A partition's current owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ownership {
     pub(crate) member_id: String,
     /// The group's epoch when the partition was assigned.
     pub(crate) epoch: u64,
-    /// Whether the partition is being revoked for another member.
+    /// Whether the owner has been asked to release the partition.
     pub(crate) is_revoking: bool,
 }
 
@@ -100,16 +78,16 @@ pub(crate) struct Effects {
 
 /// A consumer group whose partitions the coordinator assigns.
 ///
-/// Invariants: a partition has at most one owner, which is a member subscribed to its topic. A
-/// partition's epoch increases with every assignment, even to a previous owner. Owned partitions
-/// belong to the topic id that the group has recorded.
+/// Invariants: a partition has at most one owner, which is a member. Unless the partition is being
+/// revoked, the owner subscribes to its topic. A partition's epoch increases with every assignment,
+/// even to a previous owner. Owned partitions belong to the topic id that the group has recorded.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Group {
     /// Increases whenever a partition gets a new owner.
     pub(crate) epoch: u64,
     pub(crate) members: LiteMap<String, Member>,
     pub(crate) owners: BTreeMap<TopicPartition, Ownership>,
-    /// The subscribed topics that exist, by name.
+    /// The subscribed or owned topics that exist, by name.
     topics: LiteMap<String, Topic>,
     /// Whether `set_topics` has been called. Until then a restored group keeps its assignment.
     has_topics: bool,
@@ -164,10 +142,13 @@ impl Group {
 
     /// Whether another member has taken a returning member's static id.
     pub(crate) fn was_replaced(&self, spec: &JoinSpec) -> bool {
-        let mut members = self.members.values();
-        !spec.static_id.is_empty()
-            && !self.members.contains_key(&spec.member_id)
-            && members.any(|member| member.spec.static_id == spec.static_id)
+        !self.members.contains_key(&spec.member_id) && self.static_member(&spec.static_id).is_some()
+    }
+
+    /// Returns the member with this static id.
+    pub(crate) fn static_member(&self, static_id: &str) -> Option<&JoinSpec> {
+        let mut specs = self.members.values().map(|member| &member.spec);
+        specs.find(|spec| !static_id.is_empty() && spec.static_id == static_id)
     }
 
     /// Removes the previous holder of this static id. Its partitions pass to the new member at a
@@ -222,6 +203,46 @@ impl Group {
         self.needs_rebalance |= self.owners.len() != before;
     }
 
+    /// Records that a member already reads a partition, which a classic group leader assigned to
+    /// it. Ignores a partition that is owned or does not exist.
+    pub(crate) fn adopt(&mut self, member_id: &str, topic_partition: TopicPartition) {
+        let (topic, partition) = &topic_partition;
+        let exists = self.topics.get(topic).is_some_and(|topic| *partition < topic.partitions);
+        if exists && !self.owners.contains_key(&topic_partition) {
+            self.assign(topic_partition, member_id.to_owned());
+            self.needs_rebalance = true;
+        }
+    }
+
+    fn assign(&mut self, topic_partition: TopicPartition, member_id: String) {
+        let epoch = self.new_epoch();
+        self.effects.must_store = true;
+        self.effects.notify.insert(member_id.clone());
+        self.owners.insert(topic_partition, Ownership { member_id, epoch, is_revoking: false });
+    }
+
+    /// Releases the partitions being revoked for which `is_released` returns true, given the
+    /// owner, the topic's id and the partition.
+    pub(crate) fn release_revoked(
+        &mut self,
+        mut is_released: impl FnMut(&JoinSpec, &str, &TopicPartition) -> bool,
+    ) {
+        let before = self.owners.len();
+        let Self { owners, members, topics, effects, .. } = self;
+        owners.retain(|topic_partition, owner| {
+            let is_free = owner.is_revoking
+                && members.get(&owner.member_id).zip(topics.get(&topic_partition.0)).is_some_and(
+                    |(member, topic)| is_released(&member.spec, &topic.id, topic_partition),
+                );
+            if is_free {
+                effects.must_store = true;
+                effects.notify.insert(owner.member_id.clone());
+            }
+            !is_free
+        });
+        self.needs_rebalance |= self.owners.len() != before;
+    }
+
     /// Reassigns a partition to its current owner at a new epoch. The owner restarts at the
     /// committed offset, and its commits in flight are fenced.
     pub(crate) fn renew_ownership(&mut self, topic_partition: &TopicPartition) {
@@ -261,14 +282,9 @@ impl Group {
     /// Removes members whose deadlines have passed. A member that owns nothing need not report
     /// progress.
     pub(crate) fn tick(&mut self, now: Duration) {
-        let mut expired = Vec::new();
-        for (id, member) in &self.members {
-            if member.session_deadline <= now {
-                expired.push((id.clone(), RemovalReason::SessionExpired));
-            } else if member.progress_deadline <= now && self.owns_any(id) {
-                expired.push((id.clone(), RemovalReason::ProgressTimedOut));
-            }
-        }
+        let deadlines = self.deadlines().filter(|(_, deadline, _)| *deadline <= now);
+        let expired: Vec<(String, RemovalReason)> =
+            deadlines.map(|(id, _, why)| (id.to_owned(), why)).collect();
         if expired.is_empty() {
             return;
         }
@@ -278,17 +294,25 @@ impl Group {
         self.needs_rebalance = true;
     }
 
+    /// Returns when and why each member would be removed. The classic protocol expires its own
+    /// members.
+    fn deadlines(&self) -> impl Iterator<Item = (&str, Duration, RemovalReason)> {
+        let members = self.members.iter().filter(|(_, member)| !member.spec.is_classic());
+        members.map(|(id, member)| {
+            match member.progress_deadline < member.session_deadline && self.owns_any(id) {
+                true => (id.as_str(), member.progress_deadline, RemovalReason::ProgressTimedOut),
+                false => (id.as_str(), member.session_deadline, RemovalReason::SessionExpired),
+            }
+        })
+    }
+
     fn owns_any(&self, member_id: &str) -> bool {
         self.owners.values().any(|owner| owner.member_id == member_id)
     }
 
     /// Returns the next time at which [`Group::tick`] has work.
     pub(crate) fn next_deadline(&self) -> Option<Duration> {
-        let due = self.members.iter().map(|(id, member)| match self.owns_any(id) {
-            true => member.session_deadline.min(member.progress_deadline),
-            false => member.session_deadline,
-        });
-        due.min()
+        self.deadlines().map(|(_, deadline, _)| deadline).min()
     }
 
     /// Updates the subscribed topics from `topic_of`, which returns `None` for a missing one. New
@@ -300,7 +324,7 @@ impl Group {
         partitions_max: usize,
     ) {
         let mut topics: LiteMap<String, Topic> = self
-            .subscribed_topics()
+            .topics_in_use()
             .into_iter()
             .filter_map(|name| topic_of(name).map(|topic| (name.to_owned(), topic)))
             .collect();
@@ -338,7 +362,7 @@ impl Group {
         self.needs_rebalance = true;
     }
 
-    /// Returns the subscribed topics that exist, by name.
+    /// Returns the subscribed or owned topics that exist, by name.
     pub(crate) fn topics(&self) -> &LiteMap<String, Topic> {
         &self.topics
     }
@@ -352,6 +376,41 @@ impl Group {
     pub(crate) fn subscribed_topics(&self) -> BTreeSet<&str> {
         let topics = self.members.values().flat_map(|member| &member.spec.topics);
         topics.map(String::as_str).collect()
+    }
+
+    /// Returns the subscribed topics, and those whose partitions are still being revoked from a
+    /// member that has unsubscribed.
+    pub(crate) fn topics_in_use(&self) -> BTreeSet<&str> {
+        let mut topics = self.subscribed_topics();
+        topics.extend(self.owners.keys().map(|(topic, _)| topic.as_str()));
+        topics
+    }
+
+    /// Returns the assignor that most members prefer. `Range` wins a tie, because it is the one
+    /// with a guarantee that applications depend on.
+    pub(crate) fn assignor(&self) -> Assignor {
+        let votes = |assignor| {
+            self.members.values().filter(|member| member.spec.assignor == Some(assignor)).count()
+        };
+        match votes(Assignor::Range) >= votes(Assignor::Uniform).max(1) {
+            true => Assignor::Range,
+            false => Assignor::Uniform,
+        }
+    }
+
+    /// Returns the member that should own each subscribed partition.
+    pub(crate) fn target(&self) -> BTreeMap<TopicPartition, String> {
+        let specs = self.members.values().map(|member| &member.spec);
+        if self.assignor() == Assignor::Range {
+            return assign::range(&self.topics, specs.collect());
+        }
+        let members: LiteMap<&str, &BTreeSet<String>> =
+            specs.map(|spec| (spec.member_id.as_str(), &spec.topics)).collect();
+        let owner_of = |topic_partition: &TopicPartition| {
+            let id = self.owners.get(topic_partition)?.member_id.as_str();
+            members.get(id)?.contains(&topic_partition.0).then_some(id)
+        };
+        assign::uniform(&self.partitions().collect(), &members, owner_of)
     }
 
     /// Returns every partition to assign.
@@ -369,40 +428,31 @@ impl Group {
         if !std::mem::take(&mut self.needs_rebalance) || !self.has_topics {
             return;
         }
-        let topic_partitions: BTreeSet<TopicPartition> = self.partitions().collect();
         let before = self.owners.len();
-        self.owners.retain(|topic_partition, owner| {
-            let subscribes = |member: &Member| member.spec.topics.contains(&topic_partition.0);
-            let stays = topic_partitions.contains(topic_partition)
-                && self.members.get(&owner.member_id).is_some_and(subscribes);
+        self.owners.retain(|(topic, partition), owner| {
+            // A native member changes its topics only by starting again, so it has nothing to
+            // release. A Kafka member keeps reading until the partition is revoked.
+            let may_hold = |member: &Member| {
+                member.spec.protocol != MemberProtocol::Native || member.spec.topics.contains(topic)
+            };
+            let stays = self.topics.get(topic).is_some_and(|topic| *partition < topic.partitions)
+                && self.members.get(&owner.member_id).is_some_and(may_hold);
             if !stays {
                 self.effects.notify.insert(owner.member_id.clone());
             }
             stays
         });
         self.effects.must_store |= self.owners.len() != before;
-        let members: LiteMap<&str, &BTreeSet<String>> =
-            self.members.iter().map(|(id, member)| (id.as_str(), &member.spec.topics)).collect();
-        let owned = |topic_partition: &TopicPartition| {
-            self.owners.get(topic_partition).map(|owner| owner.member_id.as_str())
-        };
-        for (topic_partition, to) in assign::target(&topic_partitions, &members, owned) {
-            match self.owners.get_mut(&topic_partition) {
-                Some(owner) => {
-                    let is_revoking = owner.member_id != to;
-                    if owner.is_revoking != is_revoking {
-                        owner.is_revoking = is_revoking;
-                        self.effects.notify.insert(owner.member_id.clone());
-                    }
-                }
-                None => {
-                    let epoch = self.new_epoch();
-                    let owner = Ownership { member_id: to.clone(), epoch, is_revoking: false };
-                    self.owners.insert(topic_partition, owner);
-                    self.effects.must_store = true;
-                    self.effects.notify.insert(to);
-                }
+        let mut target = self.target();
+        for (topic_partition, owner) in &mut self.owners {
+            let is_revoking = target.remove(topic_partition).is_none_or(|to| to != owner.member_id);
+            if owner.is_revoking != is_revoking {
+                owner.is_revoking = is_revoking;
+                self.effects.notify.insert(owner.member_id.clone());
             }
+        }
+        for (topic_partition, to) in target {
+            self.assign(topic_partition, to);
         }
         self.effects.notify.retain(|id| self.members.contains_key(id));
     }

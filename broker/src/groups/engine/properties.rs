@@ -91,6 +91,7 @@ impl World {
             topics: BTreeSet::from([TOPIC.to_owned()]),
             session_timeout: SESSION,
             progress_timeout: Duration::from_secs(1_000_000),
+            ..JoinSpec::default()
         };
         let client = self.clients.entry(id.to_owned()).or_default();
         client.is_frozen = false;

@@ -12,6 +12,7 @@ fn spec(id: &str, static_id: &str) -> JoinSpec {
         topics: BTreeSet::from(["orders".to_owned()]),
         session_timeout: SECOND * 10,
         progress_timeout: SECOND * 60,
+        ..JoinSpec::default()
     }
 }
 
@@ -230,4 +231,41 @@ fn empty_release_changes_nothing() {
     group.owners.get_mut(&("orders".to_owned(), 0)).unwrap().is_revoking = true;
     group.release("a", &[]);
     assert!(!group.is_stable(), "the assignment was not recomputed");
+}
+
+#[test]
+fn range_keeps_partitions_of_the_same_number_together() {
+    let mut group = Group::new(0);
+    let topics = BTreeSet::from(["orders".to_owned(), "payments".to_owned()]);
+    // One preference decides, and static ids take precedence over member ids in the order.
+    for (id, static_id, assignor) in
+        [("a", "", None), ("b", "2", Some(Assignor::Range)), ("c", "1", None)]
+    {
+        let topics = topics.clone();
+        group.join(Duration::ZERO, JoinSpec { topics, assignor, ..spec(id, static_id) });
+    }
+    group.set_topics(|_| topic("1", 7), usize::MAX);
+    group.balance();
+    for name in &topics {
+        let owners: String =
+            (0..7).map(|number| group.owners[&(name.clone(), number)].member_id.as_str()).collect();
+        assert_eq!(owners, "cccbbaa");
+    }
+}
+
+#[test]
+fn kafka_member_keeps_an_unsubscribed_partition_until_it_releases_it() {
+    let mut group = Group::new(0);
+    let protocol = MemberProtocol::Consumer(ConsumerSpec::default());
+    let first = JoinSpec { protocol, ..spec("a", "") };
+    group.join(Duration::ZERO, first.clone());
+    group.set_topics(|_| topic("1", 1), usize::MAX);
+    group.take_effects();
+    group.join(Duration::ZERO, JoinSpec { topics: BTreeSet::new(), ..first });
+    group.set_topics(|_| topic("1", 1), usize::MAX);
+    group.take_effects();
+    assert!(group.owned_by("a").all(|(_, owner)| owner.is_revoking) && !group.is_stable());
+    group.release_revoked(|_, _, _| true);
+    group.take_effects();
+    assert!(group.owners.is_empty());
 }

@@ -4,6 +4,7 @@
 //! would skip them. Each committed offset therefore stores the epoch of the last recovery that it
 //! accounts for.
 
+use super::super::context::Context;
 use super::super::engine::TopicPartition;
 use super::super::offsets::{CommittedOffset, NewOffset};
 use super::Shard;
@@ -37,7 +38,7 @@ impl Shard {
                 state.group.renew_ownership(&topic_partition);
                 state.reset(name, topic_partition, committed, &mut self.output);
             }
-            state.apply_effects(name, now, &mut self.output);
+            state.apply_effects(Context { name, now, catalog: view }, &mut self.output);
         }
     }
 }

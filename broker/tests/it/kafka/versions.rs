@@ -310,6 +310,12 @@ pub(crate) fn request(key: ApiKey, version: i16, id: Uuid) -> RequestKind {
                 .with_topic_partitions(Some(Vec::new()));
             RequestKind::ConsumerGroupHeartbeat(request)
         }
+        ApiKey::ConsumerGroupDescribe => {
+            let groups = vec![GroupId(text("polled0"))];
+            RequestKind::ConsumerGroupDescribe(
+                ConsumerGroupDescribeRequest::default().with_group_ids(groups),
+            )
+        }
         other => panic!("{other:?} is advertised but has no test request"),
     }
 }
@@ -352,6 +358,13 @@ fn check(version: i16, response: &ResponseKind) {
             assert_eq!(
                 (&*body.groups[1].group_state, &*body.groups[2].group_state),
                 ("Empty", "Dead")
+            );
+            body.groups[0].error_code
+        }
+        ResponseKind::ConsumerGroupDescribe(body) => {
+            assert_eq!(
+                body.groups[0].members[0].assignment.topic_partitions[0].topic_name.as_str(),
+                "orders"
             );
             body.groups[0].error_code
         }

@@ -1,14 +1,19 @@
-//! Connects requests of Kafka's classic protocol to a group's [`classic`](super::super::classic)
-//! state machine.
+//! Executes the requests of Kafka's two group protocols.
 
 use std::sync::Arc;
 
 use super::super::classic::{ClassicError, MemberIdentity, Reply};
-use super::super::commands::{ClassicCall, MemberName, OffsetRejection};
+use super::super::commands::{
+    ClassicCall, CommitRejection, KafkaCommitResult, MemberName, OffsetRejection, ResponseSender,
+};
+use super::super::consumer_protocol::{
+    HeartbeatRequest, HeartbeatResponse, JOIN_EPOCH, JoinRejection, MemberError, TopicFilter,
+};
+use super::super::context::Context;
 use super::super::engine::TopicPartition;
 use super::super::offsets::NewOffset;
 use super::super::options::METADATA_BYTES_MAX;
-use super::{Shard, group_full, to_committed_offset};
+use super::{Shard, to_committed_offset};
 use crate::error::BrokerError;
 
 fn identity_of(member: &MemberName) -> MemberIdentity<'_> {
@@ -18,24 +23,20 @@ fn identity_of(member: &MemberName) -> MemberIdentity<'_> {
 impl Shard {
     pub(super) fn handle_classic(&mut self, group: String, call: ClassicCall) {
         let now = self.now();
-        let options = &self.deps.options;
-        let (initial_delay, members_max) = (options.initial_delay, options.members_max);
         match call {
-            ClassicCall::Join { request, reply_to } => match self.group(&group) {
-                Err(error) => {
+            ClassicCall::Join { request, reply_to } => {
+                if let Err(error) = self.create_group(&group) {
                     self.record_rejected_join(&group, &error);
-                    self.respond(reply_to, Err(error));
+                    return self.respond(reply_to, Err(error));
                 }
-                // The group already has members whose partitions the coordinator assigns.
-                Ok(state) if !state.group.members.is_empty() => {
-                    self.respond(reply_to, Ok(Reply::Error(ClassicError::InconsistentProtocol)));
+                let context = Context { name: &group, now, catalog: &*self.view };
+                let state = self.groups.entry(group.clone()).or_default();
+                let (options, output) = (&self.deps.options, &mut self.output);
+                if let Err(limit) = state.join_classic(context, request, options, reply_to, output)
+                {
+                    self.record_rejected_join(&group, &limit);
                 }
-                Ok(state) => {
-                    if !state.classic.join(now, request, initial_delay, members_max, reply_to) {
-                        self.record_rejected_join(&group, &group_full(members_max));
-                    }
-                }
-            },
+            }
             ClassicCall::Sync { member, generation, protocol, assignments, reply_to } => {
                 let Some(state) = self.groups.get_mut(&group) else {
                     return self.respond(reply_to, Ok(Reply::Error(ClassicError::UnknownMember)));
@@ -54,40 +55,66 @@ impl Shard {
             ClassicCall::Leave { members, reply_to } => {
                 let mut state = self.groups.get_mut(&group);
                 let leave = |member: &MemberName| match &mut state {
-                    Some(state) => state.classic.leave(now, identity_of(member)),
+                    Some(state) => state.leave_classic(now, identity_of(member)),
                     None => Err(ClassicError::UnknownMember),
                 };
                 let outcomes = members.iter().map(leave).collect();
                 self.respond(reply_to, Ok(outcomes));
             }
-            ClassicCall::Commit { member, generation, offsets, reply_to } => {
-                let result = self.commit_classic(&group, &member, generation, offsets);
-                self.respond(reply_to, result);
-            }
         }
     }
 
+    pub(super) fn consumer_heartbeat(
+        &mut self,
+        request: HeartbeatRequest,
+        mut is_visible: TopicFilter,
+        reply_to: ResponseSender<Result<HeartbeatResponse, MemberError>>,
+    ) {
+        let name = &request.group;
+        if request.epoch == JOIN_EPOCH
+            && let Err(error) = self.create_group(name)
+        {
+            self.record_rejected_join(name, &error);
+            return self.respond(reply_to, Err(error));
+        }
+        let context = Context { name, now: self.now(), catalog: &*self.view };
+        let Some(state) = self.groups.get_mut(name) else {
+            return self.respond(reply_to, Ok(Err(MemberError::Unknown)));
+        };
+        let (options, output) = (&self.deps.options, &mut self.output);
+        let response =
+            state.consumer_heartbeat(context, &request, &mut is_visible, options, output);
+        let Some(response) = response.transpose() else {
+            return state.queue_heartbeat(request.member_id, is_visible, reply_to);
+        };
+        if let Err(MemberError::Rejected(JoinRejection::Full(limit))) = &response {
+            self.record_rejected_join(name, limit);
+        }
+        self.respond(reply_to, Ok(response));
+    }
+
     /// Commits offsets even if they are lower, because a consumer may seek backwards.
-    fn commit_classic(
+    pub(super) fn commit_for_kafka(
         &mut self,
         group: &str,
         member: &MemberName,
         generation: i32,
         offsets: Vec<NewOffset>,
-    ) -> Result<Result<Vec<(TopicPartition, OffsetRejection)>, ClassicError>, BrokerError> {
+    ) -> Result<KafkaCommitResult, BrokerError> {
         let (now, wall_ms) = (self.now(), self.deps.clock.wall_ms());
+        if !member.0.is_empty() && !self.groups.contains_key(group) {
+            return Ok(Err(CommitRejection::Classic(ClassicError::UnknownMember)));
+        }
+        self.create_group(group)?;
         let view = Arc::clone(&self.view);
-        let state = self.group(group)?;
-        let checked = match state.group.members.is_empty() {
-            true => state.classic.check_commit(now, identity_of(member), generation),
-            false => Err(ClassicError::UnknownMember),
-        };
-        if let Err(error) = checked {
+        let state = self.groups.entry(group.to_owned()).or_default();
+        let partitions = offsets.iter().map(|new| (new.topic.clone(), new.partition));
+        if let Err(error) =
+            state.check_kafka_commit(now, identity_of(member), generation, partitions)
+        {
             return Ok(Err(error));
         }
-        let mut output = std::mem::take(&mut self.output);
-        let state = self.groups.entry(group.to_owned()).or_default();
-        state.touch(group, now, &mut output);
+        state.touch(group, now, &mut self.output);
         let mut rejected = Vec::new();
         for new in offsets {
             let NewOffset { topic, topic_id: _, partition, offset, metadata, leader_epoch } = new;
@@ -106,9 +133,8 @@ impl Shard {
             };
             let new = NewOffset { topic, topic_id, partition, offset, metadata, leader_epoch };
             let (topic_partition, committed) = to_committed_offset(&view, new, wall_ms);
-            state.reset(group, topic_partition, committed, &mut output);
+            state.reset(group, topic_partition, committed, &mut self.output);
         }
-        self.output = output;
         self.deps.metrics.group_committed();
         Ok(Ok(rejected))
     }
@@ -129,13 +155,5 @@ impl Shard {
             state.delete_offset(group, &topic_partition, &mut self.output);
         }
         Ok(skipped)
-    }
-
-    /// Queues the pending classic responses of all groups.
-    pub(super) fn send_classic_replies(&mut self) {
-        let replies = self.groups.values_mut().flat_map(|state| state.classic.take_replies());
-        for (waiter, reply) in replies.collect::<Vec<_>>() {
-            self.respond(waiter, Ok(reply));
-        }
     }
 }

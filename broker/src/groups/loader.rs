@@ -1,0 +1,65 @@
+//! Rebuilds the groups of one partition of the offsets topic from its records.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use highwater_proto::internal::{ClassicChunk, GroupValue};
+
+use super::offsets::Offsets;
+use super::records::DecodedRecord;
+use super::state::GroupState;
+
+/// The latest records of one group.
+#[derive(Default)]
+pub(super) struct StoredGroup {
+    pub(super) value: Option<GroupValue>,
+    pub(super) classic_chunks: BTreeMap<u32, ClassicChunk>,
+    pub(super) offsets: Offsets,
+}
+
+/// Accumulates records in log order.
+#[derive(Default)]
+pub(super) struct Loader {
+    groups: HashMap<String, StoredGroup>,
+    /// The highest metadata index that an earlier coordinator had applied.
+    pub(super) metadata_index: u64,
+}
+
+impl Loader {
+    pub(super) fn apply(&mut self, record: DecodedRecord) {
+        match record {
+            DecodedRecord::Group(name, value) => self.groups.entry(name).or_default().value = value,
+            DecodedRecord::ClassicChunk(name, index, chunk) => {
+                let chunks = &mut self.groups.entry(name).or_default().classic_chunks;
+                match chunk {
+                    Some(chunk) => chunks.insert(index, chunk),
+                    None => chunks.remove(&index),
+                };
+            }
+            DecodedRecord::Offset(name, topic_partition, committed) => {
+                let offsets = &mut self.groups.entry(name).or_default().offsets;
+                match committed {
+                    Some(committed) => offsets.set(topic_partition, committed),
+                    None => offsets.remove(&topic_partition),
+                }
+            }
+            DecodedRecord::MetadataIndex(index) => {
+                self.metadata_index = self.metadata_index.max(index);
+            }
+            DecodedRecord::Other => {}
+        }
+    }
+
+    /// Returns the groups that were not deleted. One without a group record starts at the epoch
+    /// `log_end`, like a new group.
+    pub(super) fn finish(self, now: Duration, log_end: u64) -> HashMap<String, GroupState> {
+        let existing = self.groups.into_iter().filter(|(_, it)| {
+            it.value.is_some() || !it.classic_chunks.is_empty() || !it.offsets.is_empty()
+        });
+        let restore = |(name, mut stored): (String, StoredGroup)| {
+            stored.value.get_or_insert_with(|| GroupValue { epoch: log_end, ..Default::default() });
+            (name, GroupState::restore(now, stored))
+        };
+        existing.map(restore).collect()
+    }
+}

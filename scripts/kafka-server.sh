@@ -1,7 +1,12 @@
 # shellcheck shell=bash
-# A real Kafka of one process on loopback, for what is compared with it. Sourced behind lib.sh, never run.
+# A real Kafka on loopback, as one process or as a cluster, for comparisons. Sourced after lib.sh, never run.
 
 kafka_folder=${CARGO_TARGET_DIR:-$root/target}/kafka-server
+kafka_java_options=()
+# A cluster's broker listens this far above the first port of the Highwater node with the same ID,
+# and its controller on the next port.
+kafka_port_offset=5
+declare -A kafka_node_pid=()
 
 # Fetches broker and tools from Maven, once.
 install_kafka() {
@@ -17,7 +22,8 @@ install_kafka() {
 
 # Becomes class $1 of Kafka with the arguments behind it: call it in a shell of its own.
 kafka_class() {
-    exec java -Xmx"${KAFKA_HEAP:-512m}" -Dorg.slf4j.simpleLogger.defaultLogLevel="${KAFKA_LOG:-error}" -cp "$kafka_folder/lib/*" "$@"
+    exec java -Xmx"${KAFKA_HEAP:-512m}" ${kafka_java_options[@]+"${kafka_java_options[@]}"} \
+        -Dorg.slf4j.simpleLogger.defaultLogLevel="${KAFKA_LOG:-error}" -cp "$kafka_folder/lib/*" "$@"
 }
 
 # Starts a broker on port $1 of loopback, and its controller on the next one, with data and log in $work. More settings may follow.
@@ -60,4 +66,41 @@ stop_kafka() {
     kill -9 "$kafka_pid" 2>/dev/null || true
     wait "$kafka_pid" 2>/dev/null || true
     kafka_pid=
+}
+
+# Starts Kafka node $1 of a cluster of `nodes`, and does not wait for it. Its first start formats
+# $work/kafka$1, with the settings that follow.
+start_kafka_node() {
+    local node=$1 settings=$work/kafka$1.properties log=$work/kafka$1.log port other voters=()
+    # Three JVMs share the machine, and restart often.
+    local kafka_java_options=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC)
+    shift
+    if [ ! -e "$settings" ]; then
+        install_kafka
+        port=$(($(client_port "$node") + kafka_port_offset))
+        for other in "${nodes[@]}"; do voters+=("$other@127.0.0.1:$(($(client_port "$other") + kafka_port_offset + 1))"); done
+        printf '%s\n' process.roles=broker,controller "node.id=$node" "log.dirs=$work/kafka$node" \
+            "controller.quorum.voters=$(IFS=,; echo "${voters[*]}")" controller.listener.names=CONTROLLER \
+            "listeners=PLAINTEXT://127.0.0.1:$port,CONTROLLER://127.0.0.1:$((port + 1))" \
+            listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT \
+            initial.broker.registration.timeout.ms=300000 \
+            offsets.topic.num.partitions=4 group.initial.rebalance.delay.ms=0 "$@" >"$settings"
+        (kafka_class kafka.tools.StorageTool format --cluster-id aGlnaHdhdGVyLWNvbXBhcg --config "$settings") >"$log" 2>&1 ||
+            die "cannot format Kafka's directory: $(tail -n 3 "$log")"
+        at_exit+=(kill_kafka_nodes)
+    fi
+    (KAFKA_HEAP=${KAFKA_HEAP:-384m} KAFKA_LOG=${KAFKA_LOG:-warn} kafka_class kafka.Kafka "$settings") >>"$log" 2>&1 &
+    kafka_node_pid[$node]=$!
+}
+
+# Sends signal $2 to Kafka node $1, and waits until it has exited.
+stop_kafka_node() {
+    kill "-$2" "${kafka_node_pid[$1]}" 2>/dev/null || true
+    wait "${kafka_node_pid[$1]}" 2>/dev/null || true
+    unset "kafka_node_pid[$1]"
+}
+
+kill_kafka_nodes() {
+    local node
+    for node in "${!kafka_node_pid[@]}"; do stop_kafka_node "$node" KILL; done
 }

@@ -24,12 +24,14 @@ TIME_MS = 1_700_000_000_000
 
 
 def build(kind, version, fields):
-    """The message of this class; lists of structures are given as lists of dictionaries."""
+    """The message of this class; structures are given as dictionaries."""
     values = {}
     for name, value in fields.items():
         field = kind._struct.fields[name]
         if field.is_struct_array() and value is not None:
             value = [build(field.data_class, version, item) for item in value]
+        elif isinstance(value, dict):
+            value = build(field.data_class, version, value)
         values[name] = value
     return kind(version=version, **values)
 
@@ -59,6 +61,9 @@ class Connection:
         (length,) = struct.unpack(">i", self.exactly(4))
         frame = self.exactly(length)
         return MESSAGES[api + "Response"].decode(frame, version=version, header=True).to_dict(json=False)
+
+    def close(self):
+        self.socket.close()
 
     def exactly(self, length):
         parts = []

@@ -1,0 +1,33 @@
+"""Where clients observe something else with Highwater than with Kafka, and why.
+
+Each entry also belongs in docs/kafka.md.
+"""
+
+from scenario_compare import KnownDifference
+
+KNOWN = [
+    KnownDifference(
+        "DescribeReplicas(pair).replicas",
+        kafka=2,
+        highwater=3,
+        reason="two Raft replicas tolerate no failure, so a request for two gets three",
+    ),
+    KnownDifference(
+        "CreateAfterRejection(*).is_auto_created",
+        kafka=True,
+        highwater=False,
+        reason="a topic with default settings could delete the data that the rejected settings were meant to keep",
+    ),
+    KnownDifference(
+        "RecreateTopic(*).is_epoch_higher",
+        kafka=False,
+        highwater=True,
+        reason="librdkafka ignores the leader of a re-created topic while its epoch is below the old one",
+    ),
+    KnownDifference(
+        "Produce(future).acknowledged",
+        kafka=["INVALID_TIMESTAMP"],
+        highwater=[0],
+        reason="`message.timestamp.after.max.ms` has no limit by default, because the releases accepted any timestamp",
+    ),
+]

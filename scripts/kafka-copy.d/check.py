@@ -227,9 +227,9 @@ def timestamp_settings(move):
     source.alter("message.timestamp.before.max.ms", "1")
     source.alter("message.timestamp.type", "LogAppendTime")
     source.write(range(10, 20))
+    assert "-c message.timestamp.type=LogAppendTime -c message.timestamp.before.max.ms=1" in move.run().stderr
     move.succeeds()
     move.assert_same(0)
-    assert "-c message.timestamp.type=LogAppendTime -c message.timestamp.before.max.ms=1" in move.log.read_text()
     move.target.alter("message.timestamp.type", "LogAppendTime")
     move.fails("would replace its timestamps")
 

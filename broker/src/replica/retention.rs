@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use highwater_storage::SegmentInfo;
+use highwater_storage::{CompactedSegment, SegmentInfo};
 
 use super::core::{Core, Effects};
 use super::options::PartitionSettings;
@@ -112,12 +112,14 @@ fn segments(core: &mut Core, log_start: u64) -> Vec<RetentionSegment> {
     let compacted_to = compacted.as_ref().map_or(0, |manifest| manifest.end.first_index);
     let compacted = compacted.into_iter().flat_map(|manifest| manifest.segments);
     let compacted = compacted.filter(|segment| segment.end_offset > log_start);
-    // Compacted segments keep no append times, so use the record timestamps, as Kafka does.
+    let mut log = core.log_mut().segments();
+    // Skip segments that are already compacted and about to leave the log.
+    log.retain(|segment| segment.end_index > compacted_to);
     let compacted = compacted.map(|segment| RetentionSegment {
         first_index: segment.first_index,
         end_offset: segment.end_offset,
         bytes: segment.bytes,
-        time_ms: Some(segment.max_timestamp_ms).filter(|time_ms| *time_ms >= 0),
+        time_ms: compacted_time_ms(&segment, &log),
     });
     let from_log = |segment: &SegmentInfo| RetentionSegment {
         first_index: segment.first_index,
@@ -125,10 +127,15 @@ fn segments(core: &mut Core, log_start: u64) -> Vec<RetentionSegment> {
         bytes: segment.bytes,
         time_ms: Some(segment.last_append_time_ms),
     };
-    let log = core.log_mut().segments();
-    // Skip segments that are already compacted and about to leave the log.
-    let log = log.iter().filter(|segment| segment.end_index > compacted_to);
-    compacted.chain(log.map(from_log)).collect()
+    compacted.chain(log.iter().map(from_log)).collect()
+}
+
+/// Returns the time from which a compacted segment ages. Its append times are not indexed, so this
+/// is its records' latest timestamp, as in Kafka. If they have none, it is an append time of the
+/// `log` that follows, which cannot be earlier than theirs.
+pub(super) fn compacted_time_ms(segment: &CompactedSegment, log: &[SegmentInfo]) -> Option<i64> {
+    let later_ms = log.first().map(|next| next.last_append_time_ms);
+    [segment.max_timestamp_ms].into_iter().chain(later_ms).find(|time_ms| *time_ms >= 0)
 }
 
 /// Returns whether the active segment's first record is older than `segment_ms` or `retention_ms`,
@@ -277,6 +284,26 @@ pub(super) mod tests {
         let mut at =
             |age: i64| check_at(&mut core, &settings, Some(START_MS + age), Duration::ZERO);
         assert_eq!((at(60_000), at(60_001)), (None, Some(1)));
+    }
+
+    #[test]
+    fn compacted_records_without_timestamps_expire_with_the_log_that_follows() {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+        let mut core = established_leader(&disk);
+        publish(&mut core, START_MS);
+        let log = core.log_mut().segments();
+        let segment = |max_timestamp_ms| CompactedSegment {
+            file: 1,
+            first_index: 1,
+            end_index: 2,
+            base_offset: 0,
+            end_offset: 1,
+            bytes: 1_000,
+            checksum: 0,
+            max_timestamp_ms,
+        };
+        assert_eq!(compacted_time_ms(&segment(5), &log), Some(5));
+        assert_eq!(compacted_time_ms(&segment(-1), &log), Some(START_MS));
     }
 
     #[test]

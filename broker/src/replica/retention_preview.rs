@@ -6,6 +6,7 @@
 use highwater_storage::{LogReader, SegmentInfo, StorageError};
 
 use super::PartitionHandle;
+use super::retention::compacted_time_ms;
 use crate::error::BrokerError;
 
 /// The size of a segment that holds only its header.
@@ -44,9 +45,8 @@ impl PartitionHandle {
         });
         let Some(cutoff_ms) = cutoff_ms else { return Ok(by_size) };
         let mut by_age = 0;
-        // Compacted segments keep no append times, so retention uses their records' timestamps.
         for segment in &compacted {
-            if !(0..cutoff_ms).contains(&segment.max_timestamp_ms) {
+            if compacted_time_ms(segment, &log).is_none_or(|time_ms| time_ms >= cutoff_ms) {
                 return Ok(by_size.max(by_age));
             }
             by_age = segment.end_offset;

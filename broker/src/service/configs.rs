@@ -98,8 +98,12 @@ impl Service {
             return Err(invalid_resource(why.to_owned()));
         };
         let node = self.authorize_on_topic(principal, &[Operation::ALTER_CONFIGS], name).await?;
-        let topic = self.known_topic(name)?;
         let ConfigChange { mut set, unset, list_changes } = change;
+        if !list_changes.is_empty() {
+            // The list may just have been changed through another node.
+            node.confirm_metadata().await?;
+        }
+        let topic = self.known_topic(name)?;
         for change in list_changes {
             let value = change.applied_to(&topic)?;
             set.insert(change.key, value);

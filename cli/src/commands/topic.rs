@@ -366,7 +366,7 @@ mod tests {
         let option = OptionView {
             key: "cleanup.policy".into(),
             default: "delete".into(),
-            bounds: "delete, compact (fixed when the topic is created)".into(),
+            bounds: "delete, compact or compact,delete (empty to keep every record)".into(),
             description: "What happens to old records: delete drops whole segments by age and size, compact keeps the last record of each key.".into(),
         };
         let text = option_table(&[option]);

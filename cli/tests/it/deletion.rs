@@ -92,6 +92,15 @@ fn adding_the_delete_policy_reports_the_records_it_deletes() {
     assert_eq!(step.get("records_deleted"), Some(&Value::Null), "{step}");
 }
 
+#[test]
+fn turning_compaction_on_is_reported_as_destructive() {
+    let cluster = Cluster::start();
+    orders(&cluster, &[], &keyed_lines(10, "placed"));
+    let step = planned_step(&cluster, "cleanup.policy: compact");
+    assert!(step["how"].as_str().unwrap().ends_with("the last record of each key"), "{step}");
+    assert_eq!(step.get("records_deleted"), Some(&Value::Null), "{step}");
+}
+
 /// Runs a command on a pseudo-terminal, with util-linux's `script`, and types the reply.
 #[cfg(target_os = "linux")]
 fn on_terminal(cluster: &Cluster, arguments: &[&str], reply: &str) -> String {

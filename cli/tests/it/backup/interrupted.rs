@@ -148,6 +148,35 @@ fn compaction_during_a_run_neither_loses_a_key_nor_brings_one_back() {
     assert_eq!(restored, ["updated=2"]);
 }
 
+#[test]
+fn compaction_between_two_runs_does_not_bring_a_key_back() {
+    let gated = GatedBroker::start(FaultPoint::Read);
+    let (cluster, path) = (&gated.cluster, &backup_path(&gated.cluster));
+    let write = |lines: &str| {
+        assert_exit(
+            &cluster.produce(&["produce", "table", "--input", "json"], lines.as_bytes()),
+            0,
+            "",
+        );
+    };
+    cluster.run_ok(&["topic", "create", "table", "-c", "delete.retention.ms=0"]);
+    write(r#"{"key": "deleted", "value": "1"}"#);
+    write(r#"{"key": "kept", "value": "1"}"#);
+    cluster.run_ok(&["backup", "create", path]);
+    write(r#"{"key": "deleted", "value": null}"#);
+    write(r#"{"key": "last", "value": "1"}"#);
+    let compact = ["-c", "cleanup.policy=compact", "-c", "max.compaction.lag.ms=1"];
+    cluster.run_ok(&[&["topic", "alter", "table", "--yes"], &compact[..]].concat());
+    cluster.runtime.block_on(until("the tombstone has expired", || async {
+        !has_key(&cluster.dir.path().join("data/groups"), b"deleted")
+    }));
+    cluster.run_ok(&["topic", "alter", "table", "-c", "cleanup.policy=delete", "--yes"]);
+
+    cluster.run_ok(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "restore", path, "--as", "copy"]);
+    assert_eq!(cluster.run_ok(&["consume", "copy", "-f", "%k\\n"]), "kept\nlast\n");
+}
+
 /// Whether a segment below `directory` may contain `key`. Also returns true if a read fails,
 /// because the broker may be replacing files.
 fn has_key(directory: &std::path::Path, key: &[u8]) -> bool {

@@ -94,3 +94,23 @@ fn retention_that_would_delete_restored_records_is_held_back() {
         );
     }
 }
+
+#[test]
+fn append_times_and_the_compaction_deadline_are_restored() {
+    let cluster = Cluster::start();
+    let path = &backup_path(&cluster);
+    let mut create = vec!["topic", "create", "table", "-c", "message.timestamp.type=LogAppendTime"];
+    create.extend(["-c", "cleanup.policy=compact", "-c", "max.compaction.lag.ms=1d"]);
+    cluster.run_ok(&create);
+    let old = br#"{"key": "a", "value": "1", "timestamp_ms": 1000}"#;
+    assert_exit(&cluster.produce(&["produce", "table", "--input", "json"], old), 0, "");
+    cluster.run_ok(&["backup", "create", path]);
+    cluster.run_ok(&["backup", "restore", path, "--as", "copy"]);
+
+    let timestamp =
+        |topic| cluster.json(&["consume", topic, "-o", "json"])["timestamp_ms"].as_i64();
+    assert!(timestamp("table") > Some(1_000));
+    assert_eq!(timestamp("copy"), timestamp("table"));
+    let config = |topic| cluster.json(&["topic", "describe", topic, "-o", "json"])["config"].take();
+    assert_eq!(config("copy"), config("table"));
+}

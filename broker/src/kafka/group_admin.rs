@@ -169,8 +169,8 @@ impl Kafka {
             requested.is_empty() || requested.iter().any(|it| it.eq_ignore_ascii_case(value))
         };
         let rows = listed.into_iter().map(ListedGroup::from);
-        let rows =
-            rows.filter(|it| is_requested(&states, it.state) && is_requested(&kinds, it.group_type));
+        let rows = rows
+            .filter(|it| is_requested(&states, it.state) && is_requested(&kinds, it.group_type));
         if version >= 1 {
             out.i32(0);
         }

@@ -29,6 +29,10 @@ pub(crate) struct Setting {
     pub(crate) description: &'static str,
 }
 
+/// The default of `max.message.bytes` as it applies to Kafka clients: 1 MiB, and the 12 bytes that
+/// precede a batch's contents.
+const KAFKA_BATCH_BYTES_DEFAULT: &str = "1048588";
+
 /// Topic settings, each with the broker setting from which Kafka takes its default.
 const BROKER_NAMES: &[(&str, &str)] = &[
     ("cleanup.policy", "log.cleanup.policy"),
@@ -62,8 +66,11 @@ const BROKER_NAMES: &[(&str, &str)] = &[
 pub(crate) fn settings(config: &BTreeMap<String, String>, replicas: u32) -> Vec<Setting> {
     // Tools derive from this whether a node may be stopped, so report what a write really needs.
     let majority = rules::majority(replicas).to_string();
-    let own =
-        TOPIC_KEYS.iter().map(|it| (it.name, &it.kind, Some(it.default_value), it.description));
+    let own = TOPIC_KEYS.iter().map(|it| {
+        let is_size = it.name == "max.message.bytes";
+        let default_value = if is_size { KAFKA_BATCH_BYTES_DEFAULT } else { it.default_value };
+        (it.name, &it.kind, Some(default_value), it.description)
+    });
     let kafka_only = kafka::KEYS.iter().map(|it| {
         let by_replicas = (it.name == kafka::MIN_INSYNC_REPLICAS).then_some(majority.as_str());
         (it.name, &it.kind, it.default_value.or(by_replicas), it.description)

@@ -92,11 +92,13 @@ fn fixed(replicas: u32) -> Vec<Row> {
 /// The settings that follow from a node's configuration, in a cluster of `nodes` nodes.
 fn configured(config: &Config, nodes: u32) -> Vec<Row> {
     let Config { cluster, groups, kafka, limits, storage, topics, .. } = config;
+    let session_timeout = config.to_group_options().consumer_session_timeout;
     vec![
         row("auto.create.topics.enable", Boolean, kafka.auto_create_topics),
         row("auto.leader.rebalance.enable", Boolean, cluster.leader_balance_ms > 0),
         row("default.replication.factor", Int, topics.default_replication_factor.min(nodes)),
         row("group.consumer.max.size", Int, groups.members),
+        row("group.consumer.session.timeout.ms", Int, session_timeout.as_millis()),
         row("group.initial.rebalance.delay.ms", Int, kafka.first_rebalance_ms),
         row("group.max.size", Int, groups.members),
         row("leader.imbalance.check.interval.seconds", Long, cluster.leader_balance_ms / 1_000),

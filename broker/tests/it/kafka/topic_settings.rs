@@ -171,6 +171,7 @@ async fn broker_settings_follow_the_configuration() {
         ("default.replication.factor", ("1", 5)),
         ("log.cleanup.policy", ("delete", 5)),
         ("log.retention.hours", ("168", 5)),
+        ("message.max.bytes", ("1048588", 5)),
         ("node.id", ("1", 4)),
         ("num.partitions", ("6", 4)),
         ("offsets.retention.minutes", ("10080", 5)),

@@ -1,7 +1,8 @@
 //! The table of supported Kafka APIs, with their versions and size limits.
 //!
 //! A client uses the highest version that both sides support, so raising an upper bound promises
-//! that version's behaviour.
+//! that version's behaviour. Lower bounds are below those of Kafka 4, because sarama, kafka-go and
+//! others send fixed old versions without consulting this table.
 
 /// One API.
 #[derive(Debug)]
@@ -9,9 +10,6 @@ pub(super) struct Api {
     pub(super) key: i16,
     /// The metric label.
     pub(super) name: &'static str,
-    /// The lowest advertised version. Some clients disable compression unless Produce v0 is
-    /// advertised.
-    pub(super) advertised_version_min: i16,
     /// The range of supported versions, inclusive.
     pub(super) version_min: i16,
     pub(super) version_max: i16,
@@ -39,7 +37,6 @@ const fn api(
     Api {
         key,
         name,
-        advertised_version_min: version_min,
         version_min,
         version_max,
         first_flexible_version,
@@ -54,12 +51,8 @@ pub(super) const API_VERSIONS: i16 = 18;
 /// 10, OffsetCommit 10, OffsetFetch 10 and DeleteTopics 6, so these versions must be supported
 /// together.
 pub(super) const APIS: &[Api] = &[
-    Api {
-        advertised_version_min: 0,
-        bytes_max: PRODUCE_BYTES_MAX,
-        ..api(PRODUCE, "Kafka/Produce", 3, 13, 9)
-    },
-    api(1, "Kafka/Fetch", 4, 16, 12),
+    Api { bytes_max: PRODUCE_BYTES_MAX, ..api(PRODUCE, "Kafka/Produce", 0, 13, 9) },
+    api(1, "Kafka/Fetch", 0, 16, 12),
     api(2, "Kafka/ListOffsets", 0, 10, 6),
     api(3, "Kafka/Metadata", 0, 13, 9),
     Api { bytes_max: GROUP_BYTES_MAX, ..api(8, "Kafka/OffsetCommit", 0, 10, 8) },
@@ -73,8 +66,8 @@ pub(super) const APIS: &[Api] = &[
     api(16, "Kafka/ListGroups", 0, 5, 3),
     api(17, "Kafka/SaslHandshake", 0, 1, 2),
     api(API_VERSIONS, "Kafka/ApiVersions", 0, 4, 3),
-    api(19, "Kafka/CreateTopics", 2, 7, 5),
-    api(20, "Kafka/DeleteTopics", 1, 6, 4),
+    api(19, "Kafka/CreateTopics", 0, 7, 5),
+    api(20, "Kafka/DeleteTopics", 0, 6, 4),
     api(21, "Kafka/DeleteRecords", 0, 2, 2),
     api(22, "Kafka/InitProducerId", 0, 5, 2),
     api(23, "Kafka/OffsetForLeaderEpoch", 2, 4, 4),

@@ -409,7 +409,7 @@ fn api_versions(request: &Request) -> Vec<Bytes> {
     out.i16(if is_known { errors::NONE } else { errors::UNSUPPORTED_VERSION });
     out.list(APIS, |out, api| {
         out.i16(api.key);
-        out.i16(api.advertised_version_min);
+        out.i16(api.version_min);
         out.i16(api.version_max);
         out.tags();
     });

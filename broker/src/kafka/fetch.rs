@@ -1,7 +1,10 @@
-//! Fetch: returns batches as they are stored. Long polling is done by the service.
+//! Fetch: returns batches as they are stored, or message sets before version 4. Long polling is
+//! done by the service.
 
 use std::collections::HashSet;
 use std::time::Duration;
+
+use highwater_proto::batch::MessageFormat;
 
 use super::throttle::throttle_time_ms;
 use super::topic_key::TopicKey;
@@ -60,8 +63,15 @@ impl Kafka {
             rack: &request.rack,
         };
         let (position, can_reach) = (&self.session.fetch_position, |node| self.can_reach(node));
-        let (fetched, throttle) =
+        let (mut fetched, throttle) =
             self.service.poll(&self.caller, &targets, bounds, position, can_reach).await;
+        if let Some(format) = message_format(version) {
+            let (caller, bytes_max) = (&self.caller, bounds.bytes_max);
+            // Boxed, so that this rare path does not enlarge the future of every request.
+            let converted =
+                self.service.convert_polled(caller, &targets, &mut fetched, format, bytes_max);
+            Box::pin(converted).await;
+        }
         write_head(version, throttle_time_ms(throttle), errors::NONE, out);
         let mut fetched = fetched.into_iter();
         out.list(topics, |out, (topic, targets)| {
@@ -142,6 +152,15 @@ fn write_head(version: i16, throttle_time_ms: i32, error_code: i16, out: &mut Wr
     if version >= 7 {
         out.i16(error_code);
         out.i32(NO_SESSION);
+    }
+}
+
+/// Returns the format of the versions that predate record batches.
+fn message_format(version: i16) -> Option<MessageFormat> {
+    match version {
+        ..2 => Some(MessageFormat::V0),
+        2..4 => Some(MessageFormat::V1),
+        4.. => None,
     }
 }
 

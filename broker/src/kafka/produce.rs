@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
+use highwater_proto::batch::MessageFormat;
 use highwater_proto::v1;
 
 use super::request::{Request, ResponseResult};
@@ -14,10 +15,12 @@ use super::topic_key::TopicKey;
 use super::wire::ProtocolError;
 use super::{Client, Kafka, errors, throttle};
 use crate::error::BrokerError;
-use crate::service::{BatchOrigin, PendingAppend};
+use crate::service::{BatchOrigin, PendingAppend, TIMEOUT_MS_DEFAULT};
 
 /// The first version that identifies topics by ID.
 const FIRST_TOPIC_ID_VERSION: i16 = 13;
+/// The first version that requires record batches instead of message sets.
+const FIRST_BATCH_VERSION: i16 = 3;
 
 /// A partition of a request.
 struct PartitionData {
@@ -72,7 +75,7 @@ pub(super) async fn begin(
 ) -> Result<BoxFuture<'static, ResponseResult>, ProtocolError> {
     let version = request.version;
     let body = &mut request.body;
-    let is_transactional = body.nullable_string()?.is_some();
+    let is_transactional = version >= 3 && body.nullable_string()?.is_some();
     let (acks, timeout_ms) = (body.i16()?, body.i32()?);
     let topics = body.list(|body| {
         let name = kafka.read_topic_key(version >= FIRST_TOPIC_ID_VERSION, body)?;
@@ -119,23 +122,30 @@ pub(super) async fn begin(
                     "the partition appears more than once in the request",
                 )),
                 Ok(level) => {
-                    let batch = v1::ProduceBatch {
+                    let mut batch = v1::ProduceBatch {
                         topic: topic.name.clone(),
                         partition,
                         acks: (*level).into(),
                         batch: records,
-                        timeout_ms: u32::try_from(timeout_ms).unwrap_or(0).max(1),
+                        timeout_ms: append_timeout_ms(acks, timeout_ms),
                         ..v1::ProduceBatch::default()
                     };
                     let may_resume = received.is_some_and(|batch| batch.is_oldest);
                     let origin = BatchOrigin::Kafka { may_resume };
-                    let appended = kafka.service.append(
-                        &kafka.caller,
-                        &mut publish_cache,
-                        &client.in_flight,
-                        batch,
-                        origin,
-                    );
+                    let appended = async {
+                        let Kafka { service, caller, .. } = &*kafka;
+                        if version < FIRST_BATCH_VERSION
+                            && MessageFormat::of(&batch.batch).is_some()
+                        {
+                            let set = std::mem::take(&mut batch.batch);
+                            let converted =
+                                service.convert_message_set(caller, &topic.name, partition, set);
+                            batch.batch = converted.boxed().await?;
+                        }
+                        service
+                            .append(caller, &mut publish_cache, &client.in_flight, batch, origin)
+                            .await
+                    };
                     appended.await.map_err(|error| {
                         let rejection = kafka.rejection(&error);
                         Rejection { code: topic.code(rejection.code), ..rejection }
@@ -163,6 +173,13 @@ pub(super) async fn begin(
         tokio::task::yield_now().await;
     }
     Ok(async move { finish(&kafka, &client, &request, acks, throttle_ms, pending).await }.boxed())
+}
+
+/// Returns how long to wait for an append. In Kafka the request's timeout limits only the wait for
+/// followers, so clients with `acks=1` send values as low as 0.
+fn append_timeout_ms(acks: i16, timeout_ms: i32) -> u32 {
+    let timeout_ms_min = if acks == -1 { 1 } else { TIMEOUT_MS_DEFAULT };
+    u32::try_from(timeout_ms).unwrap_or(0).max(timeout_ms_min)
 }
 
 async fn finish(
@@ -229,7 +246,9 @@ async fn finish(
             out.i32(index);
             out.i16(code);
             out.i64(base_offset);
-            out.i64(log_append_time_ms.unwrap_or(-1));
+            if version >= 2 {
+                out.i64(log_append_time_ms.unwrap_or(-1));
+            }
             if version >= 5 {
                 out.i64(log_start_offset);
             }
@@ -245,7 +264,9 @@ async fn finish(
         });
         out.tags();
     });
-    out.i32(throttle_ms);
+    if version >= 1 {
+        out.i32(throttle_ms);
+    }
     out.tags();
     Ok(Some(out.into_frame()))
 }

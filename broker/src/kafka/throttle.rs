@@ -20,6 +20,7 @@ const MEMBERSHIP_WAIT_MAX: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const TIMEOUT_MARGIN: Duration = Duration::from_secs(5);
 
+const FETCH: i16 = 1;
 const LIST_OFFSETS: i16 = 2;
 const METADATA: i16 = 3;
 const OFFSET_COMMIT: i16 = 8;
@@ -31,6 +32,8 @@ const LEAVE_GROUP: i16 = 13;
 const SYNC_GROUP: i16 = 14;
 const DESCRIBE_GROUPS: i16 = 15;
 const LIST_GROUPS: i16 = 16;
+const CREATE_TOPICS: i16 = 19;
+const DELETE_TOPICS: i16 = 20;
 const OFFSET_DELETE: i16 = 47;
 const CONSUMER_GROUP_HEARTBEAT: i16 = 68;
 
@@ -98,9 +101,9 @@ pub(super) fn report(api: &Api, version: i16, frame: &mut [Bytes], throttle: Thr
 /// versions.
 fn first_version_with_field(key: i16) -> i16 {
     match key {
-        FIND_COORDINATOR | HEARTBEAT | LEAVE_GROUP | SYNC_GROUP | DESCRIBE_GROUPS | LIST_GROUPS
-        | API_VERSIONS => 1,
-        LIST_OFFSETS | JOIN_GROUP => 2,
+        PRODUCE | FETCH | FIND_COORDINATOR | HEARTBEAT | LEAVE_GROUP | SYNC_GROUP
+        | DESCRIBE_GROUPS | LIST_GROUPS | API_VERSIONS | DELETE_TOPICS => 1,
+        LIST_OFFSETS | JOIN_GROUP | CREATE_TOPICS => 2,
         METADATA | OFFSET_COMMIT | OFFSET_FETCH => 3,
         _ => 0,
     }

@@ -164,7 +164,7 @@ impl Kafka {
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
         let requested = body.list(read_creatable_topic)?;
-        let (_timeout, validate_only) = (body.i32()?, body.boolean()?);
+        let (_timeout, validate_only) = (body.i32()?, version >= 1 && body.boolean()?);
         let (requested, mut outcomes) = split_duplicates(requested, |it| &it.name);
         for (name, _) in outcomes.iter().filter(|_| !validate_only) {
             if let Ok(creation) = self.service.begin_topic_creation(&self.caller, name).await {
@@ -174,7 +174,10 @@ impl Kafka {
         for requested in requested {
             outcomes.push((requested.name.clone(), self.create(requested, validate_only).await));
         }
-        out.i32(0);
+        if version >= 2 {
+            let throttle_time_ms = 0;
+            out.i32(throttle_time_ms);
+        }
         out.list(outcomes, |out, (name, outcome)| {
             let (code, message) = match &outcome {
                 Ok(_) => (errors::NONE, None),
@@ -186,7 +189,9 @@ impl Kafka {
                 out.uuid(id.and_then(|id| Uuid::parse_str(id).ok()).unwrap_or_default());
             }
             out.i16(code);
-            out.nullable_string(message);
+            if version >= 1 {
+                out.nullable_string(message);
+            }
             if version >= 5 {
                 write_created(outcome.ok(), out);
             }
@@ -222,7 +227,10 @@ impl Kafka {
                 _ => invalid("give either the topic's name or its ID"),
             });
         }
-        out.i32(0);
+        if version >= 1 {
+            let throttle_time_ms = 0;
+            out.i32(throttle_time_ms);
+        }
         out.list(outcomes, |out, (TopicRef { name, id }, outcome)| {
             let (code, message) =
                 outcome.err().map_or((errors::NONE, None), |(c, message)| (c, Some(message)));

@@ -38,6 +38,7 @@ mod kafka_members;
 mod kafka_offsets;
 mod lag;
 mod leadership;
+mod message_sets;
 mod nearest;
 mod node_info;
 mod ordered;

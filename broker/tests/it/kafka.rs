@@ -6,6 +6,7 @@ pub(crate) mod fetching;
 mod idempotence;
 mod mutated_requests;
 pub(crate) mod offset_retention;
+mod raw_versions;
 mod responses;
 pub(crate) mod sasl;
 pub(crate) mod topic_settings;

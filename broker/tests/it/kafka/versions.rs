@@ -426,7 +426,6 @@ pub(crate) async fn offered(conn: &mut KafkaConnection) -> Vec<(ApiKey, i16)> {
     let versions = early.into_iter().chain(late).flat_map(|api| {
         let key = ApiKey::try_from(api.api_key).unwrap();
         let from = match key {
-            ApiKey::Produce => 3,
             // Version 0 changes the framing of what follows.
             ApiKey::SaslHandshake => 1,
             _ => api.min_version.max(key.valid_versions().min),

@@ -819,7 +819,7 @@ mod tests {
             .filter_map(|line| line.split(' ').next())
             .collect();
         let docs = include_str!("../../docs/metrics.md");
-        // A counter's series ends in `_total`, which its TYPE line leaves out.
+        // A counter's series name ends in `_total`, but the name in its TYPE line does not.
         let in_docs: BTreeSet<&str> = docs
             .lines()
             .filter_map(|line| line.strip_prefix("| `"))

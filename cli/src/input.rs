@@ -63,7 +63,8 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
     }
 
     /// Whether the whole input was one unterminated line containing carriage returns, which
-    /// suggests classic Mac OS line endings. It is not split, since they may be intentional.
+    /// suggests classic Mac OS line endings. The line is not split, since the carriage returns may
+    /// be intentional.
     pub(crate) fn has_cr_line_endings(&self) -> bool {
         self.has_cr_line_endings
     }

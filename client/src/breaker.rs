@@ -298,8 +298,8 @@ impl CircuitBreaker {
 pub(crate) enum CallOutcome {
     Success,
     Failure,
-    /// A further failure of an item (such as an event) that has already been counted, while nothing
-    /// else fails. Retries of a single item do not indicate an outage.
+    /// Another failure of an item (such as an event) whose first failure was already counted, at a
+    /// time when no other item is failing. Retries of a single item do not indicate an outage.
     RepeatedFailure,
 }
 

@@ -52,8 +52,8 @@ const FRAME_BYTES_MAX: u32 = 2 << 20;
 /// Caps the TCP connect timeout, to leave time for other addresses.
 const TCP_CONNECT_MAX: Duration = Duration::from_secs(5);
 /// HTTP/2 keepalive settings. While a call is open, a dead peer is detected after the interval plus
-/// the timeout. Idle connections are not pinged, because strict servers would close them in
-/// response.
+/// the timeout. Idle connections are not pinged, because strict servers would respond by closing
+/// the connection.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of unanswered TCP keepalive probes before a connection is dropped. This also covers

@@ -26,7 +26,8 @@ pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 const HEDGE_DELAY: Duration = Duration::from_millis(200);
 /// How long a newly created topic may take to reach the nodes.
 const UNKNOWN_TOPIC_GRACE: Duration = Duration::from_millis(500);
-/// How long a minority of nodes must report a new topic id, uncontradicted, before it is accepted.
+/// How long to wait before accepting a new topic id that only a minority of the nodes reports, and
+/// that no node contradicts.
 const NEW_TOPIC_ID_GRACE: Duration = Duration::from_secs(2);
 /// The age up to which a cached topic is used without a refresh.
 const FRESH_AGE_MAX: Duration = Duration::from_secs(1);
@@ -98,8 +99,8 @@ struct CachedTopic {
     updated_at: Instant,
     /// The ids of deleted topics that had this name. Ids are never reused.
     deleted_ids: HashSet<String>,
-    /// A different topic id that a node reported, and the time since which no node has contradicted
-    /// it.
+    /// A new topic id that is not accepted yet, and when it was first reported. Cleared when a node
+    /// reports the cached id.
     unconfirmed_id: Option<(String, Instant)>,
 }
 
@@ -326,7 +327,8 @@ impl Metadata {
 /// The responses collected during one refresh.
 #[derive(Debug, Default)]
 struct Tally {
-    /// Whether any address, including a bootstrap alias, does not know the topic.
+    /// Whether any response lacked the topic, even one from an address that no node advertises,
+    /// which does not vote.
     has_unknown: bool,
     /// The number of nodes that do not know the topic.
     unknown: usize,
@@ -452,8 +454,8 @@ pub(crate) async fn with_timeout<T>(
     }
 }
 
-/// Merges a node's metadata into the previous view. The node may be stale, so leaders from later
-/// epochs and partitions that it omits are kept.
+/// Merges a node's metadata into the previous view. The node may be stale, so the result keeps
+/// leaders from later epochs, and partitions that the node omits.
 fn merge_view(
     topic: v1::TopicMetadata,
     before: Option<&TopicView>,

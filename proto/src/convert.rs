@@ -44,8 +44,8 @@ impl v1::Record {
 }
 
 impl From<RecordView> for v1::FetchedRecord {
-    /// Copies only the header keys. They are strings in protobuf, so invalid UTF-8, which only
-    /// Kafka clients can write, becomes U+FFFD.
+    /// Shares the record's buffers, except for the header keys, which are copied. Those keys are
+    /// strings in protobuf, so invalid UTF-8, which only Kafka clients can write, becomes U+FFFD.
     fn from(record: RecordView) -> Self {
         let header = |(key, value): (Bytes, Option<Bytes>)| v1::Header {
             key: String::from_utf8_lossy(&key).into_owned(),

@@ -35,7 +35,7 @@ const STATE_BYTES: usize = 32;
 /// Initial size of both files.
 const FILE_BYTES_MIN: u64 = 1 << 20;
 /// A Raft group's [`DurablePosition`] is stored as a pseudo-state under its ID with this bit set,
-/// so older releases preserve it.
+/// so that older releases preserve the record.
 const DURABLE_POSITION_BIT: u64 = 1 << 62;
 /// A new live file is allocated at least this multiple of its snapshot's size.
 const CAPACITY_FACTOR: u64 = 4;
@@ -159,7 +159,7 @@ impl HardStateJournal {
         let newest = match (generations[live], generations[1 - live]) {
             // New, or creation was interrupted: no state was ever written.
             _ if is_new => ReplayResult::default(),
-            // Creation writes both files, so a blank one was wiped.
+            // Creation writes both files, so a blank file must have been wiped afterwards.
             (_, 0) => {
                 let path = dir.join(FILE_NAMES[1 - live]);
                 return Err(StorageError::corrupt(&path, 0, "the other file's header is missing"));

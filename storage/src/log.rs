@@ -362,17 +362,17 @@ impl Log {
 
     fn start_next_segment(&mut self) -> Result<(), StorageError> {
         if self.must_roll {
-            // A failed write may have left a complete frame, which recovery would accept, so the
-            // next segment must be durable immediately, as after a truncation. That also replaces
-            // an empty active segment, which must not be sealed.
+            // A failed write may have left a complete frame, which recovery would accept. The next
+            // segment hides that frame, so it must be durable immediately, as after a truncation.
+            // Truncating also replaces an empty active segment, which must not be sealed.
             return self.truncate_and_roll(self.last_index() + 1);
         }
         let start = self.end();
         let active = match self.create_segment(start, false) {
             Ok(active) => active,
             Err(failure) => {
-                // If the new header reached the disk, it hides any further appends to the current
-                // file.
+                // If the new header reached the disk, recovery would ignore any further appends to
+                // the current file, so the next append must roll first.
                 self.must_roll |= failure.header_written;
                 return Err(failure.error);
             }
@@ -586,8 +586,8 @@ impl Log {
         }
     }
 
-    /// Records that `point` has been synced. Ignored after an intervening truncation or reset,
-    /// which already synced what it kept.
+    /// Records that `point` has been synced. Does nothing if the log has been truncated or reset
+    /// since `point` was taken, because both operations sync the entries that they keep.
     pub fn mark_durable(&mut self, point: &SyncPoint) {
         if point.generation != self.generation {
             return;

@@ -113,7 +113,7 @@ impl StagedVersion<'_> {
     }
 
     /// Renames the file into place. Drop `self` only after the directory is synced, because other
-    /// writers then assume that it is durable.
+    /// writers then assume that this version is durable.
     pub fn rename_into_place(&mut self, disk: &dyn Disk) -> Result<(), StorageError> {
         self.commit_with(|file| file.rename_into_place(disk))
     }

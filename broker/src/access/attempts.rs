@@ -1,9 +1,9 @@
 //! Limits the rate of password guesses without locking users out.
 //!
-//! Every password check takes a token from up to three buckets, and returns it unless the password
-//! was wrong. When a bucket is empty, checks queue instead of failing, so a correct password is
-//! still accepted. It has to wait like a wrong one: otherwise an attacker could treat a slow
-//! response as a rejection and move on.
+//! Every password check takes a token from up to three buckets, and gives the tokens back unless
+//! the password was wrong. When a bucket is empty, checks queue instead of failing, so a correct
+//! password is still accepted. A correct password must wait as long as a wrong one: otherwise an
+//! attacker could treat a slow response as a rejection and move on.
 //!
 //! The bucket of a user applies only to addresses from which that user has failed before. Guessing
 //! from elsewhere therefore never delays a login.
@@ -27,8 +27,8 @@ const PER_USER: Rate = Rate { burst: 50, interval: Duration::from_millis(200) };
 const PER_ADDRESS: Rate = Rate { burst: 100, interval: Duration::from_millis(100) };
 /// How long the user's bucket applies to an address after a failure from that address.
 const FAILURE_MEMORY: Duration = Duration::from_secs(600);
-/// The longest time that a check waits in the queue. Even with [`FAILURE_DELAY`] added, it stays
-/// below clients' usual timeout of 30 s.
+/// The longest time that a check waits in the queue. Even with [`FAILURE_DELAY`] added, the wait
+/// stays below clients' usual timeout of 30 s.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(15);
 /// The delay before a check that had to wait returns its error. With SCRAM, the broker cannot
 /// detect that a client repeats one outdated password; the delay keeps such clients out of the

@@ -1,7 +1,7 @@
 //! Recent results of password checks.
 //!
 //! A client sends its password with every request, and hashing it takes milliseconds. The cache
-//! also recognizes a client that repeats one wrong password, which is not guessing.
+//! also remembers wrong passwords, so that a client that repeats one is not treated as guessing.
 
 use std::collections::HashSet;
 

@@ -29,7 +29,8 @@ pub(crate) enum Hash {
 impl Hash {
     const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
-    /// Returns the hash with this output size, which identifies it in stored credentials.
+    /// Returns the hash function with this output size. Stored credentials identify the function by
+    /// its size.
     pub(crate) fn from_bits(bits: u32) -> Option<Self> {
         Self::ALL.into_iter().find(|hash| hash.bits() == bits)
     }
@@ -86,7 +87,8 @@ impl Hash {
     }
 }
 
-/// Returns bytes from the system's random source. Panics if it fails: there is no safe fallback.
+/// Returns bytes from the system's random source. Panics if the source fails: there is no safe
+/// fallback.
 fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     SystemRandom::new().fill(&mut bytes).expect("the system's random source works");

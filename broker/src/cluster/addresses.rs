@@ -1,9 +1,10 @@
 //! The address book: the current addresses of the other nodes.
 //!
 //! Streams, proposals, registration, repair and joining all use it. The local metadata may be
-//! stale: a new node's snapshot can predate its peers, and after a restart with new addresses every
-//! copy is wrong. So addresses reported by other nodes are used too. An address changes only at
-//! startup, so the report with the higher boot counter wins. `search` queries the other nodes.
+//! stale: a new node's snapshot can predate its peers, and after the nodes restart with new
+//! addresses, every node's metadata has the old ones. So addresses reported by other nodes are used
+//! too. An address changes only at startup, so the report with the higher boot counter wins.
+//! `search` queries the other nodes.
 
 use std::collections::HashMap;
 

@@ -32,8 +32,8 @@ pub(super) const MAGIC: [u8; 8] = *b"HWFOUNDG";
 /// A node's side of the bootstrap protocol.
 pub(crate) struct Bootstrapper {
     pub(crate) calls: Arc<dyn PeerCalls>,
-    /// The persisted promise. A newer one replaces it: only the first seed requests promises, and
-    /// only after every seed has reported that it belongs to no cluster.
+    /// The persisted promise. A newer promise may safely replace it, because only the first seed
+    /// requests promises, and only after every seed has reported that it belongs to no cluster.
     pub(crate) promises: SavedMessage<Founding>,
     pub(crate) seeds: Vec<String>,
     pub(crate) own: FoundingMember,
@@ -189,8 +189,8 @@ impl Bootstrapper {
         resolved
     }
 
-    /// Checks that a node whose advertised address differs from its seed address is reachable there
-    /// too, because the cluster will use the advertised one.
+    /// Checks that each node is reachable at its advertised address, if that differs from its seed
+    /// address. The cluster will use the advertised address.
     async fn check_advertised(&self, resolved: &ResolvedSeeds) -> Result<(), String> {
         for (seed, member) in &resolved.members {
             let advertised = &member.internal_address;
@@ -328,7 +328,7 @@ impl Bootstrapper {
         }
     }
 
-    /// Returns the member of `build_proposal` with this node's incarnation and id, if any.
+    /// Returns the member of `founding` with this node's incarnation and id, if any.
     pub(crate) fn own_member_in<'a>(&self, founding: &'a Founding) -> Option<&'a FoundingMember> {
         founding.members.iter().find(|member| {
             // A node without an id accepts the assigned one.

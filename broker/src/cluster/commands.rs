@@ -52,7 +52,8 @@ impl Node {
             command.limits = Some(TopicLimits { topics_max, partitions_max });
         }
         // These commands need a request id to be applied only once. The others are idempotent, but
-        // need one if they carry an authorization, which could be revoked before a retry.
+        // need an id if they carry an authorization: if the permission were revoked before a retry,
+        // the retry would fail although the command had been applied.
         let needs_id = matches!(
             command.command,
             Some(
@@ -179,7 +180,8 @@ impl Node {
         name: &str,
         partitions: u32,
     ) -> Result<Arc<TopicView>, BrokerError> {
-        // The state machine decides. This only keeps a client's retries out of its log.
+        // The state machine makes the binding check. This early one only keeps a client's retries
+        // out of the metadata log.
         if self.metadata().rejected_topics.contains_key(name) {
             return Err(BrokerError::UnknownTopic { topic: name.to_owned() });
         }

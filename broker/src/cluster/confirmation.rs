@@ -2,8 +2,8 @@
 //!
 //! A node *confirms* its metadata with a read-index request: the metadata leader proves its
 //! leadership and returns its applied index, and the node catches up to that index. The validity
-//! period starts when the request is sent, on this node's clock, so a slow response only shortens
-//! it.
+//! period starts when the request is sent, on this node's clock, so a slow response can only
+//! shorten the period.
 
 use std::time::Duration;
 
@@ -18,7 +18,8 @@ use crate::error::BrokerError;
 
 /// Number of renewals per `age_max`.
 const RENEWALS: u32 = 10;
-/// Timeout for one request to the leader. Another leader may have been elected by then.
+/// Timeout for one request to the leader. After this long, another leader may have been elected, so
+/// it is better to retry than to wait.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest interval between background attempts while they fail.
 const BACKOFF_MAX: Duration = Duration::from_millis(400);
@@ -50,8 +51,8 @@ impl Node {
         ))
     }
 
-    /// Whether authorization is on, or could have been turned on without this node noticing.
-    /// Otherwise the node serves without a metadata majority.
+    /// Whether authorization is on, or could have been turned on without this node noticing. If
+    /// not, the node keeps serving clients even without a metadata majority.
     pub(crate) fn may_enforce_access(&self) -> bool {
         let view = self.shared_view();
         let confirmation = &self.inner.confirmation;
@@ -109,7 +110,8 @@ impl Node {
         } else {
             let leader = view.nodes.get(&leader).filter(|node| self.is_alive(node.id))?;
             if self.inner.peers.level(leader.id).max(view.feature_level) < GET_MEMBERS_LEVEL {
-                // This leader is too old to support the request, so its cluster cannot have users.
+                // This leader is too old to support the request. A cluster with such a node cannot
+                // have users, so there is nothing to confirm.
                 return Some(0);
             }
             self.inner.deps.calls.get_members(&leader.internal_address, request).await.ok()?

@@ -32,8 +32,8 @@ impl Node {
         let MetadataClient { view, copied_view, subscribing, .. } = &self.inner.metadata;
         let _one_at_a_time = subscribing.lock();
         let mut views = copied_view.subscribe();
-        // Only the first subscriber takes the channel's lock: a later one may hold a borrow through
-        // another receiver.
+        // Only the first subscriber calls `send_replace`, which takes the channel's write lock. A
+        // later subscriber could deadlock there if it holds a borrow from another receiver.
         if copied_view.receiver_count() == 1 {
             // This borrow blocks publication of a new view. Any later publication sees the
             // receiver.

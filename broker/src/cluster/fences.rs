@@ -68,7 +68,8 @@ impl FenceSet {
 /// This node's fences, in memory and in the file `fences`.
 pub(super) struct Fences {
     set: RwLock<FenceSet>,
-    /// Number of changes to `set`. It is 0 while the set is empty, so hot paths can skip the lock.
+    /// Number of changes to `set`. The count is 0 while the set is empty, so hot paths can skip the
+    /// lock.
     version: AtomicU64,
     /// Replicas whose removal was recorded in metadata that a recovery discarded. The recovered
     /// metadata may still assign them.

@@ -2,7 +2,8 @@
 //!
 //! Fences are sent in every stream handshake, and in a batch when they change. A node also polls
 //! for them. At startup it polls all nodes before it takes part in Raft. Afterwards it polls the
-//! unresponsive ones, which may be rejecting its streams.
+//! unresponsive nodes: they may be rejecting its streams, so no handshake would deliver their
+//! fences.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;

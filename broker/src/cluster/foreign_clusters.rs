@@ -3,7 +3,7 @@
 //! A removed machine that restarts with an empty data directory and its old configuration may find
 //! no member at its seeds. It then bootstraps a new cluster, and clients that still have its
 //! address write there. Only the original cluster can detect this, by polling its former addresses.
-//! It reports what it finds and takes no action.
+//! This module reports such clusters and takes no action.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

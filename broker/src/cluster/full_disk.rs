@@ -5,7 +5,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 /// Minimum time for which a disk is treated as full after a failed write. Reported free space is
-/// ignored meanwhile, because it does not reflect quotas.
+/// ignored meanwhile, because the write may have hit a disk quota, which that figure does not
+/// reflect.
 const FULL_DISK_HOLD: Duration = Duration::from_secs(5);
 /// Free space at which a full disk is usable again: enough for the largest batch, and for the
 /// largest step by which a segment grows.
@@ -13,8 +14,8 @@ const FREE_BYTES_MIN: u64 = 8 << 20;
 
 /// Tracks whether space has become available since a write last failed on a full disk.
 ///
-/// The state of the disk reserve does not show this: the reserve reclaims its space moments after
-/// releasing it, although the next write would fail again.
+/// The state of the disk reserve does not show this: moments after a release, the reserve takes its
+/// own space back and looks intact, although the next write would fail again.
 #[derive(Default)]
 pub(super) struct FullDisk(Mutex<FullDiskState>);
 

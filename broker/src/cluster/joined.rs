@@ -34,8 +34,9 @@ impl JoinRecord {
         self.0.save(joined)
     }
 
-    /// Returns the initial metadata replica of a joined node. It has no Raft members, so that it
-    /// needs a snapshot, but lists the cluster's nodes, so that their streams are accepted.
+    /// Returns the initial metadata replica of a joined node. The replica has no Raft members, so
+    /// it waits for a snapshot. Its state lists the cluster's nodes, so that this node accepts
+    /// their streams meanwhile.
     pub(super) fn metadata_replica(&self) -> Option<NewReplica> {
         let joined = self.0.get()?;
         let image = MetadataImage {

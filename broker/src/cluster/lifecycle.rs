@@ -407,8 +407,8 @@ impl Node {
                     self.inner.membership.set_registered(true);
                     // Missing replicas may be created from now on.
                     self.inner.replicas.reopened.notify_one();
-                    // `drop_non_members` wakes the view's watchers, for which the view is now
-                    // authoritative.
+                    // `drop_non_members` also wakes the view's watchers, which may now treat the
+                    // view as authoritative.
                     let metadata = self.metadata();
                     self.inner.addresses.drop_non_members(&metadata);
                     return;
@@ -478,9 +478,9 @@ impl Node {
         ));
     }
 
-    /// Resets the boot counter on disk. Rejected starts increment it too, so if a supervisor keeps
-    /// restarting a stale copy of the data directory, its counter would eventually reach the
-    /// original's. The node would then vote despite its missing data.
+    /// Resets the boot counter on disk. Rejected starts increment the counter too. Without the
+    /// reset, a stale copy of the data directory that a supervisor keeps restarting would
+    /// eventually reach the original's counter. The node would then vote despite its missing data.
     async fn reset_boot_counter(&self) {
         let node = self.clone();
         let stored =
@@ -519,8 +519,8 @@ impl Node {
         }
     }
 
-    /// Passes the cluster's feature level to the engine. Fails the node if it does not support that
-    /// level, because it would misapply metadata commands.
+    /// Passes the cluster's feature level to the engine. Fails the node if this version does not
+    /// support that level, because the node would misapply metadata commands.
     fn check_own_level(&self) {
         let (own, cluster) = (self.inner.deps.feature_level, self.shared_view().feature_level);
         // Assume level 1 while there is no cluster, or its nodes report no level.

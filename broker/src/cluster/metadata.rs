@@ -314,8 +314,9 @@ impl Metadata {
             && reassign.replace_node_ids.is_empty()
             && partition.target_nodes().eq(nodes.iter().copied())
         {
-            // A retry, or another request for the same target. The state does not show whether a
-            // replica was replaced, so a retried replacement is rejected as stale.
+            // A retry, or another request for the same target. A retried replacement cannot be
+            // recognized this way, because it leaves the nodes unchanged, so it is rejected as
+            // stale.
             return MetadataOutcome::default();
         }
         if partition.reassignments != reassign.reassignments {

@@ -1,4 +1,5 @@
-//! Tracks each peer's liveness, boot counter and feature level. `addresses` tracks its address.
+//! Tracks each peer's liveness, boot counter and feature level. Peer addresses are in the
+//! `addresses` module.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -44,8 +45,8 @@ impl Peers {
         last_seen.is_some_and(|last_seen| self.clock.monotonic().saturating_sub(last_seen) < time)
     }
 
-    /// Records a node's boot counter. A lower one than before means a stale copy of the data
-    /// directory, and fails with the highest counter seen.
+    /// Records a node's boot counter. Returns `Err(highest_seen)` if the counter went down, which
+    /// means that the node started from a stale copy of its data directory.
     pub(super) fn record_boot_counter(
         &self,
         known: &NodeImage,

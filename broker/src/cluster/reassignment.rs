@@ -92,8 +92,9 @@ impl Node {
             MoveAction::Yield => return Ok(false),
             MoveAction::Execute(step) => self.execute_step(group, &replica, step).await?,
             MoveAction::Finish => {
-                // A deposed leader could see an earlier, identical target as reached, and finishing
-                // would then delete current members. Only a commit proves leadership.
+                // The target may have been abandoned and chosen again since this leader was
+                // deposed. Its stale membership would then match the target, and finishing would
+                // delete current members. Only a commit proves leadership.
                 replica.commit_barrier().await?;
                 if replica.step_towards(&target, &BTreeMap::new()) != Step::Done {
                     return Ok(true);

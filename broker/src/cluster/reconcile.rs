@@ -65,8 +65,8 @@ impl Node {
             tokio::select! {
                 changed = changes.changed() => if changed.is_err() { return },
                 () = tokio::time::sleep(RETRY_INTERVAL), if !is_done => {}
-                // The replica may have been opened under stale metadata, which an incremental pass
-                // would miss.
+                // The replica may have been opened under stale metadata. An incremental pass would
+                // not notice, because it visits only changed topics.
                 () = self.inner.replicas.reopened.notified() => last = LastPass::default(),
                 () = self.inner.cancel.cancelled() => return,
             }
@@ -108,7 +108,8 @@ impl Node {
                 last.has_pending_deletions = true;
             }
             self.inner.replicas.clear_out_of_service(group);
-            // The removal raised `taken_out`. It was intended, so it must not trigger a full pass.
+            // The removal raised the engine's count of replicas taken out of service. Expect that
+            // increase, so that it does not trigger a full pass.
             last.complete_at = last.complete_at.map(|taken_out| taken_out + 1);
         }
         if !last.has_pending_deletions {

@@ -205,9 +205,9 @@ impl Node {
         Ok(())
     }
 
-    /// Assigns new replica ids on live nodes, `from` first, and returns the id on `from`. If
-    /// recovery is interrupted here, the old replicas resume once they form a majority, because a
-    /// replica is replaced only when its group has a quorum without it.
+    /// Assigns new replica ids on live nodes, `from` first, and returns the id on `from`. An
+    /// interruption after this step is safe: a node replaces a replica only when the group has a
+    /// quorum without it, so the old replicas stay, and resume once they form a majority.
     async fn assign_new_replicas(
         &self,
         partition: &PartitionView,

@@ -130,7 +130,8 @@ impl Registry {
         self.leases().map(image).collect()
     }
 
-    /// Restores a snapshot without checking the limits, which may have been different then.
+    /// Restores a snapshot without checking the limits, which may have been different when the
+    /// snapshot was taken.
     pub(super) fn from_image(leases: Vec<LeaseImage>) -> Self {
         let mut registry = Self::default();
         for LeaseImage { instance, granted_index } in leases {

@@ -53,7 +53,8 @@ impl Node {
         }
     }
 
-    /// Requests a new metadata replica. Returns once it is committed and saved locally.
+    /// Requests a new metadata replica. Returns once the new replica id is committed and saved
+    /// locally.
     async fn request_metadata_replica(&self) -> Result<(), String> {
         if !self.inner.config.replace_damaged {
             return Err("cluster.replace_damaged is off: stop the node, delete its data directory and let it join again with \

@@ -12,7 +12,7 @@ use super::peer::PeerError;
 use crate::join::join_all;
 
 /// Initial and maximum backoff between searches. A restart with unchanged addresses usually
-/// reconnects before the first.
+/// reconnects before the first search.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(5));
 /// Maximum number of addresses queried per search, besides the seeds.
 const QUERIED_MAX: usize = 16;

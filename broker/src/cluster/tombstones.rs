@@ -2,7 +2,8 @@
 //! snapshots.
 //!
 //! A tombstone is needed while any node still has the topic's data, and while the command that
-//! created the topic may be retried. A missing id never causes data to be deleted.
+//! created the topic may be retried. Expiry cannot cause a deletion, because a node never deletes
+//! data merely because the topic's id is unknown.
 
 use std::time::Duration;
 

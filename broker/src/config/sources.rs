@@ -1,6 +1,6 @@
 //! The configuration sources: the file, the environment and the flags.
 //!
-//! Each source is converted to assignments of text to keys. `keys` parses the values.
+//! Each source becomes a list of keys with text values, which the `keys` module parses.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -10,7 +10,8 @@ use highwater_proto::{bounded, typed};
 
 use super::{ConfigError, Origin, keys};
 
-/// Prefix of the broker's environment variables. Every variable with it must map to a known key.
+/// Prefix of the broker's environment variables. Every variable with this prefix must map to a
+/// known key.
 const ENVIRONMENT_PREFIX: &str = "HIGHWATER__";
 /// Suffix of a variable that holds the path of a file containing the value, for secrets.
 pub(super) const FILE_SUFFIX: &str = "_FILE";
@@ -161,7 +162,8 @@ fn from_environment(environment: Vec<(String, String)>) -> Result<Vec<Assignment
         };
         let origin = Origin::Environment(name.clone());
         let to_key = |tail: &str| tail.to_ascii_lowercase().replace("__", ".");
-        // If the key's own name ends in `_file`, its value is the path, not the file's content.
+        // `X_FILE` names a file that holds the value of `X`, unless `x_file` is itself a key, such
+        // as `tls.cert_file`.
         let value_is_in_file =
             tail.strip_suffix(FILE_SUFFIX).filter(|_| keys::find(&to_key(tail)).is_none());
         let (tail, value) = match value_is_in_file {
@@ -186,8 +188,9 @@ fn from_environment(environment: Vec<(String, String)>) -> Result<Vec<Assignment
     Ok(all)
 }
 
-/// Rejects a variable that differs from a key only in underscores or case, because it would be
-/// ignored. Other `HIGHWATER_*` names may belong to the client, Compose or Kubernetes.
+/// Rejects a variable that differs from a key only in underscores or case, because the broker would
+/// silently ignore the variable. Other `HIGHWATER_*` names may belong to the client, Compose or
+/// Kubernetes.
 fn reject_mistyped(
     name: &str,
     value: &str,
@@ -203,7 +206,7 @@ fn reject_mistyped(
     });
     let meant = known.flat_map(|correct| [format!("{correct}{FILE_SUFFIX}"), correct]);
     match meant.into_iter().find(|correct| normalize(correct) == named) {
-        // If both are set, the misspelled one has another purpose.
+        // If the correct name is set too, assume that this variable belongs to another program.
         Some(correct) if !environment.contains_key(&correct) => {
             Err(ConfigError::MistypedVariable { variable: name.to_owned(), meant: correct })
         }

@@ -117,7 +117,7 @@ impl Kafka {
                 });
                 (errors::NONE, rows.collect())
             }
-            // The response repeats only what the request named, so it reveals no topic.
+            // List only the topics that the request named, so that the response reveals no others.
             Err(error) => {
                 let code = errors::code_for_cluster(&error);
                 let rows = requested.into_iter().flatten().map(|(topic, partitions)| {

@@ -78,7 +78,7 @@ impl Kafka {
                 let (index, offset) = (body.i32()?, body.i64()?);
                 let leader_epoch = if version >= 6 { body.i32()? } else { -1 };
                 if version == 1 {
-                    // It only determined when the offset expires.
+                    // Ignored: Kafka used this timestamp only to decide when the offset expires.
                     let _commit_timestamp = body.i64()?;
                 }
                 let metadata = body.lossy_string()?;

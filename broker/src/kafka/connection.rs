@@ -28,8 +28,8 @@ use crate::service::Throttle;
 
 /// The limit on requests in flight. At the limit, the connection stops reading.
 const IN_FLIGHT_MAX: usize = 100;
-/// The idle timeout. Clients close theirs after 9 minutes, and a shorter timeout here would cause
-/// sporadic errors.
+/// The idle timeout. Clients close idle connections after 9 minutes. If the broker closed them
+/// first, clients would see sporadic errors.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(11 * 60);
 /// The timeout for a client that stops reading. An unsent response keeps log data in memory.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);

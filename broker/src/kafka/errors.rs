@@ -112,7 +112,8 @@ fn code_for_reason(reason: &str) -> i16 {
         "OUTCOME_UNKNOWN" | "TIMEOUT" => REQUEST_TIMED_OUT,
         "INVALID_BATCH" => INVALID_RECORD,
         "TOO_LARGE" => MESSAGE_TOO_LARGE,
-        // An unknown producer's first batches are missing. This code makes it resend them.
+        // An unknown producer's first batches are missing. This code makes the producer resend
+        // those batches.
         "OUT_OF_ORDER_SEQUENCE" | "UNKNOWN_PRODUCER" => OUT_OF_ORDER_SEQUENCE_NUMBER,
         "PRODUCER_FENCED" => INVALID_PRODUCER_EPOCH,
         "OFFSET_OUT_OF_RANGE" => OFFSET_OUT_OF_RANGE,

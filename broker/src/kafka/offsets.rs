@@ -108,8 +108,8 @@ impl Kafka {
     }
 
     /// Returns the offsets, in descending order, from which a consumer misses no record since the
-    /// requested time. Kafka returned the starts of segments; these are the exact offset and the
-    /// log start offset.
+    /// requested time. Kafka returned the starts of segments. This returns the exact offset and, if
+    /// the client requests more than one, the log start offset.
     async fn offsets_v0(
         &self,
         topic: &str,

@@ -176,7 +176,8 @@ pub(super) async fn begin(
 }
 
 /// Returns how long to wait for an append. In Kafka the request's timeout limits only the wait for
-/// followers, so clients with `acks=1` send values as low as 0.
+/// followers, so clients with `acks=1` send values as low as 0. Such requests get at least the
+/// default timeout.
 fn append_timeout_ms(acks: i16, timeout_ms: i32) -> u32 {
     let timeout_ms_min = if acks == -1 { 1 } else { TIMEOUT_MS_DEFAULT };
     u32::try_from(timeout_ms).unwrap_or(0).max(timeout_ms_min)

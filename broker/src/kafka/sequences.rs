@@ -1,8 +1,8 @@
 //! The next unacknowledged sequence number of each producer and partition on one connection.
 //!
-//! A partition that may have forgotten a producer accepts any first sequence number. If it
-//! accepted a batch that was pipelined after a rejected one, the client would count both as
-//! delivered. Only the connection sees both batches, so it flags the second for rejection.
+//! A partition that may have forgotten a producer accepts any first sequence number. If the
+//! partition accepted a batch that was pipelined after a rejected one, the client would count both
+//! as delivered. Only the connection sees both batches, so it flags the second for rejection.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -11,8 +11,8 @@ use std::time::Duration;
 use highwater_proto::batch::{BatchHeader, sequence_add};
 use parking_lot::Mutex;
 
-/// How long a batch counts as unacknowledged. The client may have delivered it through another
-/// node since, which this connection never learns.
+/// How long a batch counts as unacknowledged. The limit is needed because the client may resend the
+/// batch through another node, and this connection would never learn of that.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(30);
 /// The limit on producer and partition pairs tracked per connection. Batches of further pairs are
 /// never flagged.

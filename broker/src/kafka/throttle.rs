@@ -62,9 +62,10 @@ pub(super) fn request_wait_max(api: &Api) -> Option<Duration> {
     membership.contains(&api.key).then_some(MEMBERSHIP_WAIT_MAX)
 }
 
-/// Returns how long a Produce request may wait before its connection is closed. The client is then
-/// about to retry, so a later write could duplicate the batch, and an error response would let
-/// later requests overtake it. With `acks=0` there is no limit, because the client never retries.
+/// Returns how long a Produce request may wait before its connection is closed. By then the client
+/// is about to retry, so writing the batch could duplicate it. An error response is no alternative,
+/// because later requests would overtake the failed one. With `acks=0` there is no limit, because
+/// the client never retries.
 pub(super) fn produce_wait_max(acks: i16, timeout_ms: i32) -> Option<Duration> {
     let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     (acks != 0).then(|| timeout.max(REQUEST_TIMEOUT) - TIMEOUT_MARGIN)

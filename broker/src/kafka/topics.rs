@@ -307,8 +307,8 @@ impl Kafka {
         assignments: Option<Vec<Vec<i32>>>,
         validate_only: bool,
     ) -> Result<(), (i16, String)> {
-        // Zero would leave the count unchanged. One is rejected below, like any count that is too
-        // low.
+        // The service reads 0 as "keep the count", so raise it to 1. That is rejected below, like
+        // any count that adds no partition.
         let partitions = count.max(1).unsigned_abs();
         let name = name.to_owned();
         let request = v1::TopicServiceUpdateRequest { name, partitions, ..Default::default() };

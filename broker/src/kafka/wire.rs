@@ -101,7 +101,8 @@ impl Reader {
         text.transpose().map_err(|_| ProtocolError("text is not UTF-8"))
     }
 
-    /// Reads a string that names nothing, and replaces invalid UTF-8 as Kafka does. Null is empty.
+    /// Reads free-form text, as opposed to a name, and replaces invalid UTF-8 as Kafka does. Null
+    /// becomes an empty string.
     pub(super) fn lossy_string(&mut self) -> Result<String, ProtocolError> {
         Ok(String::from_utf8_lossy(&self.string_bytes()?.unwrap_or_default()).into_owned())
     }

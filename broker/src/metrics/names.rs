@@ -84,8 +84,8 @@ pub struct GroupLag {
 #[derive(Debug)]
 pub(super) struct TopicSeries {
     by_name: Mutex<LiteMap<String, Arc<TopicTraffic>>>,
-    /// The counters of topics over the limit. A topic never moves in or out, which would look like
-    /// traffic.
+    /// The counters of topics over the limit. A topic never moves between these and its own
+    /// counters, because the jump in the values would look like traffic.
     overflow: Arc<TopicTraffic>,
     series_max: usize,
     /// Not part of [`GroupLag`], which is released and cannot gain a field.

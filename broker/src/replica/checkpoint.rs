@@ -1,9 +1,9 @@
 //! The small files next to a replica's log: the `replica` file (identity and applied control state)
 //! and checkpoints of derived state.
 //!
-//! A checkpoint is never ahead of the log: it is written only after its entry is durable. It must
-//! be durable itself before the log start moves past that entry. A checkpoint whose entry was
-//! truncated is recognized by its term and ignored.
+//! A checkpoint is never ahead of the log: it is written only after its entry is durable. The
+//! checkpoint itself must be durable before the log start moves past that entry. A checkpoint whose
+//! entry was truncated is recognized by its term and ignored.
 
 use std::io::ErrorKind;
 use std::ops::RangeInclusive;
@@ -83,8 +83,8 @@ impl ReplicaFiles {
     /// Writes a checkpoint without an fsync. If a power loss drops or tears it, the next start just
     /// replays more of the log.
     ///
-    /// Does nothing if its entry has been truncated, or if it already exists: the existing file may
-    /// be durable, and the log start may depend on it.
+    /// Does nothing if the checkpoint's entry has been truncated, or if the checkpoint already
+    /// exists: the existing file may be durable, and the log start may depend on it.
     pub(crate) fn write_checkpoint_unsynced(
         &self,
         log: &LogReader,

@@ -27,8 +27,8 @@ impl Default for CompactionTriggers {
     }
 }
 
-/// A request for a partition's settings, including every change that was acknowledged before it.
-/// Dropping `response` means that they are unknown.
+/// A request for a partition's settings, including every change that was acknowledged before the
+/// request. Dropping `response` means that the settings are unknown.
 #[derive(Debug)]
 pub(crate) struct SettingsRequest {
     pub(crate) group: u64,

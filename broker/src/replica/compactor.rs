@@ -105,7 +105,8 @@ fn compact_if_due(
     if !(settings.compact || was_compacted) || replica.quarantined().is_some() {
         return Ok(());
     }
-    // Read this before the segments: entries up to it can no longer be truncated.
+    // Read this index before listing the segments. Entries up to it can no longer be truncated, so
+    // the list stays valid that far.
     let durable_applied = replica.shared.durable_applied_index();
     let log = reader.log.segments();
     let sealed = &log[..log.len().saturating_sub(1)];
@@ -126,7 +127,7 @@ fn compact_if_due(
     let (staged, report) =
         plan.execute(reader, config.map_bytes_max, secret, &mut || throttle.sleep())?;
     if *replica.shared.settings.lock() != settings {
-        // A pass can take minutes, and the user may have just asked to keep what it dropped.
+        // A pass can take minutes, and the new settings may keep records that the pass dropped.
         return Ok(());
     }
     let cleaned_to = staged.manifest().cleaned_to;
@@ -265,7 +266,8 @@ impl<'a> CompactionPlan<'a> {
         // Create the writer first, so that installation detects any replacement from now on.
         let mut writer = reader.compacted.writer(settings.segment_bytes);
         let mut report = PassStats::default();
-        // With compaction off, keys are not collected, so that a later pass still sees them.
+        // With compaction off, collect no keys of retained records. They stay after `cleaned_to`,
+        // so a pass reads them if compaction is turned on again.
         let last = match settings.compact {
             true => self.last_offset(),
             false => self.cleaned_to.max(self.log_start.min(self.last_offset())),

@@ -400,7 +400,8 @@ impl Core {
             return Err(why);
         }
         if message.get_msg_type() != MessageType::MsgHeartbeatResponse {
-            // A heartbeat response may predate the group's sleep, so only other messages wake it.
+            // A heartbeat response may predate the group's sleep, so only other messages wake the
+            // group.
             self.wake(effects);
         }
         let appends = message.get_msg_type() == MessageType::MsgAppend;
@@ -436,7 +437,7 @@ impl Core {
     }
 
     /// Rejects messages that would make the raft crate panic. Quarantines the replica if the
-    /// message shows that it has lost entries that it acknowledged.
+    /// message shows that the replica has lost entries that it acknowledged.
     fn check_message(&mut self, message: &Message) -> Result<(), String> {
         let raft_log = &self.raw.raft.raft_log;
         let last_index = raft_log.last_index();

@@ -225,8 +225,8 @@ impl PartitionHandle {
         bytes_max: u64,
     ) -> Result<(Vec<StoredEntry>, Origin), BrokerError> {
         self.check_in_service()?;
-        // Read the commit index first, so that it cannot refer to entries that replaced the ones
-        // read.
+        // Read the commit index before the entries. Otherwise a new leader could replace the
+        // entries in between, and the index would mark the old ones as committed.
         let committed = self.shared.view.borrow().committed_index;
         let reader = &self.shared.reader.log;
         let last_index = reader.last_index();
@@ -386,7 +386,7 @@ impl PartitionHandle {
     }
 
     /// Waits briefly for a new leader to commit in its own term, so that its high watermark is
-    /// current. The wait is bounded because a leader without a majority never does.
+    /// current. The wait is bounded because a leader without a majority never commits.
     pub(crate) async fn wait_until_established(&self) {
         let mut view = self.shared.view.subscribe();
         let established = view.wait_for(|now| now.is_established_leader || !now.is_leader);

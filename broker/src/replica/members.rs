@@ -159,8 +159,8 @@ impl Members {
     /// Returns the next set of voters, or the replicas to wait for as the error.
     ///
     /// This is the target once all its new replicas have caught up. Until then, caught-up replicas
-    /// replace departing voters that are down, because the remaining new replicas may be waiting
-    /// for that.
+    /// replace departing voters that are down, because a new replica that shares a node with an old
+    /// one is created only once the group can spare the old one.
     fn next_voters(
         &self,
         target: &BTreeMap<u64, u64>,

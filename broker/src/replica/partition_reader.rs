@@ -19,7 +19,7 @@ pub struct Stored {
     /// Whole stored batches, in order. Compaction leaves gaps between them.
     pub entries: Vec<StoredEntry>,
     /// The offset at which to continue, after the last batch. If there are no batches, it is the
-    /// end of the gap in which the read started, or else the requested offset.
+    /// requested offset or, if that lies in a gap, the end of the gap.
     pub next_offset: u64,
 }
 

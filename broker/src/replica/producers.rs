@@ -125,8 +125,8 @@ impl Producers {
         producer.push(header.producer_epoch, produced);
         self.by_last_index.insert(produced.index, id);
         if self.by_id.len() >= PRODUCERS_MAX {
-            // Set this as soon as the table is full, because a full table without it marks a
-            // checkpoint from an older release.
+            // Set `evicted_id_max` as soon as the table is full, even before an eviction. A
+            // checkpoint with a full table and no such ID is taken to be from an older release.
             self.evicted_id_max.get_or_insert(-1);
         }
         while self.by_id.len() > PRODUCERS_MAX {

@@ -103,7 +103,7 @@ impl raft::Storage for RaftLog {
         }
         let manifest = self.compacted.manifest();
         if manifest.as_ref().is_some_and(|m| m.end.first_index != self.snapshot.index + 1) {
-            // The log's prefix is about to be dropped. Until then, the manifest and the checkpoint
+            // The log's prefix is about to be dropped. Until it is, the manifest and the checkpoint
             // do not match.
             return Err(raft::Error::Store(raft::StorageError::SnapshotTemporarilyUnavailable));
         }

@@ -131,8 +131,8 @@ fn segments(core: &mut Core, log_start: u64) -> Vec<RetentionSegment> {
 }
 
 /// Returns the time from which a compacted segment ages. Its append times are not indexed, so this
-/// is its records' latest timestamp, as in Kafka. If they have none, it is an append time of the
-/// `log` that follows, which cannot be earlier than theirs.
+/// is its records' latest timestamp, as in Kafka. If the records have no timestamps, it is an
+/// append time from the `log` that follows, which cannot be earlier than their own append times.
 pub(super) fn compacted_time_ms(segment: &CompactedSegment, log: &[SegmentInfo]) -> Option<i64> {
     let later_ms = log.first().map(|next| next.last_append_time_ms);
     [segment.max_timestamp_ms].into_iter().chain(later_ms).find(|time_ms| *time_ms >= 0)

@@ -172,8 +172,8 @@ impl Syncer {
         pending: PendingSync,
         inbox: &dyn Queue,
     ) -> bool {
-        // Queue the checkpoints first, because the resulting commits may drop the segments that
-        // they cover.
+        // Queue the checkpoints first, because reporting the sync commits entries, and applying
+        // those may drop the segments that the checkpoints cover.
         for (group, checkpoint) in pending.checkpoints {
             self.file_tasks.submit(group, checkpoint);
         }

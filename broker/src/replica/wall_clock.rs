@@ -54,9 +54,9 @@ impl WallClock {
         }
     }
 
-    /// Returns the wall-clock time, or `None` if it may be too far ahead: ahead of at least half of
-    /// the peers or, without peers, after a recent jump. A clock that is behind is harmless,
-    /// because it deletes nothing early.
+    /// Returns the wall-clock time, or `None` if it may be too far ahead: it is ahead of at least
+    /// half of the peers, or there are no peers and it has recently jumped. A clock that is behind
+    /// is harmless, because it deletes nothing early.
     pub(super) fn now_ms(&self) -> Option<i64> {
         let (now, wall_ms) = (self.clock.monotonic(), self.clock.wall_ms());
         let mut state = self.state.lock();

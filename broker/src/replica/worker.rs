@@ -211,7 +211,8 @@ impl Worker {
             Input::Remove { group, done } => {
                 self.awake.remove(&group);
                 if let Some(replica) = self.replicas.remove(&group) {
-                    // Save its progress, so that it still knows what was durable if it is reopened.
+                    // Save the replica's progress, so that a later reopening knows which entries
+                    // were durable.
                     self.save([&replica.core].into_iter());
                     self.abandon(replica);
                 }

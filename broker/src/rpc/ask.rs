@@ -58,7 +58,8 @@ async fn ask_all(
         let _open = &guard;
         Ok(v1::AskAllResponse { message: Some(message) })
     });
-    // The replies end at their own timeout; this applies a shorter gRPC deadline.
+    // The stream ends at the request's timeout anyway. End it sooner if the gRPC deadline is
+    // shorter.
     Ok(Response::new(Box::pin(replies.take_until(Box::pin(expired(time_left))))))
 }
 

@@ -69,7 +69,8 @@ enum StreamEnd {
 
 type Outbound = mpsc::Sender<Result<v1::JoinResponse, Status>>;
 
-/// Serves the stream. The session goes into `joined`, so that it outlives a cancellation.
+/// Serves the stream. The session is stored in `joined`, so that the caller still has it if this
+/// future is cancelled.
 async fn run<'a>(
     context: &'a ListenerContext,
     caller: &'a Principal,

@@ -113,7 +113,7 @@ impl Service {
     async fn write_audit_queue_and_counts(&self) -> Result<(), CallError> {
         self.write_audit_queue().await?;
         self.audit.queue_counts(false);
-        // If this call is cancelled, the background task writes them.
+        // If this call is cancelled, the background task writes the counts.
         self.audit.queued.notify_one();
         self.write_audit_queue().await
     }

@@ -80,7 +80,7 @@ impl Service {
     }
 
     /// Like [`Self::authorize`], for one of Kafka's operations. `right` is the permission that
-    /// grants it, which the error suggests.
+    /// grants the operation; the error suggests granting it.
     pub(super) fn authorize_operation(
         &self,
         principal: &Principal,
@@ -139,7 +139,8 @@ impl Service {
     }
 
     /// Like [`Self::is_allowed`], but treats `auth observe` as `auth on`. Use it where a positive
-    /// result skips other checks; otherwise `auth observe` would never record their denials.
+    /// result skips other checks. `is_allowed` is always true under `auth observe`, so those checks
+    /// would never run or record a denial.
     pub(super) fn has_permission(
         &self,
         principal: &Principal,
@@ -164,7 +165,8 @@ impl Service {
             Resource::Group(_) => true,
             Resource::Cluster => false,
         };
-        // An anonymous caller's whole request would be denied, and that is already recorded.
+        // Skip anonymous callers: `auth on` would deny their whole request, and that denial is
+        // already recorded.
         if state == AuthState::Observe
             && is_user_data
             && *principal.auth_method() != AuthMethod::Anonymous
@@ -227,7 +229,8 @@ pub(super) fn decide<'a>(
 ) -> Result<(), Option<&'a RightImage>> {
     match principal.auth_method() {
         AuthMethod::AdminSocket => Ok(()),
-        // Otherwise a rule for `User:*` would apply to anonymous callers.
+        // Deny anonymous callers without consulting the rules, because a rule for `User:*` would
+        // match them.
         AuthMethod::Anonymous => Err(None),
         _ => access
             .acls

@@ -11,7 +11,7 @@ impl Service {
     ///
     /// The check sees every revocation that completed before this call. The state machine repeats
     /// the check for each metadata command that the handle proposes. If either of two permissions
-    /// suffices, pick one with [`Self::is_allowed`] and pass it.
+    /// suffices, use [`Self::is_allowed`] to choose which one to pass.
     pub(super) async fn authorize_admin(
         &self,
         principal: &Principal,

@@ -51,8 +51,8 @@ pub(crate) struct ListChange {
 }
 
 impl ConfigChange {
-    /// Sets these keys and resets all others. It does not depend on the current configuration, so
-    /// a key that is set concurrently cannot survive it.
+    /// Sets these keys and resets all others. The change does not depend on the current
+    /// configuration, so it also resets a key that is set concurrently.
     pub(crate) fn replacing(set: BTreeMap<String, String>) -> Self {
         let others = topic_config::key_names().filter(|key| !set.contains_key(*key));
         Self { unset: others.map(str::to_owned).collect(), set, list_changes: Vec::new() }
@@ -86,8 +86,9 @@ impl Service {
         let ConfigResource::Topic(name) = target else {
             let operation = Operation::ALTER_CONFIGS;
             self.authorize_operation(principal, operation, target.resource(), Right::Admin)?;
-            // Nodes have no dynamic settings, so a reset has nothing to do. kafka-reassign-partitions
-            // ends with one, to remove its throttles.
+            // Nodes have no dynamic settings, so a reset has nothing to do.
+            // kafka-reassign-partitions sends such a reset when it finishes, to remove its
+            // throttles.
             if let ConfigResource::Broker(id) = target
                 && change.set.is_empty()
                 && change.list_changes.is_empty()

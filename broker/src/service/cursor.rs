@@ -164,8 +164,9 @@ impl Service {
         let mut committed = self.fetch_offsets_anywhere(group).await?.offsets;
         // Offsets in an earlier topic of this name do not apply.
         committed.retain(|it| it.topic == topic && it.topic_id == cursor.topic_id);
-        // A commit of a cursor over all partitions covers partitions 0 to n - 1. Any others were
-        // added later, so starting them at the end would skip events that the group has not read.
+        // A commit of a cursor over all partitions covers partitions 0 to n - 1. Any other
+        // partitions were added after that commit, so start them at offset 0. Starting at the end
+        // would skip events that the group has not read.
         let is_prefix = committed.iter().all(|it| (it.partition as usize) < committed.len());
         let is_end = matches!(position.at, Some(v1::position::At::End(_)));
         if cursor.covers_all_partitions && is_end && is_prefix && !committed.is_empty() {

@@ -41,7 +41,8 @@ impl Service {
             limit(&new).filter(|after| new.delete && before.is_none_or(|before| *after < before))
         };
         let retention_ms = lowered(|config| config.retention_ms);
-        // An earlier roll exposes the active segment to a size limit that is already in effect.
+        // A lower `segment.ms` seals the active segment sooner, and an unchanged size limit can
+        // then delete it.
         let rolls_sooner = new.delete && new.segment_ms < old.segment_ms;
         let retention_bytes = lowered(|config| config.retention_bytes)
             .or(new.retention_bytes.filter(|_| rolls_sooner));

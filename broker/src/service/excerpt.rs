@@ -16,7 +16,8 @@ pub(super) fn excerpt(batch: &Bytes, from: u64, bytes_max: u64) -> Option<(Bytes
     if fits || header.compression().ok()? != Compression::None {
         return None;
     }
-    // Parsing verifies the checksum. Otherwise the excerpt's new checksum would hide corruption.
+    // Parsing verifies the checksum. Without that check, the excerpt's new checksum would hide
+    // corruption.
     let part = BatchView::parse(batch.clone()).ok()?.excerpt(from, bytes_max)?;
     let next_offset = BatchHeader::read(&part).ok()?.last_offset().checked_add(1)?;
     Some((part, u64::try_from(next_offset).ok()?))

@@ -37,15 +37,16 @@ impl Service {
     }
 
     /// Lists this node's groups for Kafka's ListGroups, where DESCRIBE on the cluster makes all
-    /// groups visible. The other listings do not apply that rule, because their callers then
-    /// describe each group.
+    /// groups visible. The other listings omit groups that the caller may not describe, because
+    /// their callers go on to describe each listed group.
     pub(crate) async fn list_kafka_groups(
         &self,
         principal: &Principal,
     ) -> Result<Vec<GroupSummary>, BrokerError> {
         let mut listed = self.groups.list().await?;
         if !self.has_all_coordinators() {
-            // Clients merge the lists of all brokers, and none would hold the missing groups.
+            // Clients merge every broker's list, so groups without a coordinator would be left out
+            // silently.
             return Err(BrokerError::NotReady { why: "a group coordinator is missing".into() });
         }
         let sees_all = self.has_permission(principal, Operation::DESCRIBE, Resource::Cluster);

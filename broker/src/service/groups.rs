@@ -221,7 +221,8 @@ impl Service {
         self.authorize(principal, Right::Consume, Resource::Group(group))?;
         self.authorize(principal, Right::Consume, Resource::Topic(&cursor.topic))?;
         self.check_cursor(cursor).await?;
-        // The coordinator assumes that a new commit refers to the current log.
+        // The coordinator assumes that a new commit refers to the current log, so first rewind any
+        // position that a recovery has truncated.
         let cursor = &self.rewind_truncated(cursor).await?;
         if self.node.feature_level() < CURSOR_REWIND_LEVEL {
             self.reject_rewind(group, cursor).await?;

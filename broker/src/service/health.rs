@@ -10,8 +10,8 @@ use crate::cluster::{NodeId, SharedView};
 use crate::config::{is_loopback, split_address};
 use crate::error::BrokerError;
 
-/// A problem is reported only if a second check after this delay still finds one. That filters out
-/// replicas that are one heartbeat behind.
+/// Problems are reported only if a second check after this delay also finds a problem. The second
+/// check filters out replicas that are one heartbeat behind.
 const RECHECK_DELAY: std::time::Duration = std::time::Duration::from_millis(300);
 
 /// The result of a health check.

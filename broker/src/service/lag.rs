@@ -3,9 +3,10 @@
 //! The values are computed on demand and cached. Nothing is estimated: the age of the oldest
 //! uncommitted record is read from the log.
 //!
-//! Without a committed offset, a group may have started anywhere, so its lag is unknown. The
-//! records that arrive afterwards are its to process wherever it started. They count as lag, so
-//! that a group that is stuck before its first commit still raises an alert.
+//! Without a committed offset, a group may have started anywhere, so its lag is unknown. But
+//! wherever it started, it must process the records that arrive after it was first observed. Those
+//! records count as lag, so that a group that is stuck before its first commit still raises an
+//! alert.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -167,7 +168,8 @@ impl LagCache {
         unknown.map(|(name, lag)| (name.clone(), lag.partitions_without_offset))
     }
 
-    /// Returns the lags, except lower bounds of 0, which would look like a group that is caught up.
+    /// Returns the lags. Omits a lag of 0 that is only a lower bound, because the group would
+    /// appear to be caught up.
     fn lags(&self, now_ms: i64) -> Vec<GroupLag> {
         let lag = |((group, topic), topic_lag): (&(String, String), &TopicLag)| {
             let age_ms = topic_lag.oldest_ms.map(|oldest| now_ms.saturating_sub(oldest).max(0));

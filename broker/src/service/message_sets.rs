@@ -96,7 +96,8 @@ impl Service {
             };
             let chunk = read.run(&self.tasks).await?;
             if chunk.records.is_empty() && chunk.next_offset > from {
-                // A message set cannot express a gap, so the client would never get past it.
+                // Read on after the gap. A message set cannot express a gap, so the client would
+                // fetch the same offset forever.
                 from = chunk.next_offset;
                 continue;
             }

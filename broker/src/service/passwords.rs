@@ -47,7 +47,7 @@ impl Service {
         };
         let (fingerprint, access) = current();
         // A password skips the throttle only on the connection that has already verified it. On any
-        // other, a quick response would reveal a correct guess.
+        // other connection, a quick response would reveal a correct guess.
         {
             let mut verified = connection.password.lock();
             if *verified == Some(fingerprint) {
@@ -142,7 +142,8 @@ impl Service {
     ) -> Result<bool, BrokerError> {
         let (user, password) = (access.users.get(user).cloned(), password.to_owned());
         // An unknown user costs a hash too, so that the response time does not reveal which users
-        // exist. That is only worth it where the throttle bounds the cost.
+        // exist. Do that only under `auth on`, where the throttle limits how many hashes a client
+        // can cause.
         if user.is_none() && access.state() != AuthState::On {
             return Ok(false);
         }

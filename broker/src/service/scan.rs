@@ -354,7 +354,8 @@ impl Lane {
 
     /// Adds a step, and returns the gap that the page has to report, if any.
     fn add_step(&mut self, step: Step) -> Option<(u32, i64, i64)> {
-        // A page reports a gap only before a partition's records, so that their order is clear.
+        // A page does not show where a gap lies among its records, so a gap must precede all of the
+        // partition's records. A later gap is left for the next page.
         self.is_closed |= step.lost.is_some() && !self.matched.is_empty();
         if self.is_closed {
             return None;

@@ -39,7 +39,8 @@ const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 const OPEN_CONCURRENCY: usize = 64;
 
 /// The heartbeat interval. A stream that sent nothing during one interval sends a heartbeat, so it
-/// is never idle for two. A consumer needs slightly longer than that to detect a stalled leader.
+/// is never idle for two. A consumer therefore detects a stalled leader after slightly more than
+/// two intervals.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// After this many consecutive reads that did not reach the end, a cursor may be reading from disk
@@ -397,7 +398,8 @@ impl Subscription {
             && self.service.quota_rate(&self.caller, Limit::ConsumeBytes).is_some()
         {
             let (service, caller) = (Arc::clone(&self.service), self.caller.clone());
-            // It fails only after a revocation, which also ends the stream.
+            // Ignore the error: `prepay_read` fails only after a revocation, which also ends the
+            // stream.
             let prepaid = async move { service.prepay_read(&caller, bytes_max).await.ok() };
             self.awaiting_quota = Some(prepaid.boxed());
             return;
@@ -523,8 +525,8 @@ impl Subscription {
         if groups.is_empty() {
             return;
         }
-        // Clients time out sooner on an idle follower than on a leader, because they can read
-        // elsewhere.
+        // Send a heartbeat with each check. Clients give up on a silent follower sooner than on a
+        // silent leader, because they can fall back to the leader.
         self.send(Event::Heartbeat);
         if self.sync_check.is_none() {
             let service = Arc::clone(&self.service);

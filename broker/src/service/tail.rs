@@ -186,8 +186,8 @@ async fn wait_readable(
         wait_ms_max: WAIT_MS_MAX,
         ..Default::default()
     };
-    // Spawn a task, because a response that is not polled would use up the flow-control window of
-    // the connection to the leader.
+    // Run the probe as a task, because the caller may stop polling. The leader's unread response
+    // would then use up the flow-control window of the connection to the leader.
     let tasks = service.tasks.clone();
     let task = tasks.spawn(async move {
         while service.peek(probe.clone()).await.is_err_and(|error| is_transient(&error)) {

@@ -227,7 +227,8 @@ impl Service {
         let quota = access.quota_of(principal.name())?;
         let is_exempt = match principal.auth_method() {
             AuthMethod::AdminSocket => true,
-            // Every client is anonymous until it logs in, so a shared limit would delay logins.
+            // Every client is anonymous until it logs in, so all clients would share this limit,
+            // and it would delay their logins.
             AuthMethod::Anonymous => access.state() == AuthState::On,
             _ => false,
         };

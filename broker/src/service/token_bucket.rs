@@ -55,8 +55,8 @@ pub(super) struct TokenBucket {
     balance: i128,
     refilled_at: Duration,
     waiting: BTreeMap<Ticket, (Demand, Waker)>,
-    /// Grants that were issued while another request polled. A request that is not polled therefore
-    /// blocks no other.
+    /// Grants that their requests have not collected yet. Any poll issues the grants that are due,
+    /// so a request that is not being polled does not block the queue.
     granted: BTreeMap<Ticket, Grant>,
 }
 

@@ -18,7 +18,8 @@ const HIDDEN_TOPIC: &str = "(hidden)";
 /// An authorized creation or deletion of a topic.
 pub(super) struct Grant {
     pub(super) node: Node,
-    /// A rule on the cluster allowed it, so the audit record does not name the topic.
+    /// Whether a rule on the cluster allowed the change. The audit record then does not name the
+    /// topic.
     pub(super) is_cluster_wide: bool,
 }
 
@@ -56,7 +57,8 @@ impl Service {
         };
         let checked = first_missing().unwrap_or(operations[0]);
         let node = self.authorize_admin(principal, checked, topic).await?;
-        // That call may have brought this node's metadata up to date.
+        // Check the other operations again, because `authorize_admin` may have brought newer rules
+        // into this node's metadata.
         if let Some(missing) = first_missing().filter(|missing| *missing != checked) {
             self.authorize_operation(principal, missing, topic, Right::Admin)?;
         }
@@ -105,7 +107,7 @@ impl Service {
     /// Whether a native response may include a topic's configuration.
     ///
     /// `publish` and `consume` do not grant DESCRIBE_CONFIGS, yet their holders may read the
-    /// configuration natively; a backup needs it. So only a deny rule hides it.
+    /// configuration natively; a backup needs it. So only a deny rule hides the configuration.
     pub(super) fn may_see_config(&self, principal: &Principal, name: &str) -> bool {
         let (operation, topic) = (Operation::DESCRIBE_CONFIGS, Resource::Topic(name));
         self.is_allowed(principal, operation, topic)

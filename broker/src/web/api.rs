@@ -198,8 +198,8 @@ async fn page(
         next: positions::format_cursor(&page.cursor),
         reset: lost.collect(),
     };
-    // The JSON text replaces the records and is usually less than twice their size, so their
-    // reservation covers it.
+    // The JSON text replaces the records and is usually less than twice their size, so the records'
+    // reservation also covers the text.
     let covered_bytes = 2 * page.memory.bytes_max();
     let (text, reserved) =
         json::render(&web.service.read_limits.json, topic, &view, covered_bytes).await?;

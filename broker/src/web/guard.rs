@@ -71,7 +71,8 @@ impl Hosts {
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
-    // A value that is not ASCII must not count as absent, and `?` matches nothing.
+    // A value that is not ASCII must not count as absent, so replace it with `?`, which matches no
+    // accepted value.
     headers.get(name).map(|value| value.to_str().unwrap_or("?"))
 }
 

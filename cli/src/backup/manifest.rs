@@ -163,7 +163,8 @@ impl Run {
                 }];
             }
         }
-        // Format 1 kept the offsets of a deleted topic when one with fewer partitions replaced it.
+        // Format 1 kept the offsets of a deleted topic when a topic with fewer partitions replaced
+        // it. Drop the offsets of partitions that the backup lacks.
         for offsets in self.groups.values_mut() {
             offsets.retain(|offset| {
                 let topic = self.topics.get(&offset.topic);

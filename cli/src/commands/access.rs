@@ -27,7 +27,8 @@ pub(crate) async fn run_auth(session: &Session, subcommand: Auth) -> Result<(), 
         Auth::Explain { principal, right, host, out } => {
             let user = user_of(&principal);
             let view = match (right.to_right(), host) {
-                // Every broker version supports this form.
+                // Prefer `explain` where it can express the check, because every broker version
+                // supports that call.
                 (Ok(right), None) => {
                     let explained = admin.explain(Some(user), &right);
                     ExplanationView::from(

@@ -34,7 +34,8 @@ async fn unreachable(client: &Client) -> Vec<String> {
     let is_advertised = |address: &str| !address.is_empty() && !address.starts_with("unix:");
     let nodes = cluster.nodes.into_iter().filter(|node| is_advertised(&node.address));
     let probes = nodes.map(|node| async move {
-        // Use half of the time limit, so that one unresponsive node cannot hide the other results.
+        // Use half of the time limit, so that one unresponsive node cannot use it all and lose the
+        // results for the other nodes.
         let connecting =
             tokio::time::timeout(DIAGNOSIS_TIMEOUT / 2, TcpStream::connect(&node.address));
         let cause = match connecting.await {

@@ -98,8 +98,8 @@ async fn current_health(session: &Session) -> Result<HealthView, Failure> {
     Ok(health)
 }
 
-/// Waits for the cluster to be healthy, and reports the result of the last attempt. It does not
-/// check again afterwards, because that check could fail with time still left to wait.
+/// Waits for the cluster to be healthy, and reports the result of the last attempt. Checking once
+/// more could hit a transient problem, and fail the command before its timeout.
 async fn wait_for_health(session: &Session) -> Result<HealthView, Failure> {
     let last = wait_until_safe(session, None).await?;
     let (healthy, problems) = (last.is_safe(), last.problems());
@@ -122,7 +122,8 @@ async fn unreachable_nodes(
     dead_nodes: &[u64],
 ) -> Result<Vec<String>, Failure> {
     let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
-    // Through the admin socket, all nodes are listed with that socket's address, so skip them.
+    // Through the admin socket, all nodes are listed with that socket's address, so there is no
+    // advertised address to probe.
     let is_advertised = |address: &str| !address.is_empty() && !address.starts_with("unix:");
     let alive = cluster.nodes.into_iter().filter(|node| node.alive && is_advertised(&node.address));
     let probes = alive.filter(|node| !dead_nodes.contains(&node.id)).map(|node| async move {

@@ -209,7 +209,8 @@ impl<'a> Planner<'a> {
                 let drops_denials = removed.iter().any(|acl| acl.is_deny);
                 Action::RemoveUser { name: user.name.clone(), kept, drops_denials }
             }
-            // This broker cannot list rules, and some of them may be deny rules.
+            // Removing a user also removes its rules. This broker cannot list them, so deny rules
+            // could be lost unnoticed.
             false => Action::Unsupported,
         };
         self.steps.push(Step::for_user(Change::Remove, &user.name, how.join("; "), action));

@@ -34,7 +34,7 @@ pub(crate) struct Cursor {
     pub(crate) pending_assignments: u32,
     /// Whether the partition has stopped until the next seek.
     pub(crate) has_ended: bool,
-    /// The time since which no broker has served the partition; `None` while one does.
+    /// When the partition stopped being served; `None` while a broker serves it.
     pub(crate) unserved_since: Option<Instant>,
     pub(crate) last_error: Option<Refusal>,
     pub(crate) backoff: Backoff,

@@ -108,7 +108,7 @@ impl Admin {
         Ok(response.offsets.into_iter().map(Into::into).collect())
     }
 
-    /// Commits offsets for a consumer group without members, all or none.
+    /// Atomically commits offsets for a consumer group. The group must have no members.
     ///
     /// Offsets only move forward: one below the committed offset fails with `INVALID_ARGUMENT`. Use
     /// [`Admin::reset_group_offsets`] to rewind.

@@ -109,8 +109,9 @@ impl Admin {
                 break;
             }
         }
-        // No coverage means that there is no offsets topic, and so no groups. That requires
-        // responses from a majority, because a minority may have missed the topic's creation.
+        // No coverage means that there is no offsets topic, and so no groups. That conclusion
+        // requires responses from a majority, because a minority may have missed the topic's
+        // creation.
         let mut is_complete = !coverage.is_empty() || unavailable_nodes.len() * 2 < nodes.len();
         // A response from the metadata leader is also enough, since it cannot have missed the
         // creation. After a recovery, it may be the only node left.

@@ -261,9 +261,9 @@ impl Membership {
         }
         for (partition, assignment) in assignments {
             if state.released.get(&partition).is_some_and(|epoch| *epoch >= assignment.epoch) {
-                // Release it again. Usually the first release is still in flight and this is
-                // harmless, but if it was lost, the partition would go unread for as long as this
-                // member lives.
+                // Release it again. Usually the first release is still in flight, and a second one
+                // is harmless. But if the first was lost, the partition would go unread for as long
+                // as this member lives.
                 state.unconfirmed_releases.insert(partition, assignment.epoch);
                 continue;
             }

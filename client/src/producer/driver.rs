@@ -33,7 +33,7 @@ const RESPONSE_GRACE: Duration = Duration::from_secs(1);
 /// from its followers may still respond for other partitions.
 const UNACKED_REFRESH_AFTER: Duration = Duration::from_secs(1);
 /// How long a stream with batches in flight may be completely silent before metadata is refreshed.
-/// It is shorter than an election, so that it adds nothing to a failover, and longer than most
+/// The wait is shorter than an election, so it does not lengthen a failover, and longer than most
 /// fsyncs on a busy disk.
 const SILENT_REFRESH_AFTER: Duration = Duration::from_millis(300);
 /// How long keyless records may wait in a partition's queue, beyond the linger time, before later
@@ -747,7 +747,8 @@ impl Driver {
         if may_have_written || !self.shared.change_topic(view) {
             let refusal = self.topic_recreated_error();
             // If nothing was written, the switch failed only because the partition count differs.
-            // That error is retriable, since resent events are partitioned correctly.
+            // That error is retriable, since events that are sent again are partitioned by the new
+            // count.
             self.poison(&if may_have_written { refusal } else { refusal.into_retriable() });
             return false;
         }

@@ -29,7 +29,8 @@ impl Failures {
         let mut log = self.0.lock();
         log.count += 1;
         // Only each reader's first unseen failure is needed. If no reader has seen the last kept
-        // failure, this one cannot be the first for any of them.
+        // failure, every reader reaches that one or an earlier one first, so the new failure need
+        // not be kept.
         if log.entries.back().is_some_and(|(number, _)| *number > log.seen) {
             return;
         }

@@ -186,7 +186,7 @@ impl LeaseRenewer {
     }
 
     /// Extends the lease, measured from when the request was sent. That is conservative, because
-    /// the broker measures from its arrival.
+    /// the broker measures from the request's arrival, which is later.
     fn extend_lease(&self, sent_at: Instant) {
         *self.lease_valid_until.lock() = sent_at + self.lease;
     }

@@ -455,7 +455,7 @@ impl<'a, S: Send + Sync + 'static> KeepAlive<'a, S> {
     }
 
     /// Extends the timeout unless that was done recently. The first event after an idle period
-    /// cannot wait for the next tick, because the progress timeout may be shorter.
+    /// cannot wait for the next tick, because the progress timeout may expire before that tick.
     fn extend_if_stale(&mut self, events: &GroupEvents) {
         let now = self.executor.client.shared.env.now();
         if self.extended_at.is_none_or(|extended_at| now - extended_at >= Self::INTERVAL) {

@@ -191,7 +191,7 @@ impl BatchHeader {
 
     /// Returns the time after which the batch's tombstones may be removed, in milliseconds since
     /// the Unix epoch. Compaction stores it in the base timestamp, so the records' deltas are then
-    /// relative to it.
+    /// relative to the horizon.
     pub fn delete_horizon_ms(&self) -> Option<i64> {
         (self.attributes & ATTRIBUTE_DELETE_HORIZON != 0).then_some(self.base_timestamp_ms)
     }
@@ -273,7 +273,8 @@ pub(super) fn seal(batch: &mut [u8], header: &BatchHeader) {
 pub(super) fn amend(batch: &mut [u8], header: &BatchHeader) {
     let old = *batch.first_chunk().expect("only validated batches are amended");
     let covered = |header: &[u8]| crc32c::crc32c(&header[CRC_COVERS_FROM..]);
-    // A CRC is linear: the batch's changes by that of the header, shifted past the records.
+    // A CRC is linear: the change in the batch's CRC is the change in the header's CRC, shifted
+    // past the records.
     let change = covered(&old) ^ covered(&header.to_bytes());
     let crc = u32::from_be_bytes(field(&old, CRC_AT));
     let crc = checksum::combine(change, crc, batch.len() - HEADER_BYTES);

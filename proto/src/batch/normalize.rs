@@ -10,7 +10,8 @@ use super::{BatchError, BatchLimits};
 ///
 /// Unlike [`validate`](super::validate()), this accepts header keys that are not UTF-8. It also
 /// corrects a wrong max timestamp (some clients leave it at -1) and clears the log-append-time
-/// flag, which requires a copy and a new checksum. All other batches are returned unchanged.
+/// flag. Either change requires a copy and a new checksum. All other batches are returned
+/// unchanged.
 ///
 /// # Errors
 /// Returns the first problem found, as [`validate`](super::validate()) does.

@@ -38,8 +38,8 @@ fn check_header(header: &BatchHeader, limits: &BatchLimits) -> Result<(), BatchE
 
 /// Fully validates a previously stored batch, and returns the batch to restore with its header.
 ///
-/// Any producer ID is removed, which requires a copy and a new checksum. The ID may now belong to
-/// another producer, whose events would be mistaken for duplicates.
+/// Any producer ID is removed, because it may now belong to another producer, whose events would be
+/// mistaken for duplicates. Removing it requires a copy and a new checksum.
 ///
 /// # Errors
 /// Returns the first problem found, as [`validate`](super::validate()) does.

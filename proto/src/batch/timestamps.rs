@@ -11,10 +11,10 @@ use super::{BatchError, BatchLimits, Compression, HEADER_BYTES, codec};
 /// The timestamp of a record that has none.
 const NO_TIMESTAMP: i64 = -1;
 
-/// Checks that every record of a validated batch has a timestamp in `allowed`, or none.
+/// Checks that every record of a validated batch either has no timestamp or has one in `allowed`.
 ///
 /// # Errors
-/// For the first record that does not, or if the records exceed `limits` when decompressed.
+/// For the first timestamp outside `allowed`, or if the records exceed `limits` when decompressed.
 pub fn check_timestamps(
     batch: &[u8],
     allowed: &RangeInclusive<i64>,

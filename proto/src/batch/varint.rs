@@ -80,8 +80,8 @@ fn zigzag(value: i64) -> u64 {
     ((value << 1) ^ (value >> 63)).cast_unsigned()
 }
 
-/// Returns the encoded size of `value`. An `i32` has the same encoding as a varint and as a
-/// varlong.
+/// Returns the encoded size of `value`. Varint and varlong encode an `i32` identically, so this
+/// serves both.
 #[inline]
 pub(super) fn encoded_bytes(value: i64) -> usize {
     let bits = 64 - (zigzag(value) | 1).leading_zeros();

@@ -41,8 +41,8 @@ const FILE_NAMES: [&str; 2] = ["appends-a.journal", "appends-b.journal"];
 const STEP_BYTES: u64 = 1 << 20;
 /// The minimum number of files for a journaled sync. A single file is synced in place.
 const FILES_MIN: usize = 2;
-/// The maximum unsynced bytes per file for a journaled sync. Above this, writing them twice does
-/// not pay off.
+/// The maximum unsynced bytes per file for a journaled sync. Above this, writing the bytes to both
+/// the journal and the file does not pay off.
 const COPY_BYTES_MAX: u64 = 32 << 10;
 /// Limits of the buffer pool: number of buffers, and capacity of each.
 const BUFFERS_MAX: usize = 1024;
@@ -586,8 +586,8 @@ impl Disk for JournaledDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        // After a crash the file may have both names, so replay must not reach it through the old
-        // one either.
+        // After a crash the file may have both names, so replay could write to it through either
+        // one. Checkpoint both.
         self.checkpoint_if_journaled(from)?;
         self.checkpoint_if_journaled(to)?;
         self.inner.rename(from, to)
@@ -623,8 +623,8 @@ impl Disk for JournaledDisk {
         let pending: Vec<PendingSync> =
             unsynced.iter().map(|unsynced| unsynced.begin_sync(is_single_file_sync)).collect();
         let outcome = self.shared.record_failure(self.inner.sync_many(files, dirs));
-        // The kernel reports a write error only once. If another thread received it, this sync's
-        // success does not prove durability.
+        // The kernel reports a write error only once. If another thread received the error, this
+        // sync's success does not prove durability.
         let outcome = outcome.and_then(|()| self.shared.check_no_sync_failed());
         let pending = unsynced.iter().zip(pending);
         let used = pending

@@ -351,8 +351,9 @@ impl State {
         self.files.get_mut(&inode).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    /// Frees unreachable files whenever the number of files has doubled. Those with unsynced
-    /// changes stay until the next crash, which draws random numbers for them.
+    /// Frees unreachable files whenever the number of files has doubled. Files with unsynced
+    /// changes stay until the next crash: it draws random numbers for them, so freeing them would
+    /// change the rest of the run.
     fn free_removed_files(&mut self) {
         if self.files.len() < self.files_to_free_at {
             return;

@@ -129,7 +129,7 @@ impl Compacted {
         };
         if has_manifest {
             // A process crash may have left the manifest's directory entry unsynced, and the log is
-            // about to drop the entries that it covers.
+            // about to drop the entries that the manifest covers.
             shared.sync_dirs()?;
         }
         Ok(Self { shared: Arc::new(shared) })

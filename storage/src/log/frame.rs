@@ -27,8 +27,8 @@ pub(crate) fn mix(value: u64) -> u64 {
     value ^ (value >> 31)
 }
 
-/// Computes a header's checksum. CPU feature detection is cached, because it costs as much as
-/// hashing so few bytes.
+/// Computes a header's checksum. CPU feature detection is cached, because detection costs as much
+/// as hashing one header.
 fn crc32(bytes: &[u8]) -> u32 {
     static EMPTY: LazyLock<crc32fast::Hasher> = LazyLock::new(crc32fast::Hasher::new);
     let mut hasher = EMPTY.clone();
@@ -36,8 +36,8 @@ fn crc32(bytes: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Derives the identity stamped on a segment's frames, which distinguishes them from any other
-/// segment's.
+/// Derives the identity that is stamped on a segment's frames, to distinguish them from the frames
+/// of any other segment.
 pub(super) fn segment_identity(log_identity: u64, sequence: u64) -> u64 {
     mix(log_identity ^ mix(sequence))
 }

@@ -228,8 +228,8 @@ impl LogReader {
                     && entry.info.end_offset > from_offset
                     && entry.info.base_offset < entry.info.end_offset.min(to_offset)
             };
-            // Two segments suffice: if the first matches only before `from_offset`, the second has
-            // a match.
+            // Two segments suffice: all matching entries of the first may lie before `from_offset`,
+            // but the second lies entirely after that offset.
             state.segments.iter().filter(may_match).take(2).cloned().collect()
         };
         for entry in &candidates {

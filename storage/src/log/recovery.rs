@@ -1,10 +1,10 @@
 //! Log recovery: finds the live segments, verifies them, and distinguishes a torn tail from
 //! corruption.
 //!
-//! Pages reach the disk in any order, so an invalid frame may be either. It is truncated as a torn
-//! tail unless there is evidence that its entry had been durable: the caller's `DurableFloor`, or
-//! the durable index recorded in a later frame or segment header. With such evidence it is
-//! corruption, and nothing is changed.
+//! Pages reach the disk in any order, so an invalid frame may be a torn tail or corruption. The
+//! frame is truncated as a torn tail unless there is evidence that its entry had been durable: the
+//! caller's `DurableFloor`, or the durable index recorded in a later frame or segment header. With
+//! such evidence it is corruption, and nothing is changed.
 //!
 //! One case goes undetected: a durable entry that is corrupted before its durability has been
 //! recorded, either in the log or by the caller.
@@ -237,7 +237,7 @@ pub(super) fn read_header(
 
 /// Filters out hidden (superseded) segments. A segment hides all earlier segments' entries at or
 /// after its first index, or all of their entries if it resets the log. A file without a header
-/// hides nothing, since its purpose is unknown.
+/// hides nothing, since it is unknown whether a roll, a truncation or a reset created it.
 fn without_superseded(
     all: Vec<Candidate>,
     log_identity: u64,
@@ -338,8 +338,9 @@ impl<'a> Recovery<'a> {
             if at > 0 && header.start != self.end() {
                 // The previous segment ends too early, or is not this one's predecessor.
                 let end = self.end().first_index;
-                // A mismatch at the same index is corruption only between consecutive segments.
-                // Otherwise a lost segment in between may have hidden the frame of a failed append.
+                // A mismatch at the same index is corruption only between consecutive segments. If
+                // a segment between them was lost, it may have hidden the frame of a failed append,
+                // and that frame now causes the mismatch.
                 let last = self.intact.last().map_or(0, |last| last.header.sequence);
                 if header.start.first_index == end && candidate.sequence == last + 1 {
                     let detail = "does not continue the segment before it";
@@ -357,8 +358,8 @@ impl<'a> Recovery<'a> {
         Ok(None)
     }
 
-    /// Checks a file without a header. That is corruption if the file held durable entries;
-    /// otherwise a crash interrupted its creation.
+    /// Checks a file without a header. The missing header is corruption if the file held durable
+    /// entries; otherwise a crash interrupted its creation.
     fn check_headerless(
         &mut self,
         candidate: &Candidate,

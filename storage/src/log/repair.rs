@@ -569,8 +569,8 @@ fn read_segment_file(
 }
 
 /// Returns the segments that are part of the log. As in recovery, a segment hides all earlier
-/// entries at or after its first index. Unlike in recovery, so does a segment with a damaged
-/// header.
+/// entries at or after its first index. Unlike in recovery, this also applies to a segment with a
+/// damaged header.
 fn without_superseded(
     disk: &dyn Disk,
     all_segments: Vec<SegmentFile>,

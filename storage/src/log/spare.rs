@@ -1,8 +1,8 @@
 //! Recycles the files of dropped segments as *spares*, because blocks that were already written are
 //! cheaper to sync.
 //!
-//! Recovery ignores a spare because of its name. Once it is renamed to a new segment, its old
-//! header and frames are ignored because they carry the old segment's identity. Spares do not
+//! Recovery ignores a spare because of its name. Once the spare is renamed to a new segment, its
+//! old header and frames are ignored because they carry the old segment's identity. Spares do not
 //! survive a restart.
 
 use std::path::{Path, PathBuf};

@@ -22,7 +22,7 @@ use crate::small_file::{LatestVersion, StagedVersion};
 
 /// Keep at least this many spares: a busy log sometimes drops two segments together.
 const SPARES_ENOUGH: usize = 2;
-/// Keep more spares up to this size, because small segments are used up quickly.
+/// Keep adding spares until they total this many bytes, because small segments are used up quickly.
 const SPARE_BYTES_ENOUGH: u64 = 32 << 20;
 
 /// Shared by a log and its readers.
@@ -59,8 +59,8 @@ impl Shared {
         self.start.stage(sequence, || start_file::stage(&*self.disk, dir, sequence))
     }
 
-    /// Removes the files of dropped segments. Best effort: leftovers are hidden, and the next
-    /// `open` removes them.
+    /// Removes the files of dropped segments. Best effort: files that remain are no longer part of
+    /// the log, and the next `open` removes them.
     pub(super) fn remove_files(&self, removed: &[SegmentEntry]) {
         self.unregister_sealed(removed);
         for entry in removed {

@@ -126,7 +126,8 @@ impl Access {
     ///
     /// Kafka's tools send a salted hash, so the broker cannot determine whether two credentials are
     /// for the same password. Replacing a credential therefore counts as a password change, and
-    /// deletes the other mechanism's credential. Adding a mechanism does not.
+    /// deletes the other mechanism's credential. Adding a credential for a second mechanism keeps
+    /// the first.
     fn alter_scram(&self, alter: &AlterScram) -> Result<UserImage, Rejection> {
         let mut user = self.user(&alter.name, alter.must_exist)?;
         let has = |bits: u32| user.scram.iter().any(|it| it.bits == bits);

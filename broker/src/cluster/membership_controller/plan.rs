@@ -52,7 +52,8 @@ pub(super) fn plan(input: PlanInput<'_>) -> Vec<Action> {
     let leaving = draining_nodes(input.metadata);
     actions.extend(plan_drain(&input, &leaving));
     if !actions.is_empty() {
-        // These actions take time, so the quorum check that produced `next_step` would be stale.
+        // These actions take time, so the quorum check that produced `next_step` would be stale
+        // after them. Leave that step to the next plan.
         return actions;
     }
     if input.next_step != Step::Done {

@@ -1,6 +1,7 @@
 //! Checks of permissions, limits and user edits that run when a command is applied (ADR 29).
 //!
-//! The proposing node cannot make them, because its copy of the metadata may be stale by then.
+//! The proposing node cannot make them, because its copy of the metadata may be stale by the time
+//! the command is applied.
 
 use std::sync::Arc;
 
@@ -48,8 +49,8 @@ impl Metadata {
         })
     }
 
-    /// Returns a rejection if the new topics or partitions would exceed `limits`. Its message is
-    /// the limit.
+    /// Returns a rejection if the new topics or partitions would exceed `limits`. The rejection's
+    /// message is the value of the exceeded limit.
     pub(super) fn over_limit(
         &self,
         limits: Option<&TopicLimits>,

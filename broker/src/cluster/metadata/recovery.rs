@@ -1,7 +1,8 @@
 //! Applies a recovery of the metadata group to its state by advancing every id counter.
 //!
-//! The recovered copy may lack committed commands, so the ids that those issued are unknown. All
-//! ids and the metadata index therefore continue from a common floor far above them.
+//! The recovered copy may lack committed commands, and the ids that those commands issued are
+//! unknown. All ids and the metadata index therefore continue from a common floor, far above any id
+//! that can have been issued.
 
 use std::sync::Arc;
 

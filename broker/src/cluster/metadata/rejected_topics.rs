@@ -1,4 +1,5 @@
-//! The names of topics whose explicit creation was rejected, which are not created on first use.
+//! Remembers topics whose explicit creation was rejected, so that they are not created
+//! automatically on first use.
 //!
 //! A name stays until the topic is created explicitly. It does not expire, because the application
 //! that wanted other settings may publish its first event days later.
@@ -51,7 +52,7 @@ mod tests {
         machine.restore(6, &machine.image()).unwrap();
         assert_eq!(apply(&mut machine, 7, auto_create("a")).reason, "UNKNOWN_TOPIC");
         assert_eq!(apply(&mut machine, 8, create("a", "explicit", &[1])).reason, "");
-        // A request for an existing topic leaves no trace.
+        // A rejection is not recorded if the topic exists.
         apply(&mut machine, 9, reject("a"));
         let delete = DeleteTopic { name: "a".into(), id: "explicit".into() };
         apply(&mut machine, 10, Command::DeleteTopic(delete));

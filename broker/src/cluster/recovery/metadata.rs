@@ -1,8 +1,8 @@
 //! The recovery steps that are specific to the metadata group.
 //!
 //! The source, the node whose copy was chosen, raises the fence, becomes the only member, and
-//! commits `RecoverMetadata` before any other command. It resumes the last step after a crash.
-//! Every other node then replaces its replica with the one that this command assigned to it.
+//! commits `RecoverMetadata` before any other command. After a crash, it repeats that commit. Every
+//! other node then replaces its replica with the one that `RecoverMetadata` assigned to it.
 
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{GetFoundingStateResponse, JoinClusterResponse, RecoverMetadata};

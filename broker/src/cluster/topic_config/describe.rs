@@ -64,7 +64,8 @@ const BROKER_NAMES: &[(&str, &str)] = &[
 /// Returns the settings of a topic with `replicas` replicas, sorted by name. They include the
 /// Kafka-only ones.
 pub(crate) fn settings(config: &BTreeMap<String, String>, replicas: u32) -> Vec<Setting> {
-    // Tools derive from this whether a node may be stopped, so report what a write really needs.
+    // Tools use `min.insync.replicas` to decide whether a node is safe to stop, so report what a
+    // write really needs: a majority.
     let majority = rules::majority(replicas).to_string();
     let own = TOPIC_KEYS.iter().map(|it| {
         let is_size = it.name == "max.message.bytes";

@@ -10,8 +10,8 @@ use super::{
 };
 use crate::error::BrokerError;
 
-/// The feature level from which all nodes honor Kafka's full range of values. Older nodes would
-/// apply a key's default instead, which may delete records.
+/// The feature level from which all nodes honor Kafka's full range of values. For a value outside
+/// their own range, older nodes apply the key's default, and could then delete records.
 const KAFKA_RANGES_LEVEL: u32 = 6;
 
 /// Returns the number of replicas that have every acknowledged record.
@@ -93,7 +93,7 @@ fn is_released(name: &str, value: &str) -> bool {
         "segment.ms" => number >= 1_000,
         "segment.bytes" => number <= 1 << 30,
         timestamps::TYPE => value != timestamps::LOG_APPEND_TIME,
-        // An hour is Kafka's default, which tools copy.
+        // Also accept Kafka's default of one hour, because tools copy it to new topics.
         timestamps::AFTER_MAX => number == i64::MAX || number == 3_600_000,
         MAX_COMPACTION_LAG | timestamps::BEFORE_MAX | timestamps::DIFFERENCE_MAX => {
             number == i64::MAX

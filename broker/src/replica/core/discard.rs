@@ -1,5 +1,6 @@
-//! Drops old segments in two steps, so that producers never wait for it. A background thread first
-//! makes the new log start durable, and only then does the core remove the segments from the log.
+//! Drops old segments in two steps, so that producers never wait for the syncs. A background thread
+//! first makes the new log start durable, and only then does the core remove the segments from the
+//! log.
 //!
 //! The order is:
 //! 1. The `replica` file with the log start offset, and a checkpoint of the state before the first
@@ -55,7 +56,7 @@ impl DiscardRequest {
             if !error.is_disk_full() {
                 return Err(error);
             }
-            // Dropping segments frees space, so it may use the reserve.
+            // Dropping segments frees space, so the writes that it needs may use the disk reserve.
             self.reserve.release();
             Self::store_together(&[&self]).map(|mut stored| stored.remove(0))
         })

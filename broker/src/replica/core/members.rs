@@ -125,8 +125,8 @@ impl Core {
     }
 
     /// Adds the current membership to a checkpoint for use as a snapshot. The membership may be
-    /// newer than the checkpoint's entries: a new replica then finds itself in it, and skips the
-    /// changes that it already reflects.
+    /// newer than the checkpoint's entries: a new replica then finds itself among the members, and
+    /// skips the changes that this membership already reflects.
     pub(super) fn with_members(&self, mut checkpoint: ReplicaCheckpoint) -> ReplicaCheckpoint {
         copy_members_to_checkpoint(&self.state, &mut checkpoint);
         checkpoint
@@ -169,8 +169,8 @@ impl Core {
     /// Rejects messages from non-members, except from leaders and candidates.
     ///
     /// A leader or candidate may have joined through a change that this replica has not applied
-    /// yet. Rejecting it could keep this replica from ever catching up, or deny the group a vote
-    /// that it needs. Raft judges such messages by term and log, as it does for members.
+    /// yet. Rejecting its messages could keep this replica from ever catching up, or deny the group
+    /// a vote that it needs. Raft judges such messages by term and log, as it does for members.
     pub(super) fn check_sender(&self, message: &Message) -> Result<(), String> {
         let is_allowed = match message.get_msg_type() {
             MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot => {

@@ -359,7 +359,8 @@ pub(super) fn start_checkpoint(
         state.applied_index = checkpoint.index;
         files.store_state(state)?;
     }
-    // A log start offset beyond the checkpoint is set by the entries that follow it.
+    // Cap the log start offset at the checkpoint. If the real one is higher, an entry after the
+    // checkpoint sets it.
     checkpoint.log_start_offset = state.log_start_offset.min(checkpoint.next_offset);
     copy_members_to_checkpoint(state, &mut checkpoint);
     Ok(checkpoint)

@@ -124,8 +124,8 @@ impl Core {
                 draft.check_uncommitted_limit(batch.len() as u64, uncommitted)?;
                 let is_too_far_ahead = uncommitted + draft.bytes > EARLY_ACK_BYTES_MAX;
                 let acks = if is_too_far_ahead { Acks::QuorumFsync } else { acks };
-                // Stamping here gives the records the time that the acknowledgement reports, also
-                // for a retry, and keeps timestamps in offset order.
+                // Stamp the batch here, with the entry's append time. The acknowledgement reports
+                // the same time, even for a retried batch, and timestamps stay in offset order.
                 let batch = match conditions.stamps_append_time {
                     true => stamp_append_time(&batch, &header, draft.append_time_ms),
                     false => batch,

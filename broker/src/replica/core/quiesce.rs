@@ -296,7 +296,7 @@ impl Core {
     }
 
     /// Resumes ticking. A leader sends heartbeats immediately, because the same event may have
-    /// woken its followers.
+    /// woken its followers, whose election timers are then running.
     pub(super) fn wake(&mut self, effects: &mut Effects) {
         let previous = std::mem::take(&mut self.quiescence.state);
         self.quiescence.idle_ticks = 0;

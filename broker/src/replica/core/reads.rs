@@ -1,9 +1,9 @@
 //! Confirms leadership with Raft's ReadIndex before the end of a partition is reported.
 //!
-//! A deposed leader that is unaware of it would report a stale end offset. So the leader responds
-//! only after a majority has acknowledged, in its term, heartbeats sent after the request arrived.
-//! No newer leader can have committed anything before that. The raft crate counts the
-//! acknowledgements, and this module handles the rest:
+//! A leader that has been deposed without noticing would report a stale end offset. So the leader
+//! responds only after a majority has acknowledged, in its term, heartbeats sent after the request
+//! arrived. This proves that no newer leader had committed anything when the request arrived. The
+//! raft crate counts the acknowledgements, and this module handles the rest:
 //! - The crate silently drops a request until the leader has committed an entry in its own term, so
 //!   requests wait here until then.
 //! - The crate forgets requests when the role changes, so they are failed here.

@@ -97,9 +97,9 @@ impl Core {
             .into_iter()
             .partition(|message| message.get_msg_type() == MessageType::MsgHeartbeatResponse);
         // A heartbeat response promises nothing about the log, and delaying it for a slow disk
-        // would cost a healthy leader its quorum. It may be sent before its term is durable: it is
-        // not a vote, and only shows that this replica followed the leader at that moment, which a
-        // power loss does not change. Leader leases are not used.
+        // would cost a healthy leader its quorum. The response may be sent before its term is
+        // durable, because it is not a vote. It shows only that this replica followed the leader at
+        // that moment, and that stays true after a power loss. Leader leases are not used.
         self.send(heartbeat_responses, false, effects);
         messages.append(&mut leader_messages);
         let committed = ready.take_committed_entries();
@@ -179,9 +179,9 @@ impl Core {
         }
     }
 
-    /// Reports outgoing snapshots as delivered, because raft pauses replication to a peer until
-    /// then. Our snapshots are small and fit in one message. Reporting early only makes raft probe
-    /// the peer next, which resends a lost snapshot.
+    /// Reports outgoing snapshots as delivered, because raft pauses replication to a peer until its
+    /// snapshot is reported. Our snapshots are small and fit in one message. Reporting early only
+    /// makes raft probe the peer next, which resends a lost snapshot.
     pub(super) fn report_snapshots(&mut self, effects: &Effects) {
         for outbound in &effects.messages {
             if outbound.message.get_msg_type() == MessageType::MsgSnapshot {
@@ -235,9 +235,9 @@ impl Core {
         Ok(())
     }
 
-    /// Reserves log space before raft accepts entries, because that cannot be undone. Rolls the
-    /// segment first if they would not fit. The disk reserve is meant for control entries, so a
-    /// leader rejects batches until it is refilled.
+    /// Reserves log space before raft accepts entries, because accepted entries cannot be taken
+    /// back. Rolls the segment first if they would not fit. The disk reserve is meant for control
+    /// entries, so a leader rejects batches until the reserve is refilled.
     pub(super) fn reserve_space(
         &mut self,
         bytes: u64,
@@ -554,7 +554,8 @@ impl Core {
             (Some(_), Some(mut staged)) => {
                 self.retry_with_reserve(|core| core.compacted.install(&mut staged))?;
             }
-            // The leader never compacted, and retention has since deleted what this replica did.
+            // The snapshot has no compacted part, so empty this replica's. The leader never
+            // compacted those records, and retention has since deleted them.
             (None, _) if self.compacted.end().is_some() => self.retry_with_reserve(|core| {
                 let writer = core.compacted.reader().writer(core.log.segment_bytes());
                 core.compacted.install(&mut writer.finish(start, start.next_offset, i64::MAX)?)

@@ -30,8 +30,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Looks up the nodes that are expected at an address.
 pub(super) type NodesAt = Box<dyn Fn(&str) -> Vec<NodeId> + Send + Sync>;
 
-/// The only connector type, because tonic instantiates an HTTP/2 client for each. It is passed to
-/// `Channel` directly, since `Endpoint` would wrap it in two more.
+/// The only connector type, because tonic compiles a separate HTTP/2 client for each such type. The
+/// connector is passed to `Channel` directly, since `Endpoint` would wrap it in two more types.
 type Connector = ServiceFn<Box<dyn FnMut(Uri) -> Connecting + Send + Sync>>;
 type Connecting = BoxFuture<'static, Result<TokioIo<PlainOrTls>, ConnectError>>;
 

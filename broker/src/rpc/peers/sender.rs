@@ -74,8 +74,8 @@ impl<'a> Sender<'a> {
     pub(super) fn check_member(&self, view: &SharedView) -> Result<(), Status> {
         self.check(&view.cluster_id)?;
         match self.removed(view) {
-            // A request that it forwarded had no effect, so the client may retry through another
-            // node.
+            // If the removed node forwarded a client's request, the request had no effect, so the
+            // client may retry through another node.
             Some(node) => {
                 let error = BrokerError::NotReady { why: removed_message(node) };
                 Err(status::status(&error, &|_| None))

@@ -3,7 +3,7 @@
 //! Workers publish failed events to `GROUP.dead-letter`, with the reason and the origin in headers.
 //! A requeued event is published to its original topic with those headers, which make the workers
 //! of other groups skip it. "Requeue all" commits its position as a group's offsets, so that a
-//! second click does not repeat it.
+//! second click does not requeue the same events.
 
 use std::sync::Arc;
 use std::time::Duration;

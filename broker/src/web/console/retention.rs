@@ -182,7 +182,8 @@ pub(super) async fn change(
     let body = web.read_body(request.into_body()).await?;
     let fields = Parameters::read(&body.bytes, &["retention", "size", "policy", CONFIRMED])?;
     let plan = Plan::new(&web, &caller, &topic, &fields).await?;
-    // The preview may have been skipped, or have been harmless when it was shown.
+    // Ask again unless the user confirmed this effect. The request may have bypassed the preview,
+    // or the change may have been harmless when it was previewed.
     if plan.deletion.is_destructive() && fields.non_empty(CONFIRMED) != Some(plan.effect()) {
         return Ok(plan.page(&web).into_response());
     }

@@ -195,7 +195,7 @@ pub(super) async fn change(
                 right.ok_or_else(|| HttpError::invalid("name", "must specify a topic or group"))?;
             service.change_right(principal, &name, &right, verb == "take").await?;
             if matches!(service.user(principal, &name), Ok(None)) {
-                // The user existed only through that permission.
+                // The user had no record apart from the withdrawn permission, so its page is gone.
                 return Ok(redirect("/users"));
             }
         }

@@ -112,8 +112,8 @@ impl Source<'_> {
         let next_offset = files.last().map_or(reader.end, |file| file.next_offset.max(reader.end));
 
         // A gap may hide an expired tombstone whose key was read earlier, and a restore would bring
-        // that key back. Compaction removes the key before the tombstone, so the copy is consistent
-        // if the same replica still has everything that was read.
+        // that key back. Compaction removes a key's records before it removes the tombstone. So if
+        // the same replica still has every record that was read, no such tombstone was missed.
         if may_lack_tombstones {
             let unchanged = matching_prefix(&mut reader, files.iter(), bounds.start).await?;
             if unchanged < files.len() || reader.leader_changed {

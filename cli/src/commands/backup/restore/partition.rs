@@ -151,8 +151,8 @@ impl Target<'_> {
         Ok((is_within && self.matches(from.max(start), end).await?).then_some(end))
     }
 
-    /// Whether an earlier attempt finished this partition. Its normal settings have applied since
-    /// then, so it may have been extended, trimmed or compacted.
+    /// Whether an earlier attempt finished this partition. The topic's normal settings have applied
+    /// since then, so the partition may have been extended, trimmed or compacted.
     pub(super) async fn is_finished(&self, is_compacted: bool) -> Result<bool, Failure> {
         let bounds = self.fetch(Start::Latest, 1).await?;
         let end = self.copy.next_offset;

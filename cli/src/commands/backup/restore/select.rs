@@ -103,8 +103,8 @@ impl Selection<'_> {
             let mut name = self.arguments.name.replace("{topic}", &source);
             match self.clusters.get(&source) {
                 None => _ = self.clusters.insert(source.clone(), run.cluster_id.clone()),
-                // A producer can re-create a topic that was deleted by mistake. The deleted one is
-                // then the one the user needs, so both are restored.
+                // A producer can re-create a topic that was deleted by mistake. The user then needs
+                // the deleted topic rather than the newer one, so both are restored.
                 Some(cluster) if *cluster == run.cluster_id || run.cluster_id.is_empty() => {
                     name = deleted_name(&name, &copy.id);
                     warn(format!(

@@ -81,7 +81,8 @@ pub(super) fn hold_back_retention(
     let oldest_ms = partitions.iter().filter_map(|partition| partition.oldest_timestamp_ms).min();
     let age_ms = oldest_ms.and_then(|oldest| u64::try_from(now_ms.saturating_sub(oldest)).ok());
     let too_old = limit(RETENTION_MS).filter(|ms| is_compacted(config) && age_ms > Some(*ms));
-    // A full partition normally exceeds its limit by up to one segment.
+    // A full partition normally exceeds its size limit by up to one segment, so only a larger
+    // excess counts.
     let bytes = partitions.iter().map(|partition| partition.bytes).max().unwrap_or(0);
     let excess = bytes.saturating_sub(limit("segment.bytes").unwrap_or(0));
     let too_large = limit(RETENTION_BYTES).filter(|limit| excess > *limit);

@@ -329,9 +329,9 @@ impl Metadata {
 struct Tally {
     /// Whether any response lacked the topic, even one from an address that no node advertises,
     /// which does not vote.
-    has_unknown: bool,
+    any_response_lacks_topic: bool,
     /// The number of nodes that do not know the topic.
-    unknown: usize,
+    unknown_topic_votes: usize,
     /// For each id that differs from the cached one, the number of nodes that report it.
     votes_by_id: HashMap<String, usize>,
     /// The last response whose topic id differs from the cached one.
@@ -359,8 +359,8 @@ impl State {
         // Only advertised addresses vote, because an alias could count a node twice.
         let vote = usize::from(self.nodes.values().any(|node| node == address));
         let Some(reported) = reported else {
-            tally.has_unknown = true;
-            tally.unknown += vote;
+            tally.any_response_lacks_topic = true;
+            tally.unknown_topic_votes += vote;
             return None;
         };
         match self.topics.get(topic) {
@@ -406,10 +406,11 @@ impl State {
         );
         let mut unknown = Refusal::local(reason::UNKNOWN_TOPIC, Code::NotFound, text);
         unknown.metadata.insert("topic".to_owned(), topic.to_owned());
-        let unknown = tally.has_unknown.then_some(unknown);
+        let unknown = tally.any_response_lacks_topic.then_some(unknown);
         // An uncached topic is reported as unknown if any node lacks it, since the name is usually
         // a typo. A cached topic counts as deleted only if a majority of the nodes agrees.
-        let is_confirmed = !self.topics.contains_key(topic) || tally.unknown * 2 > self.nodes.len();
+        let is_confirmed =
+            !self.topics.contains_key(topic) || tally.unknown_topic_votes * 2 > self.nodes.len();
         let refusal =
             if is_confirmed { unknown.or(tally.last_error) } else { tally.last_error.or(unknown) };
         Err(refusal.unwrap_or_else(|| Refusal::connection("no broker address is known")))
@@ -420,8 +421,8 @@ impl State {
         self.generation += 1;
         let name = reported.name.clone();
         let before = self.topics.remove(&name);
-        let entry = before.as_ref().map(|before| &*before.view);
-        let view = Arc::new(merge_view(reported, entry, &self.nodes, self.generation));
+        let previous_view = before.as_ref().map(|before| &*before.view);
+        let view = Arc::new(merge_view(reported, previous_view, &self.nodes, self.generation));
         let deleted_ids = before.map(|before| before.deleted_ids).unwrap_or_default();
         let entry =
             CachedTopic { view: view.clone(), updated_at: now, deleted_ids, unconfirmed_id: None };
@@ -468,10 +469,11 @@ fn merge_view(
     for partition in topic.partitions {
         // Partitions are numbered from 0 without gaps. Ignore one that is out of range.
         let Some(slot) = leaders.get_mut(partition.partition as usize) else { continue };
-        let entry = before.and_then(|before| before.leaders.get(partition.partition as usize));
-        let entry = entry.cloned().flatten();
-        *slot = match entry {
-            Some(entry) if entry.epoch > partition.leader_epoch => Some(entry),
+        let previous_leader =
+            before.and_then(|before| before.leaders.get(partition.partition as usize));
+        let previous_leader = previous_leader.cloned().flatten();
+        *slot = match previous_leader {
+            Some(leader) if leader.epoch > partition.leader_epoch => Some(leader),
             _ => nodes.get(&partition.leader).map(|address| Leader {
                 node_id: partition.leader,
                 epoch: partition.leader_epoch,

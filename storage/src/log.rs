@@ -57,7 +57,7 @@ use active::ActiveSegment;
 use frame::{FrameHeader, PayloadChecksum, SegmentHeader, frame_bytes, padding};
 use scan::{Scan, SparsePoint};
 use segment::{CreateFailure, Segment};
-use state::{SegmentEntry, Shared, State};
+use state::{ListedSegment, Shared, State};
 use summary::SegmentSummary;
 
 /// The single writer of one partition's directory.
@@ -481,7 +481,7 @@ impl Log {
 
     /// Scans the segment that holds entry `from - 1`, up to that entry. Returns `None` if no entry
     /// precedes `from`.
-    fn scan_before(&self, from: u64) -> Result<Option<(Scan, SegmentEntry)>, StorageError> {
+    fn scan_before(&self, from: u64) -> Result<Option<(Scan, ListedSegment)>, StorageError> {
         let entry = {
             let state = self.shared.state.read();
             let count = state.segments.partition_point(|entry| entry.info.first_index < from);
@@ -742,7 +742,7 @@ impl Log {
 }
 
 /// Builds a segment's `Scan`, without the sparse index, from the in-memory state.
-fn scan_from_state(state: &State, entry: &SegmentEntry) -> Scan {
+fn scan_from_state(state: &State, entry: &ListedSegment) -> Scan {
     let info = entry.info;
     let last_term = state.term(info.end_index - 1).unwrap_or(info.start.prev_term);
     let epochs = epochs_within(&state.epochs, &info);

@@ -53,10 +53,10 @@ impl Peers {
         boot_counter: u64,
     ) -> Result<(), u64> {
         let mut boot_counters = self.boot_counters.lock();
-        let (directory, seen) = boot_counters.entry(known.id).or_default();
-        if *directory != known.incarnation {
+        let (incarnation, seen) = boot_counters.entry(known.id).or_default();
+        if *incarnation != known.incarnation {
             // A new data directory replaced a lost one, so its boot counter restarts at 1.
-            directory.clone_from(&known.incarnation);
+            incarnation.clone_from(&known.incarnation);
             *seen = 0;
         }
         *seen = (*seen).max(known.boot_counter);

@@ -164,9 +164,9 @@ fn from_environment(environment: Vec<(String, String)>) -> Result<Vec<Assignment
         let to_key = |tail: &str| tail.to_ascii_lowercase().replace("__", ".");
         // `X_FILE` names a file that holds the value of `X`, unless `x_file` is itself a key, such
         // as `tls.cert_file`.
-        let value_is_in_file =
+        let tail_without_file_suffix =
             tail.strip_suffix(FILE_SUFFIX).filter(|_| keys::find(&to_key(tail)).is_none());
-        let (tail, value) = match value_is_in_file {
+        let (tail, value) = match tail_without_file_suffix {
             Some(_) if value.is_empty() => continue,
             Some(tail) => {
                 let home = environment.get("HOME").map(OsStr::new);
@@ -200,12 +200,12 @@ fn reject_mistyped(
         return Ok(());
     }
     let normalize = |name: &str| name.replace('_', "").to_ascii_uppercase();
-    let named = normalize(name);
+    let normalized = normalize(name);
     let known = keys::KEYS.iter().map(|key| {
         format!("{ENVIRONMENT_PREFIX}{}", key.name.to_ascii_uppercase().replace('.', "__"))
     });
-    let meant = known.flat_map(|correct| [format!("{correct}{FILE_SUFFIX}"), correct]);
-    match meant.into_iter().find(|correct| normalize(correct) == named) {
+    let valid_names = known.flat_map(|correct| [format!("{correct}{FILE_SUFFIX}"), correct]);
+    match valid_names.into_iter().find(|correct| normalize(correct) == normalized) {
         // If the correct name is set too, assume that this variable belongs to another program.
         Some(correct) if !environment.contains_key(&correct) => {
             Err(ConfigError::MistypedVariable { variable: name.to_owned(), meant: correct })

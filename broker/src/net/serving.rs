@@ -11,24 +11,24 @@ use super::{ConnectionStream, Socket, wait_until_set};
 
 /// Serves each connection in its own task. Once `closing` is set, stops accepting and waits for the
 /// open connections. Dropping the future aborts them.
-pub(crate) async fn serve_each<I, F>(
-    mut sockets: ConnectionStream<I>,
+pub(crate) async fn serve_each<Info, F>(
+    mut sockets: ConnectionStream<Info>,
     mut closing: watch::Receiver<bool>,
-    serve: impl Fn((I, Socket)) -> F,
+    serve: impl Fn((Info, Socket)) -> F,
 ) where
     F: Future<Output = ()> + Send + 'static,
 {
     let mut connections = JoinSet::new();
     loop {
-        let socket = tokio::select! {
+        let accepted = tokio::select! {
             () = wait_until_set(&mut closing) => break,
             // Reap finished tasks.
             Some(_) = connections.join_next() => continue,
-            socket = sockets.next() => socket,
+            accepted = sockets.next() => accepted,
         };
-        let Some(socket) = socket else { break };
+        let Some(accepted) = accepted else { break };
         // Boxed, so that all protocols share one task type.
-        connections.spawn(serve(socket).boxed());
+        connections.spawn(serve(accepted).boxed());
     }
     // Close the listener, so that new clients are refused instead of left waiting.
     drop(sockets);

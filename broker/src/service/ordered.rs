@@ -30,11 +30,11 @@ where
     }
 
     /// Appends a future to its lane.
-    pub(crate) fn push(&mut self, lane: K, item: BoxFuture<'static, T>) {
+    pub(crate) fn push(&mut self, lane: K, future: BoxFuture<'static, T>) {
         match self.waiting.entry(lane) {
-            Entry::Occupied(mut queue) => queue.get_mut().push_back(item),
+            Entry::Occupied(mut queue) => queue.get_mut().push_back(future),
             Entry::Vacant(vacant) => {
-                self.heads.push(head(vacant.key().clone(), item));
+                self.heads.push(head(vacant.key().clone(), future));
                 vacant.insert(VecDeque::new());
             }
         }
@@ -47,7 +47,7 @@ where
 
     /// Returns the next result, or `None` if no future is pending. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<T> {
-        let (lane, item) = self.heads.next().await?;
+        let (lane, result) = self.heads.next().await?;
         let next = self.waiting.get_mut(&lane).and_then(VecDeque::pop_front);
         match next {
             Some(next) => self.heads.push(head(lane, next)),
@@ -55,16 +55,16 @@ where
                 self.waiting.remove(&lane);
             }
         }
-        Some(item)
+        Some(result)
     }
 }
 
-fn head<K, T>(lane: K, item: BoxFuture<'static, T>) -> BoxFuture<'static, (K, T)>
+fn head<K, T>(lane: K, future: BoxFuture<'static, T>) -> BoxFuture<'static, (K, T)>
 where
     K: Send + 'static,
     T: 'static,
 {
-    Box::pin(async move { (lane, item.await) })
+    Box::pin(async move { (lane, future.await) })
 }
 
 #[cfg(test)]

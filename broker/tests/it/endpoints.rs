@@ -249,15 +249,15 @@ async fn every_listener_advertises_its_own_addresses() {
         config.listeners.insert("inside".into(), listener);
     })
     .await;
-    let address_by = |clients: Clients| async move {
+    let address_advertised_to = |clients: Clients| async move {
         let request = v1::GetMetadataRequest::default();
         let response = clients.cluster().get_metadata(request).await.unwrap().into_inner();
         response.nodes[0].address.clone()
     };
     let inside = Clients::connect(broker.broker.listener_addr("inside").unwrap());
-    assert_eq!(address_by(inside).await, "inside.example:7777");
+    assert_eq!(address_advertised_to(inside).await, "inside.example:7777");
     let outside = broker.broker.client_addr();
-    assert_eq!(address_by(Clients::connect(outside)).await, outside.to_string());
+    assert_eq!(address_advertised_to(Clients::connect(outside)).await, outside.to_string());
 }
 
 #[tokio::test(flavor = "multi_thread")]

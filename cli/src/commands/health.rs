@@ -48,7 +48,7 @@ struct Attempt {
 }
 
 impl Attempt {
-    fn is_safe(&self) -> bool {
+    fn passed(&self) -> bool {
         self.check.is_safe && self.unreachable.is_empty()
     }
 
@@ -63,7 +63,7 @@ impl Attempt {
     }
 }
 
-/// Prints the cluster's health. With `wait`, first runs [`wait_until_safe`].
+/// Prints the cluster's health. With `wait`, first runs [`wait_until_check_passes`].
 pub(crate) async fn health(session: &Session, wait: bool, out: OutputArgs) -> Result<(), Failure> {
     let health =
         if wait { wait_for_health(session).await? } else { current_health(session).await? };
@@ -101,8 +101,8 @@ async fn current_health(session: &Session) -> Result<HealthView, Failure> {
 /// Waits for the cluster to be healthy, and reports the result of the last attempt. Checking once
 /// more could hit a transient problem, and fail the command before its timeout.
 async fn wait_for_health(session: &Session) -> Result<HealthView, Failure> {
-    let last = wait_until_safe(session, None).await?;
-    let (healthy, problems) = (last.is_safe(), last.problems());
+    let last = wait_until_check_passes(session, None).await?;
+    let (healthy, problems) = (last.passed(), last.problems());
     let counts = match last.summary {
         Some(summary) => summary,
         None => summary(session, &session.connect().await?.admin()).await?,
@@ -141,7 +141,7 @@ async fn unreachable_nodes(
     Ok(futures::future::join_all(probes).await.into_iter().flatten().collect())
 }
 
-/// Prints whether a node can be stopped now. With `wait`, first runs [`wait_until_safe`].
+/// Prints whether a node can be stopped now. With `wait`, first runs [`wait_until_check_passes`].
 pub(crate) async fn check_safe_to_stop(
     session: &Session,
     node: u64,
@@ -149,10 +149,10 @@ pub(crate) async fn check_safe_to_stop(
     out: OutputArgs,
 ) -> Result<(), Failure> {
     let last = match wait {
-        true => wait_until_safe(session, Some(node)).await?,
+        true => wait_until_check_passes(session, Some(node)).await?,
         false => attempt(session, Some(node)).await?,
     };
-    let view = NodeStopView { node, safe: last.is_safe(), problems: last.problems() };
+    let view = NodeStopView { node, safe: last.passed(), problems: last.problems() };
     output::show(session.format(out), &view, |view| match view.safe {
         true => format!("node {node} may be stopped\n"),
         false => format!("node {node} may not be stopped now\n{}", lines(&view.problems)),
@@ -162,19 +162,22 @@ pub(crate) async fn check_safe_to_stop(
 
 /// Repeats the check until it passes, the timeout expires, or a problem needs an operator. Returns
 /// the last attempt.
-async fn wait_until_safe(session: &Session, without: Option<u64>) -> Result<Attempt, Failure> {
+async fn wait_until_check_passes(
+    session: &Session,
+    node_to_stop: Option<u64>,
+) -> Result<Attempt, Failure> {
     let deadline = env::now() + session.timeout;
     let spinner = std::io::stderr().is_terminal().then(ProgressBar::new_spinner);
     let mut stuck_since = None;
     let last = loop {
-        let last = attempt(session, without).await;
+        let last = attempt(session, node_to_stop).await;
         stuck_since = match &last {
             Ok(last) if last.needs_operator() => stuck_since.or_else(|| Some(env::now())),
             _ => None,
         };
         let is_stuck = stuck_since.is_some_and(|since| env::now() >= since + STUCK_TIMEOUT);
         let is_done = match &last {
-            Ok(last) => last.is_safe() || is_stuck,
+            Ok(last) => last.passed() || is_stuck,
             Err(failure) => failure.exit_code() == Exit::Usage as u8,
         };
         if is_done || env::now() >= deadline {
@@ -196,16 +199,16 @@ async fn wait_until_safe(session: &Session, without: Option<u64>) -> Result<Atte
     last
 }
 
-async fn attempt(session: &Session, without: Option<u64>) -> Result<Attempt, Failure> {
+async fn attempt(session: &Session, node_to_stop: Option<u64>) -> Result<Attempt, Failure> {
     let admin = session.connect().await?.admin();
-    let check = match admin.check_health(without).await {
+    let check = match admin.check_health(node_to_stop).await {
         // The first release has no `CheckHealth` RPC.
-        Err(error) if error.reason() == reason::UNIMPLEMENTED && without.is_none() => {
+        Err(error) if error.reason() == reason::UNIMPLEMENTED && node_to_stop.is_none() => {
             session.with_timeout(HEALTH_CONTEXT, legacy_check(&admin)).await?
         }
         checked => session.with_timeout(HEALTH_CONTEXT, std::future::ready(checked)).await?,
     };
-    if !check.is_safe || without.is_some() {
+    if !check.is_safe || node_to_stop.is_some() {
         return Ok(Attempt { check, unreachable: Vec::new(), summary: None });
     }
     let summary = Some(summary(session, &admin).await?);

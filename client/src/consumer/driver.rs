@@ -203,7 +203,7 @@ impl Driver {
                 }
                 command = self.commands.recv() => match command {
                     Some(Command::Seek(seek)) => self.on_seek(&seek),
-                    Some(Command::Stop(partition)) => self.on_stop(partition),
+                    Some(Command::RemovePartition(partition)) => self.remove_partition(partition),
                     // The application has dropped the subscription.
                     None => return,
                 },
@@ -397,7 +397,7 @@ impl Driver {
     /// Returns the part of the budget that is neither buffered nor granted, given each stream's
     /// share.
     fn free_credit(&self, share: u64) -> u64 {
-        let buffered = self.budget.poll_buffered((share / 4).max(1));
+        let buffered = self.budget.rearm_and_get_buffered((share / 4).max(1));
         // Credit granted when there were fewer streams is counted only up to the current share, so
         // that an idle stream cannot starve the others.
         let granted: u64 = self
@@ -713,7 +713,7 @@ impl Driver {
     }
 
     /// Removes a partition from the subscription.
-    fn on_stop(&mut self, partition: u32) {
+    fn remove_partition(&mut self, partition: u32) {
         let Some(cursor) = self.cursors.remove(&partition) else { return };
         if let Some(broker) = cursor.stream.and_then(|stream| self.streams.get(&stream)) {
             broker.stop(&self.settings.topic, partition);

@@ -58,7 +58,7 @@ pub(crate) struct ByteBudget {
     buffered: AtomicU64,
     released: AtomicU64,
     /// The number of released bytes at which the driver is woken.
-    wake_at: AtomicU64,
+    wake_threshold_bytes: AtomicU64,
     pub(crate) wake: Notify,
 }
 
@@ -67,7 +67,7 @@ impl ByteBudget {
         Self {
             buffered: AtomicU64::new(0),
             released: AtomicU64::new(0),
-            wake_at: AtomicU64::new(1),
+            wake_threshold_bytes: AtomicU64::new(1),
             wake: Notify::new(),
         }
     }
@@ -86,15 +86,15 @@ impl ByteBudget {
     fn release(&self, bytes: u64) {
         self.buffered.fetch_sub(bytes, Ordering::AcqRel);
         let released = self.released.fetch_add(bytes, Ordering::AcqRel) + bytes;
-        if released >= self.wake_at.load(Ordering::Acquire) {
+        if released >= self.wake_threshold_bytes.load(Ordering::Acquire) {
             self.wake.notify_one();
         }
     }
 
-    /// Returns the buffered bytes, and arranges to wake the driver once `wake_at` more are
-    /// released.
-    pub(crate) fn poll_buffered(&self, wake_at: u64) -> u64 {
-        self.wake_at.store(wake_at.max(1), Ordering::Release);
+    /// Returns the buffered bytes, and arranges to wake the driver once `wake_threshold_bytes` more
+    /// are released.
+    pub(crate) fn rearm_and_get_buffered(&self, wake_threshold_bytes: u64) -> u64 {
+        self.wake_threshold_bytes.store(wake_threshold_bytes.max(1), Ordering::Release);
         self.released.store(0, Ordering::Release);
         self.buffered.load(Ordering::Acquire)
     }
@@ -121,7 +121,7 @@ pub(crate) enum Command {
     /// Moves a partition's position. A group member also uses it to add a partition.
     Seek(Seek),
     /// Removes a partition.
-    Stop(u32),
+    RemovePartition(u32),
 }
 
 /// A partition's new position.
@@ -142,7 +142,7 @@ mod tests {
     fn driver_is_woken_only_when_enough_bytes_are_released() {
         let budget = Arc::new(ByteBudget::new());
         let (one, two) = (budget.charge(60), budget.charge(60));
-        assert_eq!(budget.poll_buffered(100), 120);
+        assert_eq!(budget.rearm_and_get_buffered(100), 120);
         drop(one);
         assert_eq!(budget.released.load(Ordering::Acquire), 60);
         let mut woken = Box::pin(budget.wake.notified());
@@ -150,6 +150,6 @@ mod tests {
         assert!(woken.as_mut().poll(&mut context).is_pending());
         drop(two);
         assert!(woken.as_mut().poll(&mut context).is_ready());
-        assert_eq!(budget.poll_buffered(1), 0);
+        assert_eq!(budget.rearm_and_get_buffered(1), 0);
     }
 }

@@ -32,7 +32,7 @@ impl Admin {
         let state = described.state().into();
         let topics: BTreeSet<String> =
             described.partitions.iter().map(|partition| partition.topic.clone()).collect();
-        let mut logs: BTreeMap<(String, u32), Range<i64>> = BTreeMap::new();
+        let mut offset_ranges: BTreeMap<(String, u32), Range<i64>> = BTreeMap::new();
         for topic in topics {
             let found = match self.get_topic(&topic).await {
                 Ok(found) => found,
@@ -41,7 +41,7 @@ impl Admin {
                 Err(error) => return Err(error),
             };
             for partition in found.partitions {
-                logs.extend(
+                offset_ranges.extend(
                     partition
                         .offsets()
                         .map(|offsets| ((topic.clone(), partition.partition), offsets)),
@@ -58,8 +58,11 @@ impl Admin {
             .partitions
             .iter()
             .map(|partition| {
-                let log = logs.get(&(partition.topic.clone(), partition.partition)).cloned();
-                types::partition(partition.clone(), log, |member| disconnected.contains(member))
+                let offset_range =
+                    offset_ranges.get(&(partition.topic.clone(), partition.partition)).cloned();
+                types::partition(partition.clone(), offset_range, |member| {
+                    disconnected.contains(member)
+                })
             })
             .collect();
         let partitions = futures::stream::iter(partitions)

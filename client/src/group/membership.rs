@@ -330,7 +330,7 @@ impl Membership {
 
     fn stop_reading(&self, partition: u32) {
         self.read_states.lock().remove(&partition);
-        _ = self.commands.send(Command::Stop(partition));
+        _ = self.commands.send(Command::RemovePartition(partition));
     }
 
     /// Restarts a partition at its earliest event, because the group's position is no longer in the

@@ -100,12 +100,12 @@ impl BatchBuilder {
             .ok_or(BatchError::TimestampOutOfRange { timestamp_ms, base_timestamp_ms })?;
         let offset_delta = i64::from(self.record_count);
         let body_bytes = 1
-            + varint::encoded_bytes(timestamp_delta)
-            + varint::encoded_bytes(offset_delta)
+            + varint::encoded_len(timestamp_delta)
+            + varint::encoded_len(offset_delta)
             + nullable_bytes(key)
             + nullable_bytes(value)
             + headers_bytes(headers);
-        let record_bytes = varint::encoded_bytes(length(body_bytes)) + body_bytes;
+        let record_bytes = varint::encoded_len(length(body_bytes)) + body_bytes;
         let bytes = self.estimated_bytes() + record_bytes;
         if bytes > self.limits.batch_bytes_max {
             let bytes_max = self.limits.batch_bytes_max;
@@ -291,7 +291,7 @@ fn length(bytes: usize) -> i64 {
 fn nullable_bytes(bytes: Option<&[u8]>) -> usize {
     match bytes {
         None => 1,
-        Some(bytes) => varint::encoded_bytes(length(bytes.len())) + bytes.len(),
+        Some(bytes) => varint::encoded_len(length(bytes.len())) + bytes.len(),
     }
 }
 
@@ -301,5 +301,5 @@ fn headers_bytes(headers: &[(&str, Option<&[u8]>)]) -> usize {
     let header_bytes = |&(key, value): &(&str, Option<&[u8]>)| {
         nullable_bytes(Some(key.as_bytes())) + nullable_bytes(value)
     };
-    varint::encoded_bytes(length(headers.len())) + headers.iter().map(header_bytes).sum::<usize>()
+    varint::encoded_len(length(headers.len())) + headers.iter().map(header_bytes).sum::<usize>()
 }

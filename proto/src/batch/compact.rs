@@ -155,10 +155,8 @@ pub(super) struct RawRecord<'a> {
 impl RawRecord<'_> {
     pub(super) fn write_with_timestamp(&self, delta: i64, out: &mut Vec<u8>) {
         let offset_delta = i64::from(self.offset_delta);
-        let body = 1
-            + varint::encoded_bytes(delta)
-            + varint::encoded_bytes(offset_delta)
-            + self.payload.len();
+        let body =
+            1 + varint::encoded_len(delta) + varint::encoded_len(offset_delta) + self.payload.len();
         let mut prefix = [0; 5 + 1 + 10 + 5];
         let mut at = varint::write(i64::try_from(body).unwrap_or(i64::MAX), &mut prefix);
         prefix[at] = self.attributes;

@@ -230,7 +230,7 @@ impl RecordWriter {
             (nullable_length(message.value), value),
             (header_count, &[]),
         ];
-        let sizes = fields.map(|(number, bytes)| varint::encoded_bytes(number) + bytes.len());
+        let sizes = fields.map(|(number, bytes)| varint::encoded_len(number) + bytes.len());
         self.write(length(sizes.iter().sum()).into(), &[]);
         for (number, bytes) in fields {
             self.write(number, bytes);
@@ -243,8 +243,8 @@ impl RecordWriter {
     /// Writes a varint, followed by `bytes`.
     fn write(&mut self, number: i64, bytes: &[u8]) {
         let mut encoded = [0; 10];
-        let encoded_bytes = varint::write(number, &mut encoded);
-        self.encoded.put_slice(&encoded[..encoded_bytes]);
+        let encoded_len = varint::write(number, &mut encoded);
+        self.encoded.put_slice(&encoded[..encoded_len]);
         self.encoded.put_slice(bytes);
     }
 

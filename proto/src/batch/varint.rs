@@ -83,7 +83,7 @@ fn zigzag(value: i64) -> u64 {
 /// Returns the encoded size of `value`. Varint and varlong encode an `i32` identically, so this
 /// serves both.
 #[inline]
-pub(super) fn encoded_bytes(value: i64) -> usize {
+pub(super) fn encoded_len(value: i64) -> usize {
     let bits = 64 - (zigzag(value) | 1).leading_zeros();
     bits.div_ceil(7) as usize
 }
@@ -117,7 +117,7 @@ mod tests {
         for value in values {
             let mut buffer = [0; 10];
             let written = write(value, &mut buffer);
-            assert_eq!(written, encoded_bytes(value), "{value}");
+            assert_eq!(written, encoded_len(value), "{value}");
             let mut cursor = Cursor::new(&buffer[..written]);
             assert_eq!(cursor.varlong(), Ok(value));
             assert!(cursor.rest().is_empty());

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::Log;
 use super::spare::RecycledFiles;
-use super::state::{SegmentEntry, Shared};
+use super::state::{ListedSegment, Shared};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{IoContext, StorageError};
 use crate::small_file::StagedVersion;
@@ -19,7 +19,7 @@ use crate::small_file::StagedVersion;
 pub struct NewStart {
     shared: Arc<Shared>,
     dir: PathBuf,
-    first: SegmentEntry,
+    first: ListedSegment,
     /// Whether the new first segment is known to be durable. Recovery requires it to exist.
     is_durable: bool,
 }
@@ -81,7 +81,7 @@ impl StagedStart<'_> {
 #[derive(Debug)]
 pub struct DroppedSegments {
     shared: Arc<Shared>,
-    removed: Vec<SegmentEntry>,
+    removed: Vec<ListedSegment>,
     spares: Option<RecycledFiles>,
     /// The minimum size of a segment whose file is worth recycling.
     spare_bytes_min: u64,

@@ -13,7 +13,7 @@ use super::frame::{FRAME_HEADER_BYTES, SEGMENT_HEADER_BYTES};
 use super::index;
 use super::scan::{ScannedFrame, SparseIndex};
 use super::segment::{self, Cursor};
-use super::state::{SegmentEntry, Shared};
+use super::state::{ListedSegment, Shared};
 use super::types::{EntryMeta, Epoch, LogStart, SegmentInfo, StoredEntry};
 use crate::disk::DiskFile;
 use crate::error::{IoContext, StorageError};
@@ -221,9 +221,9 @@ impl LogReader {
         from_offset: u64,
         to_offset: u64,
     ) -> Result<Option<StoredEntry>, StorageError> {
-        let candidates: Vec<SegmentEntry> = {
+        let candidates: Vec<ListedSegment> = {
             let state = self.shared.state.read();
-            let may_match = |entry: &&SegmentEntry| {
+            let may_match = |entry: &&ListedSegment| {
                 entry.info.max_timestamp_ms >= timestamp_ms
                     && entry.info.end_offset > from_offset
                     && entry.info.base_offset < entry.info.end_offset.min(to_offset)
@@ -255,7 +255,7 @@ impl LogReader {
     /// Returns the frame with `index` from the segment `entry`, without verifying its payload.
     pub(super) fn frame_at(
         &self,
-        entry: &SegmentEntry,
+        entry: &ListedSegment,
         index: u64,
     ) -> Result<ScannedFrame, StorageError> {
         let mut frames = self.frames(entry, |points| points.before_index(index))?;
@@ -277,7 +277,7 @@ impl LogReader {
     /// Starts reading a segment at the position that `seek` picks from its sparse index.
     pub(super) fn frames<'a>(
         &self,
-        entry: &'a SegmentEntry,
+        entry: &'a ListedSegment,
         seek: impl Fn(&SparseIndex) -> Option<u64>,
     ) -> Result<FrameIter<'a>, StorageError> {
         let file = self.segment_file(entry)?;
@@ -293,7 +293,7 @@ impl LogReader {
     /// Returns a segment's file, or `Compacted` if the segment was dropped in the meantime.
     pub(super) fn segment_file(
         &self,
-        entry: &SegmentEntry,
+        entry: &ListedSegment,
     ) -> Result<Arc<dyn DiskFile>, StorageError> {
         match entry.segment.file(&*self.shared.disk) {
             // Retention removed the segment concurrently.
@@ -310,7 +310,7 @@ impl LogReader {
     /// frames.
     fn load_points(
         &self,
-        entry: &SegmentEntry,
+        entry: &ListedSegment,
         file: &Arc<dyn DiskFile>,
     ) -> Result<Arc<RwLock<SparseIndex>>, StorageError> {
         let segment = &entry.segment;
@@ -340,11 +340,11 @@ impl LogReader {
 /// Collects segments while `wanted` holds, until they are certain to hold more than `bytes_max`
 /// payload bytes.
 fn segments_to_read<'a>(
-    segments: impl Iterator<Item = &'a SegmentEntry>,
-    wanted: impl Fn(&SegmentEntry) -> bool,
+    segments: impl Iterator<Item = &'a ListedSegment>,
+    wanted: impl Fn(&ListedSegment) -> bool,
     bytes_max: u64,
-) -> Vec<SegmentEntry> {
-    let mut out: Vec<SegmentEntry> = Vec::new();
+) -> Vec<ListedSegment> {
+    let mut out: Vec<ListedSegment> = Vec::new();
     let mut payload_bytes_min = 0_u64;
     for entry in segments {
         // The read may start at the end of the first segment, so its size is not counted.
@@ -384,7 +384,7 @@ impl Budget {
 
 /// Iterates over a segment's frames, and reports errors with the segment's path.
 pub(super) struct FrameIter<'a> {
-    entry: &'a SegmentEntry,
+    entry: &'a ListedSegment,
     cursor: Cursor,
     /// The index of the next expected entry; 0 until the first frame is read.
     next_index: u64,

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use super::frame::{DecodedSegmentHeader, SEGMENT_HEADER_BYTES, SegmentHeader};
 use super::reader::LogReader;
-use super::state::SegmentEntry;
+use super::state::ListedSegment;
 use crate::error::{IoContext, StorageError};
 
 /// Corruption in a sealed, durable segment. Quarantine and repair it; never truncate.
@@ -61,7 +61,7 @@ impl LogReader {
 
     /// Returns the sealed segment that holds entry `index`, or the first one if that entry was
     /// dropped.
-    fn sealed_segment(&self, index: u64) -> Option<SegmentEntry> {
+    fn sealed_segment(&self, index: u64) -> Option<ListedSegment> {
         let state = self.shared().state.read();
         let sealed = state.segments.len().checked_sub(1)?;
         let at = state.segment_of_index(index);
@@ -71,7 +71,7 @@ impl LogReader {
     /// Checks one segment from entry `from` on; returns the first entry that was not checked.
     fn scrub_segment(
         &self,
-        entry: &SegmentEntry,
+        entry: &ListedSegment,
         from: u64,
         bytes_max: u64,
         step: &mut ScrubStep,
@@ -101,7 +101,7 @@ impl LogReader {
         Ok(next)
     }
 
-    fn scrub_header(&self, entry: &SegmentEntry) -> Result<(), StorageError> {
+    fn scrub_header(&self, entry: &ListedSegment) -> Result<(), StorageError> {
         let segment = &entry.segment;
         let file = self.segment_file(entry)?;
         let bytes = file.read(0, SEGMENT_HEADER_BYTES).io_context("read", &segment.path)?;

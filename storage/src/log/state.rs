@@ -21,9 +21,9 @@ use crate::error::StorageError;
 use crate::small_file::{LatestVersion, StagedVersion};
 
 /// Keep at least this many spares: a busy log sometimes drops two segments together.
-const SPARES_ENOUGH: usize = 2;
+const SPARES_TARGET: usize = 2;
 /// Keep adding spares until they total this many bytes, because small segments are used up quickly.
-const SPARE_BYTES_ENOUGH: u64 = 32 << 20;
+const SPARE_BYTES_TARGET: u64 = 32 << 20;
 
 /// Shared by a log and its readers.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub(super) struct Shared {
     /// Recycled files for future segments.
     pub(super) spares: Mutex<Vec<Spare>>,
     /// The first segment's sequence, as stored in the start file.
-    start: LatestVersion,
+    start_file_version: LatestVersion,
 }
 
 impl Shared {
@@ -46,7 +46,7 @@ impl Shared {
             state: RwLock::new(state),
             open_sealed: options.open_sealed.clone(),
             spares: Mutex::default(),
-            start: LatestVersion::default(),
+            start_file_version: LatestVersion::default(),
         })
     }
 
@@ -56,35 +56,35 @@ impl Shared {
         dir: &Path,
         sequence: u64,
     ) -> Result<StagedVersion<'_>, StorageError> {
-        self.start.stage(sequence, || start_file::stage(&*self.disk, dir, sequence))
+        self.start_file_version.stage(sequence, || start_file::stage(&*self.disk, dir, sequence))
     }
 
     /// Removes the files of dropped segments. Best effort: files that remain are no longer part of
     /// the log, and the next `open` removes them.
-    pub(super) fn remove_files(&self, removed: &[SegmentEntry]) {
+    pub(super) fn remove_files(&self, removed: &[ListedSegment]) {
         self.unregister_sealed(removed);
-        for entry in removed {
-            entry.segment.retire();
-            let _ = self.disk.remove_file(&entry.segment.index_path());
-            let _ = self.disk.remove_file(&entry.segment.path);
+        for listed in removed {
+            listed.segment.retire();
+            let _ = self.disk.remove_file(&listed.segment.index_path());
+            let _ = self.disk.remove_file(&listed.segment.path);
         }
     }
 
     /// Recycles unreferenced files of dropped segments until there are enough spares.
     pub(super) fn recycle_files(
         &self,
-        removed: &[SegmentEntry],
+        removed: &[ListedSegment],
         pool: &RecycledFiles,
         bytes_min: u64,
     ) {
         self.unregister_sealed(removed);
-        for entry in removed {
+        for listed in removed {
             if has_enough_spares(&self.spares.lock()) {
                 return;
             }
-            if entry.info.bytes >= bytes_min && entry.segment.retire() {
+            if listed.info.bytes >= bytes_min && listed.segment.retire() {
                 // Do not hold the lock here, or a concurrent roll would wait.
-                let made = Spare::make(&*self.disk, pool, &entry.segment.path);
+                let made = Spare::make(&*self.disk, pool, &listed.segment.path);
                 let Some(spare) = made else { return };
                 self.spares.lock().push(spare);
             }
@@ -97,8 +97,8 @@ impl Shared {
     }
 
     /// Unregisters dropped segments; the caller retires them.
-    fn unregister_sealed(&self, segments: &[SegmentEntry]) {
-        self.open_sealed.unregister(segments.iter().map(|entry| &entry.segment));
+    fn unregister_sealed(&self, segments: &[ListedSegment]) {
+        self.open_sealed.unregister(segments.iter().map(|listed| &listed.segment));
     }
 }
 
@@ -106,18 +106,18 @@ impl Drop for Shared {
     fn drop(&mut self) {
         // No reader is left, so free these slots for other logs.
         let segments = &self.state.get_mut().segments;
-        self.open_sealed.unregister(segments.iter().map(|entry| &entry.segment));
+        self.open_sealed.unregister(segments.iter().map(|listed| &listed.segment));
     }
 }
 
 fn has_enough_spares(spares: &[Spare]) -> bool {
     let bytes: u64 = spares.iter().map(Spare::bytes).sum();
-    spares.len() >= SPARES_ENOUGH && bytes >= SPARE_BYTES_ENOUGH
+    spares.len() >= SPARES_TARGET && bytes >= SPARE_BYTES_TARGET
 }
 
 /// A segment and how much of it belongs to the log.
 #[derive(Clone, Debug)]
-pub(super) struct SegmentEntry {
+pub(super) struct ListedSegment {
     pub(super) info: SegmentInfo,
     pub(super) segment: Arc<Segment>,
 }
@@ -129,7 +129,7 @@ pub(super) struct SegmentEntry {
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) start: LogStart,
-    pub(super) segments: VecDeque<SegmentEntry>,
+    pub(super) segments: VecDeque<ListedSegment>,
     pub(super) epochs: Vec<Epoch>,
     pub(super) next_index: u64,
     pub(super) next_offset: u64,
@@ -160,7 +160,7 @@ impl State {
         self.next_offset = scan.info.end_offset;
         self.last_term = scan.last_term;
         self.size_bytes += scan.info.bytes;
-        self.segments.push_back(SegmentEntry { info: scan.info, segment });
+        self.segments.push_back(ListedSegment { info: scan.info, segment });
     }
 
     /// Publishes an entry whose frame ends at `end_position` of the active segment.
@@ -200,22 +200,26 @@ impl State {
     }
 
     /// Removes all entries at or after `from`, and returns the segments that were removed entirely.
-    /// `cut` describes the last remaining segment after the truncation. The caller adds a new
+    /// `last_kept` describes the last remaining segment after the truncation. The caller adds a new
     /// active segment.
-    pub(super) fn cut_suffix(&mut self, from: u64, cut: Option<SegmentInfo>) -> Vec<SegmentEntry> {
-        let kept = self.segments.partition_point(|entry| entry.info.first_index < from);
-        let removed: Vec<SegmentEntry> = self.segments.drain(kept..).collect();
-        if let (Some(info), Some(last)) = (cut, self.segments.back_mut()) {
+    pub(super) fn cut_suffix(
+        &mut self,
+        from: u64,
+        last_kept: Option<SegmentInfo>,
+    ) -> Vec<ListedSegment> {
+        let kept = self.segments.partition_point(|listed| listed.info.first_index < from);
+        let removed: Vec<ListedSegment> = self.segments.drain(kept..).collect();
+        if let (Some(info), Some(last)) = (last_kept, self.segments.back_mut()) {
             last.info = info;
         }
         self.epochs.retain(|epoch| epoch.first_index < from);
-        self.size_bytes = self.segments.iter().map(|entry| entry.info.bytes).sum();
+        self.size_bytes = self.segments.iter().map(|listed| listed.info.bytes).sum();
         removed
     }
 
     /// Removes and returns the first `count` segments. At least one must remain.
-    pub(super) fn cut_prefix(&mut self, count: usize) -> Vec<SegmentEntry> {
-        let removed: Vec<SegmentEntry> = self.segments.drain(..count).collect();
+    pub(super) fn cut_prefix(&mut self, count: usize) -> Vec<ListedSegment> {
+        let removed: Vec<ListedSegment> = self.segments.drain(..count).collect();
         if let Some(first) = self.segments.front() {
             self.start = first.info.start;
         }
@@ -231,19 +235,19 @@ impl State {
         } else {
             self.epochs.drain(..earlier_epochs);
         }
-        self.size_bytes = self.segments.iter().map(|entry| entry.info.bytes).sum();
+        self.size_bytes = self.segments.iter().map(|listed| listed.info.bytes).sum();
         removed
     }
 
     /// Returns the position in `segments` of the segment that holds entry `index`, which must be in
     /// the log.
     pub(super) fn segment_of_index(&self, index: u64) -> usize {
-        self.segments.partition_point(|entry| entry.info.end_index <= index)
+        self.segments.partition_point(|listed| listed.info.end_index <= index)
     }
 
     /// Returns the position in `segments` of the segment that holds `offset`, which must be in the
     /// log.
     pub(super) fn segment_of_offset(&self, offset: u64) -> usize {
-        self.segments.partition_point(|entry| entry.info.end_offset <= offset)
+        self.segments.partition_point(|listed| listed.info.end_offset <= offset)
     }
 }

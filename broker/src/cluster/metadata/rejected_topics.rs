@@ -17,7 +17,8 @@ const REJECTED_TOPICS_MAX: usize = if cfg!(test) { 4 } else { 10_000 };
 impl Metadata {
     pub(super) fn reject_topic(&mut self, index: u64, name: &str) -> MetadataOutcome {
         if !self.topics.contains_key(name) {
-            self.rejected_topics.insert(name.to_owned(), self.id_floor + index);
+            let rejection_order = self.id_floor + index;
+            self.rejected_topics.insert(name.to_owned(), rejection_order);
         }
         if self.rejected_topics.len() > REJECTED_TOPICS_MAX
             && let Some((oldest, _)) = self.rejected_topics.iter().min_by_key(|it| it.1).cloned()

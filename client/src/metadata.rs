@@ -585,7 +585,11 @@ mod tests {
         let (view, count) = query(&mut state, &responses, now);
         assert_eq!((&*view.unwrap().id, count), ("b", 2));
         let one = query(&mut state, &[(1, None)], now).0.unwrap_err();
-        assert_eq!(one.reason(), reason::UNKNOWN_TOPIC, "no other node was queried");
+        assert_eq!(
+            one.reason(),
+            reason::UNKNOWN_TOPIC,
+            "one response decides if no other node returned an error"
+        );
         let mut tally = Tally { last_error: Some(Refusal::connection("away")), ..Tally::default() };
         assert!(state.apply_response(&mut tally, "t", &Arc::from("h1:1"), None, now).is_none());
         assert!(

@@ -71,8 +71,8 @@ pub struct Flags {
     /// Data directory (node.data_dir) [default: data]
     #[arg(long, global = true, value_name = "DIR")]
     pub data_dir: Option<String>,
-    /// Internal addresses of the initial nodes, or of members to join (node.seeds) [default: none,
-    /// a single-node cluster]
+    /// Internal addresses of a new cluster's nodes, or of nodes in an existing cluster to join
+    /// (node.seeds) [default: none, a single-node cluster]
     #[arg(long, global = true, value_name = "HOST:PORT,...")]
     pub seeds: Option<String>,
     /// Bind address for clients (listen.client) [default: 127.0.0.1:7420]

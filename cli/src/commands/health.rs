@@ -154,8 +154,8 @@ pub(crate) async fn check_safe_to_stop(
     };
     let view = NodeStopView { node, safe: last.passed(), problems: last.problems() };
     output::show(session.format(out), &view, |view| match view.safe {
-        true => format!("node {node} may be stopped\n"),
-        false => format!("node {node} may not be stopped now\n{}", lines(&view.problems)),
+        true => format!("node {node} is safe to stop\n"),
+        false => format!("node {node} is not safe to stop now\n{}", lines(&view.problems)),
     })?;
     if view.safe { Ok(()) } else { Err(Failure::new(Exit::Unhealthy, "")) }
 }

@@ -69,6 +69,10 @@ pub(crate) enum MemberError {
     StaleEpoch,
     #[error("a member must subscribe to topics or a pattern when it joins")]
     NoSubscription,
+    #[error("the member subscribes to a topic that the caller may not describe")]
+    HiddenTopic,
+    #[error("subscriptions by pattern are available once all nodes are upgraded")]
+    PatternNeedsUpgrade,
     #[error("the subscription is not a valid regular expression: {0}")]
     InvalidPattern(String),
     #[error(transparent)]
@@ -128,8 +132,10 @@ impl Session {
                 owner.member_id == member_id && member_epoch(owner.epoch) <= epoch
             })
         };
-        (1..=member_epoch(group.epoch)).contains(&epoch)
-            && (epoch >= self.sent_epoch || partitions.all(has_owned))
+        let group_epoch = member_epoch(group.epoch);
+        // A new coordinator does not know what its predecessor has sent.
+        let current = if self.sent_epoch == JOIN_EPOCH { group_epoch } else { self.sent_epoch };
+        (1..=group_epoch).contains(&epoch) && (epoch >= current || partitions.all(has_owned))
     }
 
     pub(super) fn holds(&self, topic_id: &str, partition: u32) -> bool {
@@ -138,20 +144,25 @@ impl Session {
 
     /// Updates what the member holds from its heartbeat.
     pub(super) fn receive(&mut self, group: &Group, request: &HeartbeatRequest) {
-        if request.epoch != self.sent_epoch {
-            // The last response was lost, or came from another coordinator.
-            let received =
-                group.owned_by(&request.member_id).filter_map(|((topic, number), owner)| {
-                    let id = &group.topics().get(topic)?.id;
-                    (member_epoch(owner.epoch) <= request.epoch).then(|| (id.clone(), *number))
-                });
-            (self.held, self.sent) = (received.collect(), None);
+        let assigned = group.owned_by(&request.member_id).filter_map(|((topic, number), owner)| {
+            Some(((group.topics().get(topic)?.id.clone(), *number), member_epoch(owner.epoch)))
+        });
+        // The last response was lost, or came from another coordinator.
+        let is_out_of_sync = request.epoch != self.sent_epoch;
+        if is_out_of_sync {
+            self.sent = None;
         }
-        self.received_epoch = request.epoch;
         if let Some(owned) = &request.owned {
             // A member reports a new partition only after it has run its callbacks.
-            self.held = owned.iter().chain(self.sent.iter().flatten()).cloned().collect();
+            let is_held = |it: &_| {
+                owned.contains(it) || self.sent.as_ref().is_some_and(|sent| sent.contains(it))
+            };
+            self.held = assigned.map(|(partition, _)| partition).filter(is_held).collect();
+        } else if is_out_of_sync {
+            let received = assigned.filter(|(_, epoch)| *epoch <= request.epoch);
+            self.held = received.map(|(partition, _)| partition).collect();
         }
+        self.received_epoch = request.epoch;
         if request.topics.is_some() || request.pattern.is_some() {
             // Clients send their subscription again after an error.
             self.sent = None;

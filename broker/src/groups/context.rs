@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::engine::Topic;
 use crate::cluster::SharedView;
 
-/// The feature level from which classic members are stored. An older coordinator would ignore their
-/// records, and leave outdated ones for its successor.
-const CLASSIC_RECORDS_LEVEL: u32 = 6;
+/// The feature level from which classic members and patterns are stored. An older coordinator would
+/// reject patterns, and would leave outdated classic members in the log for its successor.
+const KAFKA_MEMBERS_LEVEL: u32 = 6;
 
 /// The metadata that groups depend on.
 pub(super) trait Catalog {
@@ -18,8 +18,8 @@ pub(super) trait Catalog {
     /// Returns a number that changes whenever topics or permissions do.
     fn metadata_index(&self) -> u64;
 
-    /// Whether every node can load classic members.
-    fn stores_classic_members(&self) -> bool;
+    /// Whether every node can load classic members and patterns.
+    fn stores_kafka_members(&self) -> bool;
 }
 
 impl Catalog for SharedView {
@@ -37,8 +37,8 @@ impl Catalog for SharedView {
         self.metadata_index
     }
 
-    fn stores_classic_members(&self) -> bool {
-        self.feature_level >= CLASSIC_RECORDS_LEVEL
+    fn stores_kafka_members(&self) -> bool {
+        self.feature_level >= KAFKA_MEMBERS_LEVEL
     }
 }
 

@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use highwater_proto::partitioner::partition_for_key;
 use parking_lot::Mutex;
@@ -37,6 +38,9 @@ const OUTBOX_MAX: usize = 256;
 /// Maximum size of a classic member's protocol metadata. Stream processors with large topologies
 /// send hundreds of KiB.
 const CLASSIC_METADATA_BYTES_MAX: usize = 2 << 20;
+
+/// Interval between checks for partitions of the offsets topic that have no coordinator.
+const START_INTERVAL: Duration = Duration::from_secs(5);
 
 /// `segment.bytes` of the offsets topic.
 const SEGMENT_BYTES: &str = "8388608";
@@ -78,7 +82,19 @@ impl Groups {
         let deps =
             CoordinatorDeps { node, clock, metrics, options, rejected_joins: Arc::default() };
         let (shards, next_stream_id) = (Mutex::default(), AtomicU64::new(0));
-        Self { inner: Arc::new(Inner { deps, tasks, shards, next_stream_id }) }
+        let groups = Self { inner: Arc::new(Inner { deps, tasks, shards, next_stream_id }) };
+        groups.inner.tasks.spawn(groups.clone().start_coordinators());
+        groups
+    }
+
+    /// Starts coordinators without waiting for a request, so that the sessions of members that
+    /// never return expire.
+    async fn start_coordinators(self) {
+        let mut stopping = self.inner.deps.node.watch_stopping();
+        while tokio::time::timeout(START_INTERVAL, stopping.wait_for(|it| *it)).await.is_err() {
+            // An error means that this node is not ready, so the next round tries again.
+            let _ = self.local_shards();
+        }
     }
 
     /// Returns one line for each group that recently rejected a join on this node because of a

@@ -23,6 +23,8 @@ use super::options::GROUP_BYTES_MAX;
 const VERSION: u32 = 1;
 /// Maximum encoded size of one owned partition: its number and epoch.
 const PARTITION_BYTES_MAX: usize = 5 + 10;
+/// Length of a topic id, which is a UUID.
+const TOPIC_ID_BYTES: usize = 36;
 /// Maximum encoded overhead of one topic in a member's assignment.
 const OWNED_TOPIC_BYTES_MAX: usize = 24;
 
@@ -88,6 +90,10 @@ pub(super) fn partitions_max(group: &Group) -> Option<usize> {
     let mut members = value(group, Duration::MAX);
     for member in &mut members.members {
         member.owned.clear();
+    }
+    // A topic that does not exist yet may be created, and must then still fit.
+    for topic in &mut members.topics {
+        (topic.id, topic.partitions) = ("-".repeat(TOPIC_ID_BYTES), u32::MAX);
     }
     members.is_consumer_type = true;
     let free = GROUP_BYTES_MAX.checked_sub(members.encoded_len())?;
@@ -310,6 +316,16 @@ mod tests {
     fn largest_group_fits_in_its_record() {
         let (_, stored) = group("g", &large(), GroupType::Consumer, Duration::MAX);
         assert!(stored.unwrap().len() <= GROUP_BYTES_MAX);
+    }
+
+    #[test]
+    fn capacity_does_not_shrink_when_subscribed_topics_are_created() {
+        let mut group = Group::new(0);
+        let topics = (0..1_000).map(|n| format!("topic-{n}")).collect();
+        group.join(Duration::ZERO, JoinSpec { topics, ..JoinSpec::default() });
+        let before = partitions_max(&group);
+        group.set_topics(|_| Some(Topic { id: "i".repeat(36), partitions: 1 }), usize::MAX);
+        assert_eq!(partitions_max(&group), before);
     }
 
     #[test]

@@ -298,7 +298,7 @@ impl GroupState {
             self.activity.retain(|topic_partition, _| owners.contains_key(topic_partition));
             self.store(name, now, output);
         }
-        if catalog.stores_classic_members()
+        if catalog.stores_kafka_members()
             && let Some(value) = self.classic.take_changed_value()
         {
             output.records.extend(self.classic_chunks.replace(name, &value));

@@ -67,9 +67,14 @@ pub(super) fn hide_topics_of_members(
     let hidden: Vec<_> =
         group.partitions.extract_if(.., |it| !is_visible(&it.topic_partition.0)).collect();
     for member in &mut group.members {
+        let subscribed = member.topics.len();
         member.topics.retain(|topic| is_visible(topic));
-        if let MemberProtocol::Consumer(consumer) = &mut member.protocol {
-            consumer.named_topics.retain(|topic| is_visible(topic));
+        // A pattern may spell out the name of a hidden topic.
+        if let MemberProtocol::Consumer(consumer) = &mut member.protocol
+            && member.topics.len() < subscribed
+        {
+            consumer.pattern.clear();
+            consumer.named_topics.clear();
         }
         member.partitions =
             group.partitions.iter().filter(|it| it.member_id == member.member_id).count();

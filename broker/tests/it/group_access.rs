@@ -423,7 +423,7 @@ async fn classic_member_is_not_sent_the_hidden_topics_of_other_members() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn consumer_heartbeat_subscribes_to_and_returns_only_visible_topics() {
+async fn consumer_heartbeat_needs_see_on_every_subscribed_topic() {
     let (secured, mut admin) = start().await;
     seed(&secured, "billing").await;
     let mut user = User::add(&secured, "shop", &["consume group *", "see topic orders"]).await;
@@ -434,12 +434,7 @@ async fn consumer_heartbeat_subscribes_to_and_returns_only_visible_topics() {
     let joined = admin.consumer_heartbeat("billing", "member", 0, Some(&BOTH)).await;
     assert_eq!(joined.assignment.unwrap().topic_partitions.len(), 2);
     let resumed = user.consumer_heartbeat("billing", "member", joined.member_epoch, None).await;
-    let orders = secured.local.admin().get_topic(ORDERS).await.unwrap();
-    let assigned = resumed.assignment.unwrap().topic_partitions;
-    assert_eq!(
-        assigned.iter().map(|topic| topic.topic_id.to_string()).collect::<Vec<_>>(),
-        [orders.id]
-    );
+    assert_eq!((resumed.error_code, resumed.assignment), (TOPIC_AUTHORIZATION_FAILED, None));
 }
 
 #[tokio::test(flavor = "multi_thread")]

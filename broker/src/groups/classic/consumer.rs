@@ -8,9 +8,13 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use litemap::LiteMap;
 
 use super::super::engine::TopicPartition;
+use super::super::options::NAME_BYTES_MAX;
 
 /// The protocol type of consumers.
 pub(crate) const CONSUMER: &str = "consumer";
+
+/// Maximum number of partitions decoded for one member. Each holds a copy of its topic's name.
+const PARTITIONS_MAX: usize = 1 << 16;
 
 /// Returns a subscription's topics; empty if it cannot be decoded.
 pub(crate) fn subscribed_topics(subscription: &Bytes) -> Vec<String> {
@@ -79,7 +83,8 @@ fn flatten(topics: Option<Vec<(String, Vec<u32>)>>) -> Vec<TopicPartition> {
     let expand = |(topic, partitions): (String, Vec<u32>)| {
         partitions.into_iter().map(move |partition| (topic.clone(), partition))
     };
-    topics.into_iter().flatten().flat_map(expand).collect()
+    let valid = topics.into_iter().flatten().filter(|(topic, _)| topic.len() <= NAME_BYTES_MAX);
+    valid.flat_map(expand).take(PARTITIONS_MAX).collect()
 }
 
 /// Encodes a subscription.
@@ -182,6 +187,14 @@ mod tests {
         let assigned = [("a".to_owned(), 0), ("b".to_owned(), 1)];
         let filtered = filter_assignment(&encode_assignment(assigned.iter()), |topic| topic == "b");
         assert_eq!(assigned_partitions(&filtered), assigned[1..]);
+    }
+
+    #[test]
+    fn decoded_size_of_an_assignment_is_bounded() {
+        let mut partitions: Vec<TopicPartition> = (0..100_000).map(|n| ("b".into(), n)).collect();
+        partitions.push(("a".repeat(NAME_BYTES_MAX + 1), 0));
+        let decoded = assigned_partitions(&encode_assignment(partitions.iter()));
+        assert_eq!(decoded, partitions[..PARTITIONS_MAX]);
     }
 
     #[test]

@@ -15,8 +15,8 @@ use super::{Admission, ClassicError, ClassicGroup, JoinRequest, Member, Phase, R
 
 /// The assignment protocol of Kafka Streams, whose assignments only its own leader can compute.
 const STREAMS_PROTOCOL: &str = "stream";
-/// The protocol under which Sarama puts optional user data into assignments.
-const STICKY_PROTOCOL: &str = "sticky";
+/// The protocols under which Sarama and librdkafka put user data into assignments, but do not need it.
+const STICKY_PROTOCOLS: [&str; 2] = ["sticky", "cooperative-sticky"];
 
 impl JoinRequest {
     /// Whether the member is a consumer that can use the engine's assignments.
@@ -63,7 +63,7 @@ impl<W> ClassicGroup<W> {
     pub(crate) fn can_be_managed(&self) -> bool {
         self.members.values().all(|member| {
             member.request.can_be_managed()
-                && (self.protocol == STICKY_PROTOCOL
+                && (STICKY_PROTOCOLS.contains(&self.protocol.as_str())
                     || !consumer::has_user_data(&member.assignment))
         })
     }
@@ -132,17 +132,16 @@ impl<W> ClassicGroup<W> {
         self.replies.push((waiter, Reply::Joined(self.join_response(&id))));
     }
 
-    /// Returns the partitions that members may be reading, each with the member's id. Assignments
-    /// come first, because a report can be older than another member's assignment.
-    pub(crate) fn held_partitions(&self) -> Vec<(&str, TopicPartition)> {
+    /// Returns the engine's partitions that members may be reading, each with the member's id.
+    /// Assignments come first, because a report can be older than another member's assignment.
+    pub(crate) fn held_partitions(&self, engine: &Group) -> Vec<(&str, TopicPartition)> {
+        let members = || self.members.iter().map(|(id, member)| (id.as_str(), member));
+        let assigned =
+            members().map(|(id, it)| (id, consumer::assigned_partitions(&it.assignment)));
+        let reported = members().map(|(id, it)| (id, it.reported_partitions(&self.protocol)));
         let mut held = Vec::new();
-        for (id, member) in &self.members {
-            let assigned = consumer::assigned_partitions(&member.assignment);
-            held.extend(assigned.into_iter().map(|partition| (id.as_str(), partition)));
-        }
-        for (id, member) in &self.members {
-            let reported = member.reported_partitions(&self.protocol);
-            held.extend(reported.into_iter().map(|partition| (id.as_str(), partition)));
+        for (id, partitions) in assigned.chain(reported) {
+            held.extend(partitions.into_iter().filter(|it| engine.contains(it)).map(|it| (id, it)));
         }
         held
     }

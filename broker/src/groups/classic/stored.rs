@@ -73,7 +73,9 @@ impl<W> ClassicGroup<W> {
                 protocols: stored.protocols.into_iter().map(|it| (it.name, it.metadata)).collect(),
                 ..JoinRequest::default()
             };
-            let (assignment, has_synced) = (stored.assignment, stored.has_synced);
+            // Followers fetch their assignment after the leader's request has stored it.
+            let has_synced = stored.has_synced || (phase == Phase::Stable && !value.is_managed);
+            let assignment = stored.assignment;
             (stored.member_id, Member { assignment, has_synced, ..Member::new(now, request) })
         };
         Self {

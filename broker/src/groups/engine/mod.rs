@@ -206,9 +206,7 @@ impl Group {
     /// Records that a member already reads a partition, which a classic group leader assigned to
     /// it. Ignores a partition that is owned or does not exist.
     pub(crate) fn adopt(&mut self, member_id: &str, topic_partition: TopicPartition) {
-        let (topic, partition) = &topic_partition;
-        let exists = self.topics.get(topic).is_some_and(|topic| *partition < topic.partitions);
-        if exists && !self.owners.contains_key(&topic_partition) {
+        if self.contains(&topic_partition) && !self.owners.contains_key(&topic_partition) {
             self.assign(topic_partition, member_id.to_owned());
             self.needs_rebalance = true;
         }
@@ -411,6 +409,11 @@ impl Group {
             members.get(id)?.contains(&topic_partition.0).then_some(id)
         };
         assign::uniform(&self.partitions().collect(), &members, owner_of)
+    }
+
+    /// Whether a partition is one of [`Self::partitions`].
+    pub(crate) fn contains(&self, (topic, partition): &TopicPartition) -> bool {
+        self.topics.get(topic).is_some_and(|topic| *partition < topic.partitions)
     }
 
     /// Returns every partition to assign.

@@ -41,6 +41,9 @@ impl Shard {
                 let Some(state) = self.groups.get_mut(&group) else {
                     return self.respond(reply_to, Ok(Reply::Error(ClassicError::UnknownMember)));
                 };
+                if let Err(error) = state.check_not_replaced(identity_of(&member)) {
+                    return self.respond(reply_to, Ok(Reply::Error(error)));
+                }
                 let protocol = protocol.as_ref().map(|(kind, name)| (kind.as_str(), name.as_str()));
                 let (member, classic) = (identity_of(&member), &mut state.classic);
                 classic.sync(now, member, generation, protocol, assignments, reply_to);
@@ -48,6 +51,7 @@ impl Shard {
             ClassicCall::Heartbeat { member, generation, reply_to } => {
                 let state = self.groups.get_mut(&group);
                 let result = state.map_or(Err(ClassicError::UnknownMember), |state| {
+                    state.check_not_replaced(identity_of(&member))?;
                     state.classic.heartbeat(now, identity_of(&member), generation)
                 });
                 self.respond(reply_to, Ok(result));

@@ -11,8 +11,8 @@ use super::Shard;
 use crate::cluster::{GroupId, SharedView};
 
 impl Shard {
-    /// Applies the recoveries in the current view. Runs before any commit under that view, which
-    /// would otherwise mark a stale offset as accounted for.
+    /// Applies the recoveries in the current view. It must run before any commit under that view.
+    /// Otherwise the commit would store a stale offset with the new recovery epoch.
     pub(super) fn rewind_truncated(&mut self) {
         let (view, now) = (&*self.view, self.now());
         for (name, state) in &mut self.groups {

@@ -46,8 +46,8 @@ impl GroupState {
             self.leave_consumer(context.now, spec.clone(), request.epoch);
             return Ok(Some(HeartbeatResponse { epoch: request.epoch, ..Default::default() }));
         }
-        let unknown = Session::default();
-        let session = current.as_ref().and_then(|_| self.sessions.get(id)).unwrap_or(&unknown);
+        let new_session = Session::default();
+        let session = current.as_ref().and_then(|_| self.sessions.get(id)).unwrap_or(&new_session);
         let is_suspended =
             current.as_ref().and_then(JoinSpec::consumer).is_some_and(|it| it.is_suspended);
         if is_suspended || !session.accepts(request.epoch, &self.group) {
@@ -58,7 +58,17 @@ impl GroupState {
         let spec =
             updated_spec(context, current.as_ref(), request, is_matched, is_visible, options)?;
         if current.as_ref() != Some(&spec) {
-            self.add_member(context, spec, options.members_max)?;
+            match self.add_member(context, spec, options.members_max) {
+                // The error would be fatal to a member that has changed nothing.
+                Err(error) if request.topics.is_none() && request.pattern.is_none() => {
+                    tracing::warn!(
+                        group = context.name,
+                        %error,
+                        "a member's pattern matches new topics that its group cannot take; spread its topics over several groups"
+                    )
+                }
+                added => added?,
+            }
         }
         if request.epoch == JOIN_EPOCH {
             self.close_stream(id, RemovalReason::Replaced, output);
@@ -139,15 +149,14 @@ fn updated_spec(
         member_id: request.member_id.clone(),
         static_id: request.static_id.clone().unwrap_or_default(),
         client_id: request.client_id.clone(),
-        client_host: request.client_host.clone(),
-        session_timeout: options.consumer_session_timeout,
-        progress_timeout: options.progress_timeout.max(options.consumer_session_timeout),
+        progress_timeout: options.progress_timeout,
         ..JoinSpec::default()
     });
     let mut consumer = spec.consumer().cloned().unwrap_or_default();
-    if let Some(timeout) = request.rebalance_timeout {
-        spec.progress_timeout = timeout.min(PROGRESS_TIMEOUT_MAX).max(spec.session_timeout);
-    }
+    spec.client_host.clone_from(&request.client_host);
+    spec.session_timeout = options.consumer_session_timeout;
+    let rebalance_timeout = request.rebalance_timeout.unwrap_or(spec.progress_timeout);
+    spec.progress_timeout = rebalance_timeout.min(PROGRESS_TIMEOUT_MAX).max(spec.session_timeout);
     spec.assignor = request.assignor.or(spec.assignor);
     consumer.rack = request.rack.clone().unwrap_or(consumer.rack);
     let is_changed = request.topics.is_some() || request.pattern.is_some();
@@ -156,6 +165,9 @@ fn updated_spec(
         consumer.pattern = request.pattern.clone().unwrap_or(consumer.pattern);
         consumer.named_topics = BTreeSet::new();
         if !consumer.pattern.is_empty() {
+            if !context.catalog.stores_kafka_members() {
+                return Err(MemberError::PatternNeedsUpgrade);
+            }
             let regex = pattern::compile(&consumer.pattern).map_err(MemberError::InvalidPattern)?;
             let matched = context
                 .catalog
@@ -166,5 +178,10 @@ fn updated_spec(
         }
     }
     spec.protocol = MemberProtocol::Consumer(consumer);
-    Ok(spec)
+    // The member may have lost a permission. If its session continued, it would keep partitions that
+    // nobody reads.
+    match spec.named_topics().iter().all(|topic| is_visible(topic)) {
+        true => Ok(spec),
+        false => Err(MemberError::HiddenTopic),
+    }
 }

@@ -35,7 +35,7 @@ impl GroupState {
         spec: JoinSpec,
         members_max: usize,
     ) -> Result<(), JoinRejection> {
-        if !self.classic.is_empty() && !context.catalog.stores_classic_members() {
+        if !self.classic.is_empty() && !context.catalog.stores_kafka_members() {
             return Err(JoinRejection::Incompatible(UPGRADE_PENDING));
         }
         if !self.classic.can_be_managed() {
@@ -46,8 +46,8 @@ impl GroupState {
         }
         self.check_capacity(context, &spec, members_max).map_err(JoinRejection::Full)?;
         if !spec.static_id.is_empty() {
-            // The instance may have used the classic protocol before it restarted. Usually it has
-            // not, and the error means only that.
+            // Remove the classic member that this instance may have been before it restarted. An
+            // error only means that there was none.
             let instance = MemberIdentity { member_id: "", instance_id: Some(&spec.static_id) };
             let _ = self.classic.leave(context.now, instance);
         }
@@ -73,16 +73,22 @@ impl GroupState {
         if grown.members.len() > members_before.max(members_max) {
             return Err(too_many_members(members_max));
         }
-        grown.set_topics(|name| context.catalog.topic(name), usize::MAX);
-        if records::partitions_max(&grown).is_none_or(|max| max < grown.partitions().count()) {
+        let partitions_max = records::partitions_max(&grown);
+        grown.set_topics(|name| context.catalog.topic(name), partitions_max.unwrap_or(0));
+        // A new member is rejected if not all of its partitions fit. An existing one stays when its
+        // topics grow, and the surplus is left unassigned.
+        let is_new = !self.group.members.contains_key(&spec.member_id);
+        if partitions_max.is_none_or(|max| max < grown.partitions().count())
+            || (is_new && grown.unassigned_over_limit() > 0)
+        {
             let limit = format!("{GROUP_BYTES_MAX} bytes of members and partitions");
             return Err(BrokerError::Overloaded { what: "the group", limit });
         }
         Ok(())
     }
 
-    /// Handles a classic `JoinGroup` request, and responds to it. Returns the limit, if one
-    /// rejected the member.
+    /// Handles a classic `JoinGroup` request, and responds to it. Also fails with
+    /// `Overloaded` if a limit rejected the member.
     pub(in crate::groups) fn join_classic(
         &mut self,
         context: Context<'_>,
@@ -92,9 +98,17 @@ impl GroupState {
         output: &mut PendingOutput,
     ) -> Result<(), BrokerError> {
         self.sync_classic_members(context);
+        let sender = MemberIdentity {
+            member_id: &request.member_id,
+            instance_id: request.instance_id.as_deref(),
+        };
+        if let Err(error) = self.check_not_replaced(sender) {
+            output.respond(reply_to, Ok(Reply::Error(error)));
+            return Ok(());
+        }
         let members_max = options.members_max;
         if self.classic.is_managed() {
-            if !request.can_be_managed() || !context.catalog.stores_classic_members() {
+            if !request.can_be_managed() || !context.catalog.stores_kafka_members() {
                 output.respond(reply_to, Ok(Reply::Error(ClassicError::InconsistentProtocol)));
                 return Ok(());
             }
@@ -112,6 +126,19 @@ impl GroupState {
         {
             true => Ok(()),
             false => Err(too_many_members(members_max)),
+        }
+    }
+
+    /// Fences a classic member whose static id has passed to a member of another protocol. Given
+    /// `UnknownMember` instead, it would join again and replace its successor.
+    pub(in crate::groups) fn check_not_replaced(
+        &self,
+        sender: MemberIdentity<'_>,
+    ) -> Result<(), ClassicError> {
+        let holder = sender.instance_id.and_then(|id| self.group.static_member(id));
+        match !sender.member_id.is_empty() && holder.is_some_and(|it| !it.is_classic()) {
+            true => Err(ClassicError::FencedInstance),
+            false => Ok(()),
         }
     }
 
@@ -145,21 +172,22 @@ impl GroupState {
         partitions: impl Iterator<Item = TopicPartition>,
     ) -> Result<(), CommitRejection> {
         if self.consumer_spec(sender.member_id).is_some() {
-            let unknown = Session::default();
-            let session = self.sessions.get(sender.member_id).unwrap_or(&unknown);
+            let new_session = Session::default();
+            let session = self.sessions.get(sender.member_id).unwrap_or(&new_session);
             return match session.may_commit(&self.group, sender.member_id, generation, partitions) {
                 true => Ok(()),
                 false => Err(CommitRejection::Consumer(MemberError::StaleEpoch)),
             };
         }
+        self.check_not_replaced(sender).map_err(CommitRejection::Classic)?;
         if !self.classic.contains(sender.member_id) && self.non_classic_members().next().is_some() {
             return Err(CommitRejection::Classic(ClassicError::UnknownMember));
         }
         self.classic.check_commit(now, sender, generation).map_err(CommitRejection::Classic)
     }
 
-    /// Gives the engine an entry for each classic member while the group has other members, and
-    /// none otherwise.
+    /// Mirrors the classic members into the engine while the group also has non-classic members.
+    /// Otherwise removes their entries.
     pub(super) fn sync_classic_members(&mut self, context: Context<'_>) {
         if self.non_classic_members().next().is_some() {
             self.classic.start_managing(context.now);
@@ -172,7 +200,7 @@ impl GroupState {
                 self.add_classic_entries(context, changed);
             }
         }
-        // Check again: a classic member may just have replaced the last other member.
+        // Check again: a classic member may just have replaced the last non-classic one.
         if self.non_classic_members().next().is_none() {
             self.classic.stop_managing(context.now);
         }
@@ -194,7 +222,7 @@ impl GroupState {
             self.group.join(context.now, spec);
         }
         self.set_topics(context);
-        for (id, partition) in self.classic.held_partitions() {
+        for (id, partition) in self.classic.held_partitions(&self.group) {
             if new.contains(id) {
                 self.group.adopt(id, partition);
             }
@@ -207,7 +235,8 @@ impl GroupState {
         if self.group.is_stable() {
             return;
         }
-        let held_by_classic: HashSet<_> = self.classic.held_partitions().into_iter().collect();
+        let held_by_classic: HashSet<_> =
+            self.classic.held_partitions(&self.group).into_iter().collect();
         let sessions = &self.sessions;
         self.group.release_revoked(|spec, topic_id, partition| match &spec.protocol {
             MemberProtocol::Native => false,
@@ -225,8 +254,8 @@ impl GroupState {
 
     /// Updates the group's type, which an empty group keeps. Returns whether it changed.
     pub(super) fn update_type(&mut self) -> bool {
-        let has_consumers = self.non_classic_members().any(|spec| spec.consumer().is_some());
-        let group_type = match has_consumers {
+        let has_kip848_members = self.non_classic_members().any(|spec| spec.consumer().is_some());
+        let group_type = match has_kip848_members {
             true => GroupType::Consumer,
             false if self.is_empty() => return false,
             false => GroupType::Classic,

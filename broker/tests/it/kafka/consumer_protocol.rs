@@ -301,6 +301,13 @@ async fn static_id_passes_to_a_new_process_only_after_the_old_one_has_left() {
     assert_eq!(assigned_topics(&heartbeat(&mut conn, process("new")).await), 1);
     let zombie = heartbeat(&mut conn, process("old").with_member_epoch(old.member_epoch)).await;
     assert_eq!(zombie.error_code, FENCED_INSTANCE_ID);
+    let classic_zombie = HeartbeatRequest::default()
+        .with_group_id(GroupId(text("billing")))
+        .with_member_id(text("older"))
+        .with_group_instance_id(Some(text("pod-0")));
+    let response =
+        conn.send_request(ApiKey::Heartbeat, 3, RequestKind::Heartbeat(classic_zombie)).await;
+    assert!(matches!(response, ResponseKind::Heartbeat(it) if it.error_code == FENCED_INSTANCE_ID));
 }
 
 #[tokio::test(flavor = "multi_thread")]

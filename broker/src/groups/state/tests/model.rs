@@ -30,8 +30,12 @@ use crate::groups::records::{self, EncodedRecord};
 pub(super) const GROUP: &str = "billing";
 pub(super) const SESSION: Duration = Duration::from_secs(45);
 pub(super) const TOPICS: [(&str, u32); 2] = [("orders", 5), ("payments", 5)];
-/// Enough rounds of one second for a crashed member to expire, also after a join that waits for it.
+/// Enough one-second rounds for a crashed member to expire, even if a rebalance extends its session.
 const ROUNDS_TO_CONVERGE: usize = 130;
+
+/// Values of a join's `protocol`. Those between them are KIP-848, and higher ones classic too.
+const NATIVE: u8 = 0;
+const CLASSIC: u8 = 3;
 
 struct FixedTopics;
 
@@ -49,7 +53,7 @@ impl Catalog for FixedTopics {
         1
     }
 
-    fn stores_classic_members(&self) -> bool {
+    fn stores_kafka_members(&self) -> bool {
         true
     }
 }
@@ -134,14 +138,20 @@ impl Coordinator {
 
 #[derive(Clone, Debug)]
 enum Step {
-    Join { protocol: u8, topics: u8 },
+    Join {
+        protocol: u8,
+        topics: u8,
+    },
     Leave(usize),
     Crash(usize),
     Subscribe(usize, u8),
     Run(usize),
-    RunAll,
+    /// Runs every member this many times.
+    RunAll(usize),
     Flush,
-    FailOver { has_committed: bool },
+    FailOver {
+        has_committed: bool,
+    },
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -152,7 +162,8 @@ fn step() -> impl Strategy<Value = Step> {
         1 => member().prop_map(Step::Crash),
         1 => (member(), 1..8u8).prop_map(|(member, topics)| Step::Subscribe(member, topics)),
         12 => member().prop_map(Step::Run),
-        12 => Just(Step::RunAll),
+        8 => Just(Step::RunAll(1)),
+        4 => (2..12usize).prop_map(Step::RunAll),
         6 => Just(Step::Flush),
         2 => any::<bool>().prop_map(|has_committed| Step::FailOver { has_committed }),
     ]
@@ -178,7 +189,7 @@ impl World {
         match *step {
             Step::Join { protocol, topics } => self.join(protocol, topics),
             Step::Flush => self.coordinator.flush(),
-            Step::RunAll => self.run_all(),
+            Step::RunAll(rounds) => (0..rounds).for_each(|_| self.run_all()),
             Step::FailOver { has_committed } => {
                 if has_committed {
                     drop(self.coordinator.commit());
@@ -201,7 +212,7 @@ impl World {
 
     fn join(&mut self, protocol: u8, topics: u8) {
         let protocol = match protocol {
-            0 => Protocol::Native(Native::default()),
+            NATIVE => Protocol::Native(Native::default()),
             1 | 2 => {
                 let mut consumer = Consumer::default();
                 consumer.uses_pattern = protocol == 1;
@@ -222,12 +233,12 @@ impl World {
     fn run(&mut self, index: usize) {
         let (client, protocol) = &mut self.members[index];
         protocol.step(client, &mut self.coordinator);
-        let may_commit = match protocol {
+        let commits_through_kafka = match protocol {
             Protocol::Native(_) => false,
             Protocol::Consumer(_) => !client.reads.is_empty(),
             Protocol::Classic(classic) => classic.is_stable(),
         };
-        if may_commit {
+        if commits_through_kafka {
             let Coordinator { state, now, .. } = &mut self.coordinator;
             let partitions = client.reads.iter().cloned();
             state
@@ -259,6 +270,21 @@ impl World {
     fn observed(&self) -> Vec<(Partitions, usize)> {
         self.members.iter().map(|(client, _)| (client.reads.clone(), client.disruptions)).collect()
     }
+}
+
+#[test]
+fn follower_that_synced_after_the_leader_is_told_to_rejoin_by_the_next_coordinator() {
+    let mut world = World::default();
+    world.join(CLASSIC, 1);
+    world.join(CLASSIC, 1);
+    for step in [Step::RunAll(1), Step::Run(0), Step::Flush, Step::RunAll(4)] {
+        world.apply(&step);
+    }
+    world.coordinator.fail_over();
+    world.join(NATIVE, 1);
+    world.run_for(20);
+    assert!(world.members.iter().all(|(client, _)| !client.reads.is_empty()));
+    assert_eq!(world.coordinator.state.summary(GROUP).status, GroupStatus::Stable);
 }
 
 proptest! {

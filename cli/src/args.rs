@@ -18,7 +18,7 @@ use highwater_client::{Acks, Compression};
 use crate::output::{Format, parse_duration};
 use crate::position::Position;
 
-pub(crate) use access::{Auth, Key, Quota, RightArgs, User};
+pub(crate) use access::{Auth, ClientArgs, ClientQuota, Key, Quota, RightArgs, User};
 pub(crate) use acl::Acl;
 pub(crate) use backup::{Backup, Prune, Restore, RunChoice};
 pub(crate) use cluster::Cluster;
@@ -132,7 +132,7 @@ pub(crate) enum Command {
     /// Manage individual allow and deny rules, as Kafka's tools do.
     #[command(subcommand)]
     Acl(Acl),
-    /// Manage per-user rate limits.
+    /// Manage the rate limits of users and client IDs.
     #[command(subcommand)]
     Quota(Quota),
     /// List, watch and call registered services.

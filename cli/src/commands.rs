@@ -14,6 +14,7 @@ mod missing;
 mod nodes;
 mod produce;
 pub(crate) mod profile;
+mod quota;
 mod recover;
 mod service;
 mod topic;
@@ -192,7 +193,7 @@ pub(crate) async fn run(session: Session, command: Command) -> Result<(), Failur
         Command::Auth(subcommand) => access::run_auth(&session, subcommand).await,
         Command::User(subcommand) => access::run_user(&session, subcommand).await,
         Command::Acl(subcommand) => acl::run(&session, subcommand).await,
-        Command::Quota(subcommand) => access::run_quota(&session, subcommand).await,
+        Command::Quota(subcommand) => quota::run(&session, subcommand).await,
         Command::Service(subcommand) => service::run(&session, subcommand).await,
         Command::Apply(subcommand) => apply::run(&session, subcommand).await,
         Command::Export => export::run(&session).await,

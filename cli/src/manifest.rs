@@ -1,4 +1,4 @@
-//! Parses and merges the files for `apply`, which declare topics, users, rules and the
+//! Parses and merges the files for `apply`, which declare topics, users, rules, quotas and the
 //! authorization state. [`crate::plan`] compares the result with a cluster.
 
 mod limits;
@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use highwater_client::{Auth, Right, bounded};
+use highwater_client::{Auth, Quota, Right, bounded};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_yaml_ng::Value;
@@ -28,12 +28,15 @@ const STANDARD_INPUT: &str = "-";
 
 /// The desired state of a cluster, as declared in one or more files.
 #[derive(Debug, Default, Deserialize, Serialize)]
-#[serde(deny_unknown_fields, default)]
+#[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
 pub(crate) struct Manifest {
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "entries")]
     pub(crate) topics: BTreeMap<String, TopicEntry>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "entries")]
     pub(crate) users: BTreeMap<String, UserEntry>,
+    /// The quotas that all users share, by client ID.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "entries")]
+    pub(crate) client_quotas: BTreeMap<String, Limits>,
     /// Individual allow and deny rules.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) acls: Vec<AclEntry>,
@@ -65,16 +68,22 @@ pub(crate) struct UserEntry {
     /// A file with the initial password. Never exported, because passwords cannot be read back.
     #[serde(skip_serializing)]
     pub(crate) password_file: Option<PathBuf>,
-    /// Quota limits by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) quota: BTreeMap<String, Setting>,
+    pub(crate) quota: Limits,
+    /// The quotas of this user's clients, by client ID.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "entries")]
+    pub(crate) client_quotas: BTreeMap<String, Limits>,
 }
 
+/// The limits of a quota, by name.
+pub(crate) type Limits = BTreeMap<String, Setting>;
+
 impl UserEntry {
-    /// Whether the entry has only a quota. Quotas can also apply to names that are not users, such
+    /// Whether the entry has only quotas. Quotas can also apply to names that are not users, such
     /// as `*`.
     pub(crate) fn is_quota_only(&self) -> bool {
-        self.may.is_none() && self.password_file.is_none() && !self.quota.is_empty()
+        let has_quota = !self.quota.is_empty() || !self.client_quotas.is_empty();
+        self.may.is_none() && self.password_file.is_none() && has_quota
     }
 
     pub(crate) fn rights(&self) -> impl Iterator<Item = &Right> {
@@ -216,6 +225,8 @@ impl Manifest {
             let read = Self::parse(&text).map_err(invalid)?;
             let names = read.topics.keys().map(|name| format!("topic '{name}'"));
             let names = names.chain(read.auth.map(|_| "'auth'".to_owned()));
+            let names =
+                names.chain(read.client_quotas.keys().map(|id| format!("client ID '{id}'")));
             for name in names.chain(read.users.keys().map(|name| format!("user '{name}'"))) {
                 if let Some(first) = declared_in.insert(name.clone(), path.clone()) {
                     return Err(invalid(format!(
@@ -231,6 +242,7 @@ impl Manifest {
                 user.password_file = user.password_file.map(|file| dir.join(file));
                 merged.users.insert(name, user);
             }
+            merged.client_quotas.extend(read.client_quotas);
             merged.acls.extend(read.acls);
             merged.auth = merged.auth.or(read.auth);
             merged.prune.acls.extend(read.prune.acls);
@@ -238,6 +250,20 @@ impl Manifest {
             merged.prune.users.extend(read.prune.users);
         }
         Ok(merged)
+    }
+
+    /// Returns each declared quota's subject, as a quota without limits, and its declared limits.
+    pub(crate) fn quotas(&self) -> Vec<(Quota, &Limits)> {
+        let mut quotas = Vec::new();
+        for (name, user) in &self.users {
+            quotas.push((Quota::new(name), &user.quota));
+            quotas.extend(
+                user.client_quotas.iter().map(|(id, it)| (Quota::for_client(name, id), it)),
+            );
+        }
+        quotas.extend(self.client_quotas.iter().map(|(id, it)| (Quota::for_client("", id), it)));
+        quotas.retain(|(_, limits)| !limits.is_empty());
+        quotas
     }
 
     /// Fails if [`Self::read`] would reject a file with this text for its size.

@@ -202,7 +202,7 @@ impl Step {
         }
     }
 
-    /// Returns the step that sets a user's quota to `desired`, or `None` if it is unchanged.
+    /// Returns the step that sets a quota to `desired`, or `None` if it is unchanged.
     pub(crate) fn quota(current: Option<&Quota>, desired: Quota) -> Option<Self> {
         let limits = |quota: &Quota| {
             let bytes = |limit: Option<u64>| or_dash(limit.map(human_bytes));
@@ -214,14 +214,15 @@ impl Step {
                 or_dash(quota.connections),
             ]
         };
-        let none = Quota::new(desired.user.clone());
+        let mut none = Quota::new(desired.user.clone());
+        none.client_id.clone_from(&desired.client_id);
         let (before, after) = (limits(current.unwrap_or(&none)), limits(&desired));
         let names = ["publish rate", "consume rate", "request rate", "connections"];
         let changes =
             names.iter().zip(before.iter().zip(&after)).filter(|(_, (old, new))| old != new);
         let how: Vec<String> =
             changes.map(|(name, (old, new))| format!("{name}: {old} -> {new}")).collect();
-        let what = format!("user {}", printable(&desired.user));
+        let what = quota_subject(&desired);
         let is_same = current.unwrap_or(&none) == &desired;
         (!is_same)
             .then(|| Self::new(Change::Alter, what, how.join(", "), Action::SetQuota(desired)))
@@ -235,6 +236,16 @@ impl Step {
             Change::Remove => '-',
         };
         format!("{sign} {:width$}  {}", self.what, self.how)
+    }
+}
+
+/// Names the user or the client ID that a quota applies to.
+pub(crate) fn quota_subject(quota: &Quota) -> String {
+    let user = printable(&quota.user);
+    match quota.client_id.as_deref().map(printable) {
+        None => format!("user {user}"),
+        Some(id) if user.is_empty() => format!("client {id}"),
+        Some(id) => format!("client {id} of user {user}"),
     }
 }
 

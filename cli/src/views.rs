@@ -18,7 +18,9 @@ use highwater_client::{
 };
 use serde::Serialize;
 
-pub(crate) use access::{AuthView, ExplanationView, KeyView, NewKeyView, QuotaView, UserView};
+pub(crate) use access::{
+    AuthView, ClientQuotaView, ExplanationView, KeyView, NewKeyView, QuotaView, UserView,
+};
 pub(crate) use group::{GroupListView, GroupView, LagView, OffsetChangeView, ResetView};
 pub(crate) use service::{ChangeView, InstanceView, ResponseView, ServiceView};
 

@@ -8,7 +8,7 @@ use highwater_proto::{quota_mask, v1};
 use tonic::metadata::AsciiMetadataValue;
 
 use crate::admin::{Admin, RetryMode};
-use crate::connections::access_service;
+use crate::connections::{access_service, client_quota_service};
 use crate::error::AdminError;
 
 /// Whether the cluster enforces authorization.
@@ -73,20 +73,24 @@ impl fmt::Debug for NewApiKey {
     }
 }
 
-/// A user's rate and connection limits, enforced on each node. A user who exceeds a rate is
-/// throttled. `None` means unlimited.
+/// The rate and connection limits of a user or a client ID, enforced on each node. A client that
+/// exceeds a rate is throttled. `None` means that this quota sets no such limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Quota {
-    /// The user's name, or `*` for every user without a quota of their own.
+    /// The user's name, or `*` for every user without a quota of their own. With a client ID, it is
+    /// empty if all users share the quota.
     pub user: String,
+    /// The client ID, or `*` for each client ID without its own quota. `None` covers all of the
+    /// user's clients together.
+    pub client_id: Option<String>,
     /// Bytes of batches published per second.
     pub publish_bytes_per_s: Option<u64>,
     /// Bytes of records consumed per second.
     pub consume_bytes_per_s: Option<u64>,
     /// Requests per second.
     pub requests_per_s: Option<u64>,
-    /// Concurrent connections. Further connections are rejected.
+    /// Concurrent connections. Further connections are rejected. Not valid with a client ID.
     pub connections: Option<u64>,
 }
 
@@ -96,10 +100,28 @@ impl Quota {
         let user = user.into();
         Self {
             user,
+            client_id: None,
             publish_bytes_per_s: None,
             consume_bytes_per_s: None,
             requests_per_s: None,
             connections: None,
+        }
+    }
+
+    /// Creates a quota without limits for a client ID. An empty `user` means all users together.
+    pub fn for_client(user: impl Into<String>, client_id: impl Into<String>) -> Self {
+        Self { client_id: Some(client_id.into()), ..Self::new(user) }
+    }
+
+    fn from_wire(wire: v1::Quota, client_id: Option<String>) -> Self {
+        let limit = |value: u64| Some(value).filter(|value| *value > 0);
+        Self {
+            user: wire.user,
+            client_id,
+            publish_bytes_per_s: limit(wire.publish_bytes_per_s),
+            consume_bytes_per_s: limit(wire.consume_bytes_per_s),
+            requests_per_s: limit(wire.requests_per_s),
+            connections: limit(wire.connections),
         }
     }
 }
@@ -299,7 +321,7 @@ impl Admin {
         self.call(RetryMode::IfNotApplied, request, call).await.map(drop)
     }
 
-    /// Replaces a user's quota.
+    /// Replaces the quota of a user or a client ID.
     pub async fn set_quota(&self, quota: &Quota) -> Result<(), AdminError> {
         self.put_quota(quota, None).await
     }
@@ -317,6 +339,7 @@ impl Admin {
         quota: &Quota,
         mask: Option<AsciiMetadataValue>,
     ) -> Result<(), AdminError> {
+        let client_id = quota.client_id.clone();
         let quota = Some(v1::Quota {
             user: quota.user.clone(),
             publish_bytes_per_s: quota.publish_bytes_per_s.unwrap_or_default(),
@@ -324,28 +347,37 @@ impl Admin {
             requests_per_s: quota.requests_per_s.unwrap_or_default(),
             connections: quota.connections.unwrap_or_default(),
         });
-        let request = v1::SetQuotaRequest { quota };
-        let call = async move |channel, mut request: tonic::Request<_>| {
-            if let Some(mask) = &mask {
-                request.metadata_mut().insert(quota_mask::HEADER, mask.clone());
-            }
-            access_service(channel).set_quota(request).await
+        let Some(client_id) = client_id else {
+            let call = async move |channel, request| {
+                access_service(channel).set_quota(with_mask(request, mask.clone())).await
+            };
+            let request = v1::SetQuotaRequest { quota };
+            return self.call(RetryMode::Always, request, call).await.map(drop);
         };
-        self.call(RetryMode::Always, request, call).await.map(drop)
+        let call = async move |channel, request| {
+            client_quota_service(channel).set_client_quota(with_mask(request, mask.clone())).await
+        };
+        let quota = Some(v1::ClientQuota { client_id, quota });
+        self.call(RetryMode::Always, v1::SetClientQuotaRequest { quota }, call).await.map(drop)
     }
 
-    /// Lists every quota, sorted by user.
+    /// Lists every quota without a client ID, sorted by user.
     pub async fn quotas(&self) -> Result<Vec<Quota>, AdminError> {
         let request = v1::ListQuotasRequest {};
         let call = async |channel, request| access_service(channel).list_quotas(request).await;
         let response = self.call(RetryMode::Always, request, call).await?;
-        let limit = |value: u64| Some(value).filter(|value| *value > 0);
-        let quota = |wire: v1::Quota| Quota {
-            user: wire.user,
-            publish_bytes_per_s: limit(wire.publish_bytes_per_s),
-            consume_bytes_per_s: limit(wire.consume_bytes_per_s),
-            requests_per_s: limit(wire.requests_per_s),
-            connections: limit(wire.connections),
+        Ok(response.quotas.into_iter().map(|wire| Quota::from_wire(wire, None)).collect())
+    }
+
+    /// Lists every quota with a client ID, sorted by user and client ID.
+    pub async fn client_quotas(&self) -> Result<Vec<Quota>, AdminError> {
+        let request = v1::ListClientQuotasRequest {};
+        let call = async |channel, request| {
+            client_quota_service(channel).list_client_quotas(request).await
+        };
+        let response = self.call(RetryMode::Always, request, call).await?;
+        let quota = |wire: v1::ClientQuota| {
+            Quota::from_wire(wire.quota.unwrap_or_default(), Some(wire.client_id))
         };
         Ok(response.quotas.into_iter().map(quota).collect())
     }
@@ -364,6 +396,16 @@ impl Admin {
             self.call(RetryMode::Always, request, call).await?;
         Ok(Explanation { is_allowed, why })
     }
+}
+
+fn with_mask<T>(
+    mut request: tonic::Request<T>,
+    mask: Option<AsciiMetadataValue>,
+) -> tonic::Request<T> {
+    if let Some(mask) = mask {
+        request.metadata_mut().insert(quota_mask::HEADER, mask);
+    }
+    request
 }
 
 #[cfg(test)]

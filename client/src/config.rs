@@ -186,7 +186,8 @@ impl ClientBuilder {
         }
     }
 
-    /// Sets a free-form id that identifies the client in broker logs, such as the service's name.
+    /// Sets a free-form id that identifies the client in broker logs and selects its quota, such as
+    /// the service's name.
     pub fn client_id(mut self, client_id: impl Into<String>) -> Self {
         self.config.client_id = client_id.into();
         self

@@ -20,6 +20,7 @@ use highwater_proto::v1;
 use highwater_proto::v1::access_service_client::AccessServiceClient;
 use highwater_proto::v1::acl_service_client::AclServiceClient;
 use highwater_proto::v1::ask_service_client::AskServiceClient;
+use highwater_proto::v1::client_quota_service_client::ClientQuotaServiceClient;
 use highwater_proto::v1::cluster_service_client::ClusterServiceClient;
 use highwater_proto::v1::consumer_service_client::ConsumerServiceClient;
 use highwater_proto::v1::group_service_client::GroupServiceClient;
@@ -258,8 +259,10 @@ impl Connections {
         let channel = endpoint.connect_lazy();
         let channel = GuardedChannel::new(address, channel, Arc::clone(breaker), self.env.clone());
         let target = socket.map(|_| parse_node_address(address).unwrap_or_default());
-        let channel =
-            channel.with_authorization(self.authorization.clone()).with_target_node(target);
+        let channel = channel
+            .with_authorization(self.authorization.clone())
+            .with_client_id(&self.client_id)
+            .with_target_node(target);
         Ok(Connection { channel, slots: Arc::default() })
     }
 
@@ -338,6 +341,12 @@ pub(crate) fn access_service(channel: GuardedChannel) -> AccessServiceClient<Gua
 
 pub(crate) fn acl_service(channel: GuardedChannel) -> AclServiceClient<GuardedChannel> {
     AclServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+pub(crate) fn client_quota_service(
+    channel: GuardedChannel,
+) -> ClientQuotaServiceClient<GuardedChannel> {
+    ClientQuotaServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 pub(crate) fn cluster_service(channel: GuardedChannel) -> ClusterServiceClient<GuardedChannel> {

@@ -7,6 +7,7 @@
 pub mod admin_socket;
 pub mod batch;
 pub mod bounded;
+pub mod client_id;
 mod convert;
 pub mod coverage;
 pub mod deletion;

@@ -11,7 +11,10 @@ pub(crate) mod tokens;
 use std::fmt;
 use std::sync::Arc;
 
-pub(crate) use store::{Access, MISSING_CREDENTIAL, Revoked, authorization, filter_matches};
+pub(crate) use store::{
+    Access, CLIENT_ID_BYTES_MAX, ClientScope, DEFAULT_QUOTA_NAME, MISSING_CREDENTIAL, QuotaScope,
+    Quotas, Revoked, authorization, filter_matches,
+};
 
 const USER_PREFIX: &str = "User:";
 
@@ -25,6 +28,8 @@ pub(crate) struct Principal {
     host: Arc<str>,
     /// The method or protocol in use, for the audit log.
     call: &'static str,
+    /// The name that the client gives itself. It selects a quota, and never a permission.
+    client_id: Option<Arc<str>>,
 }
 
 /// How a principal authenticated. Its streams are closed when the credential becomes invalid.
@@ -53,7 +58,7 @@ impl Principal {
     /// Returns the principal of an authenticated user.
     pub(crate) fn authenticated(name: &str, auth_method: AuthMethod) -> Self {
         let qualified_name = [USER_PREFIX, name].concat().into();
-        Self { qualified_name, auth_method, host: "".into(), call: "" }
+        Self { qualified_name, auth_method, host: "".into(), call: "", client_id: None }
     }
 
     /// Sets the client's address.
@@ -64,6 +69,16 @@ impl Principal {
     /// Sets the method or protocol that the audit log reports.
     pub(crate) fn with_call(self, call: &'static str) -> Self {
         Self { call, ..self }
+    }
+
+    /// Sets the client ID. An empty one is the same as none.
+    pub(crate) fn with_client_id(self, client_id: &str) -> Self {
+        Self { client_id: (!client_id.is_empty()).then(|| client_id.into()), ..self }
+    }
+
+    /// The client ID; empty if the client sent none.
+    pub(crate) fn client_id(&self) -> &str {
+        self.client_id.as_deref().unwrap_or_default()
     }
 
     pub(crate) fn call(&self) -> &'static str {

@@ -4,18 +4,21 @@
 
 mod edit;
 mod filter;
+mod quotas;
 mod recheck;
 mod users;
 
 use highwater_proto::internal::{AccessImage, ChangeAccess, UserImage};
-use highwater_proto::v1::{AuthState, Quota};
+use highwater_proto::v1::{AuthState, ClientQuota};
 
 pub(crate) use self::edit::MISSING_CREDENTIAL;
 pub(crate) use self::filter::filter_matches;
+pub(crate) use self::quotas::{
+    CLIENT_ID_BYTES_MAX, ClientScope, DEFAULT_QUOTA_NAME, QuotaScope, Quotas,
+};
 pub(crate) use self::recheck::{Revoked, authorization};
 use self::users::Users;
 use super::rights::AclRules;
-use crate::shared_map::SharedMap;
 
 /// Users, rules and quotas. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -23,46 +26,13 @@ pub(crate) struct Access {
     state: Option<AuthState>,
     pub(crate) users: Users,
     pub(crate) acls: AclRules,
-    quotas: SharedMap<String, Quota>,
+    pub(crate) quotas: Quotas,
 }
-
-/// The user name of the default quota.
-const DEFAULT_QUOTA_USER: &str = "*";
 
 impl Access {
     /// Whether authorization is off, observed or enforced.
     pub(crate) fn state(&self) -> AuthState {
         self.state.unwrap_or(AuthState::Open)
-    }
-
-    /// The limits that apply to a user, if any. As in Kafka, each limit that the user's own quota
-    /// leaves unset falls back to the default quota. The result's `user` is empty.
-    pub(crate) fn quota_of(&self, user: &str) -> Option<Quota> {
-        if self.quotas.len() == 0 {
-            return None;
-        }
-        let (own, default) = (self.quotas.get(user), self.quotas.get(DEFAULT_QUOTA_USER));
-        own.or(default)?;
-        let limit = |field: fn(&Quota) -> u64| {
-            own.into_iter().chain(default).map(field).find(|limit| *limit > 0).unwrap_or(0)
-        };
-        Some(Quota {
-            user: String::new(),
-            publish_bytes_per_s: limit(|it| it.publish_bytes_per_s),
-            consume_bytes_per_s: limit(|it| it.consume_bytes_per_s),
-            requests_per_s: limit(|it| it.requests_per_s),
-            connections: limit(|it| it.connections),
-        })
-    }
-
-    /// The user's own quota, without the fallback to the default quota.
-    pub(crate) fn own_quota(&self, user: &str) -> Option<&Quota> {
-        self.quotas.get(user)
-    }
-
-    /// The stored quotas, by user.
-    pub(crate) fn quotas(&self) -> impl Iterator<Item = &Quota> {
-        self.quotas.iter().map(|(_, quota)| quota)
     }
 
     /// Returns the empty state of a newly bootstrapped cluster. `is_on` enforces authorization.
@@ -89,28 +59,23 @@ impl Access {
         for name in &change.removed_users {
             self.users.remove(name);
             self.acls.remove_principal(&format!("User:{name}"));
-            self.quotas.remove(name);
+            self.quotas.remove_user(name);
         }
         for user in &change.users {
             self.users.insert(user.clone());
         }
         change.removed_rights.iter().for_each(|rule| self.acls.remove(rule));
         change.rights.iter().for_each(|rule| self.acls.add(rule.clone()));
-        for quota in &change.quotas {
-            let unlimited = Quota { user: quota.user.clone(), ..Default::default() };
-            match *quota == unlimited {
-                true => drop(self.quotas.remove(&quota.user)),
-                false => self.quotas.insert(quota.user.clone(), quota.clone()),
-            }
-        }
+        change.quotas.iter().for_each(|quota| self.quotas.set_for_user(quota.clone()));
     }
 
+    /// Returns everything except the quotas by client ID, which snapshots store separately.
     pub(crate) fn to_image(&self) -> Option<AccessImage> {
         let image = AccessImage {
             state: self.state.unwrap_or_default().into(),
             users: self.users.values().cloned().collect(),
             rights: self.acls.iter().cloned().collect(),
-            quotas: self.quotas().cloned().collect(),
+            quotas: self.quotas.by_user(),
         };
         (image != AccessImage::default()).then_some(image)
     }
@@ -121,41 +86,26 @@ impl Access {
         image.rights.into_iter().for_each(|rule| acls.add(rule));
         let mut users = Users::default();
         image.users.into_iter().for_each(|user| users.insert(user));
-        let quotas = image.quotas.into_iter().map(|it| (it.user.clone(), it)).collect();
+        let mut quotas = Quotas::default();
+        image.quotas.into_iter().for_each(|quota| quotas.set_for_user(quota));
         Self { state, users, acls, quotas }
+    }
+
+    /// Adds a snapshot's quotas by client ID.
+    pub(crate) fn with_client_quotas(mut self, quotas: Vec<ClientQuota>) -> Self {
+        for ClientQuota { client_id, quota } in quotas {
+            self.quotas.set(&client_id, quota.unwrap_or_default());
+        }
+        self
     }
 }
 
 #[cfg(test)]
 mod tests {
     use highwater_proto::internal::RightImage;
+    use highwater_proto::v1::Quota;
 
     use super::*;
-
-    #[test]
-    fn each_limit_falls_back_to_the_default_quota() {
-        let quotas = vec![
-            Quota {
-                user: "*".into(),
-                publish_bytes_per_s: 1,
-                connections: 2,
-                ..Default::default()
-            },
-            Quota {
-                user: "a".into(),
-                consume_bytes_per_s: 3,
-                connections: 4,
-                ..Default::default()
-            },
-        ];
-        let access = Access::from_image(AccessImage { quotas, ..Default::default() });
-        let Quota { publish_bytes_per_s, consume_bytes_per_s, requests_per_s, connections, .. } =
-            access.quota_of("a").unwrap();
-        assert_eq!(
-            [publish_bytes_per_s, consume_bytes_per_s, requests_per_s, connections],
-            [1, 3, 0, 4]
-        );
-    }
 
     #[test]
     fn user_names_are_unique_and_removal_deletes_rules_and_quota() {
@@ -180,7 +130,9 @@ mod tests {
             ..Default::default()
         };
         access.change(&quota("*", 7)).unwrap();
-        let limit = |access: &Access, user| access.quota_of(user).map(|it| it.requests_per_s);
+        let limit = |access: &Access, user| {
+            access.quotas.limit(user, "", |it| it.requests_per_s).map(|(limit, _)| limit)
+        };
         assert_eq!((limit(&access, "a"), limit(&access, "b")), (Some(5), Some(7)));
         access.change(&quota("*", 0)).unwrap();
         assert_eq!(limit(&access, "b"), None);

@@ -419,6 +419,7 @@ impl Metadata {
             leases: self.registry.to_image(),
             removed_node_addresses: self.removed_addresses.clone(),
             access: self.access.to_image(),
+            client_quotas: self.access.quotas.by_client_id(),
             log_history: self.log_history.to_image(),
             requests: self.requests.to_image(),
             rejected_topics: self.rejected_topics.iter().cloned().collect(),
@@ -430,6 +431,7 @@ impl Metadata {
             let partitions = topic.partitions.iter().map(partition_view).collect();
             TopicView { name: topic.name, id: topic.id, partitions, config: topic.config }
         };
+        let access = image.access.map(Access::from_image).unwrap_or_default();
         Self {
             cluster_id: image.cluster_id,
             feature_level: image.feature_level,
@@ -445,7 +447,7 @@ impl Metadata {
             id_floor: image.id_floor,
             node_id_floor: image.node_id_floor,
             registry: Arc::new(Registry::from_image(image.leases)),
-            access: Arc::new(image.access.map(Access::from_image).unwrap_or_default()),
+            access: Arc::new(access.with_client_quotas(image.client_quotas)),
             log_history: Arc::new(
                 image.log_history.map(LogHistory::from_image).unwrap_or_default(),
             ),

@@ -40,6 +40,7 @@ pub mod peer;
 mod peers;
 mod placement;
 mod pull;
+mod quorum;
 mod reassignment;
 mod reconcile;
 mod recovery;

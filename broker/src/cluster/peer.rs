@@ -102,6 +102,15 @@ pub trait PeerCalls: Send + Sync + 'static {
         address: &str,
         request: internal::GetMembersRequest,
     ) -> Result<internal::GetMembersResponse, PeerError>;
+    /// NodeService.DescribeQuorum. By default it fails, as it does on an older node.
+    async fn describe_quorum(
+        &self,
+        address: &str,
+        _request: internal::DescribeQuorumRequest,
+    ) -> Result<internal::DescribeQuorumResponse, PeerError> {
+        let why = "DescribeQuorum is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
     /// NodeService.TransferGroup.
     async fn transfer_group(
         &self,

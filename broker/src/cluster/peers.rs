@@ -39,10 +39,15 @@ impl Peers {
         self.last_seen.lock().insert(node, now);
     }
 
+    /// Returns the time since a node's last message; `None` if none has arrived.
+    pub(super) fn silence(&self, node: NodeId) -> Option<Duration> {
+        let last_seen = self.last_seen.lock().get(&node).copied()?;
+        Some(self.clock.monotonic().saturating_sub(last_seen))
+    }
+
     /// Whether a message arrived from a node within `time`.
     pub(super) fn was_seen_within(&self, node: NodeId, time: Duration) -> bool {
-        let last_seen = self.last_seen.lock().get(&node).copied();
-        last_seen.is_some_and(|last_seen| self.clock.monotonic().saturating_sub(last_seen) < time)
+        self.silence(node).is_some_and(|silence| silence < time)
     }
 
     /// Records a node's boot counter. Returns `Err(highest_seen)` if the counter went down, which

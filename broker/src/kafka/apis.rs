@@ -87,6 +87,8 @@ pub(super) const APIS: &[Api] = &[
     api(49, "Kafka/AlterClientQuotas", 0, 1, 1),
     api(50, "Kafka/DescribeUserScramCredentials", 0, 0, 0),
     api(51, "Kafka/AlterUserScramCredentials", 0, 0, 0),
+    api(55, "Kafka/DescribeQuorum", 0, 2, 0),
+    api(57, "Kafka/UpdateFeatures", 0, 2, 0),
     api(60, "Kafka/DescribeCluster", 0, 1, 0),
     api(68, "Kafka/ConsumerGroupHeartbeat", 0, 1, 0),
     api(69, "Kafka/ConsumerGroupDescribe", 0, 1, 0),

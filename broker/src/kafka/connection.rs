@@ -16,6 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 
 use super::apis::{self, API_VERSIONS, APIS, PRODUCE};
+use super::features::write_tagged_features;
 use super::rejection_log::Rejection;
 use super::request::{ApiVersion, Request, RequestHeader, ResponseResult, UNSUPPORTED_API};
 use super::sasl::{SASL_AUTHENTICATE, SASL_HANDSHAKE, SaslState};
@@ -24,7 +25,7 @@ use super::{CALL, Client, Kafka, errors, throttle};
 use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::net::{self, Socket, wait_until_set};
-use crate::service::Throttle;
+use crate::service::{Features, Throttle};
 
 /// The limit on requests in flight. At the limit, the connection stops reading.
 const IN_FLIGHT_MAX: usize = 100;
@@ -151,6 +152,7 @@ impl Connection {
                             if key != API_VERSIONS {
                                 self.admit().map_err(io::Error::other)?;
                             }
+                            self.set_client_id(&request.client_id);
                             self.admitting = Some(begin(&self.kafka, &self.client, request));
                         }
                     }
@@ -186,6 +188,14 @@ impl Connection {
     fn set_caller(&mut self, principal: Principal) {
         let caller = principal.with_host(&self.client.host).with_call(CALL);
         self.kafka = Arc::new(Kafka { caller, session: Arc::default(), ..(*self.kafka).clone() });
+    }
+
+    /// Applies the client ID of a request, which may differ from that of the previous one.
+    fn set_client_id(&mut self, client_id: &str) {
+        if self.kafka.caller.client_id() != client_id {
+            let caller = self.kafka.caller.clone().with_client_id(client_id);
+            self.kafka = Arc::new(Kafka { caller, ..(*self.kafka).clone() });
+        }
     }
 
     async fn send(&mut self, mut frame: Vec<Bytes>) -> io::Result<()> {
@@ -371,7 +381,7 @@ async fn dispatch(kafka: &Kafka, client: &Client, mut request: Request) -> Respo
         14 => kafka.sync_group(version, body, out_ref).await?,
         15 => kafka.describe_groups(version, body, out_ref).await?,
         16 => kafka.list_groups(version, body, out_ref).await?,
-        API_VERSIONS => return Ok(Some(api_versions(&request))),
+        API_VERSIONS => return Ok(Some(api_versions(&request, &kafka.service.features()))),
         19 => kafka.create_topics(version, body, out_ref).await?,
         20 => kafka.delete_topics(version, body, out_ref).await?,
         21 => kafka.delete_records(body, out_ref).await?,
@@ -392,6 +402,8 @@ async fn dispatch(kafka: &Kafka, client: &Client, mut request: Request) -> Respo
         49 => kafka.alter_client_quotas(body, out_ref).await?,
         50 => kafka.describe_scram(body, out_ref)?,
         51 => kafka.alter_scram(body, out_ref).await?,
+        55 => kafka.describe_quorum(version, body, out_ref).await?,
+        57 => kafka.update_features(version, body, out_ref).await?,
         60 => kafka.describe_cluster(version, body, out_ref)?,
         _ => return Err(UNSUPPORTED_API),
     }
@@ -401,7 +413,7 @@ async fn dispatch(kafka: &Kafka, client: &Client, mut request: Request) -> Respo
 
 /// Builds the ApiVersions response. An unsupported version gets the full list in version 0, so that
 /// the client can retry.
-fn api_versions(request: &Request) -> Vec<Bytes> {
+fn api_versions(request: &Request, features: &Features) -> Vec<Bytes> {
     let is_known = request.api.supports(request.version);
     let version = if is_known { request.version } else { 0 };
     let mut out = Writer::new(request.api.is_flexible(version));
@@ -416,7 +428,7 @@ fn api_versions(request: &Request) -> Vec<Bytes> {
     if version >= 1 {
         out.i32(0);
     }
-    out.tags();
+    write_tagged_features(features, &mut out);
     out.into_frame()
 }
 
@@ -489,7 +501,7 @@ mod tests {
         let mut buffer = frame(18, 99, 11);
         buffer.extend_from_slice(&[0, 0, 0, 7, 0xff, 0xff, 0]);
         let request = next_request(&mut buffer);
-        let response = api_versions(&request).concat();
+        let response = api_versions(&request, &Features::at_level(6)).concat();
         assert_eq!(response[4..10], [0, 0, 0, 7, 0, 35]);
         assert_eq!(response.len(), 4 + 4 + 2 + 4 + 6 * APIS.len());
     }

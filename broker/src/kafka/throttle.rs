@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-use super::apis::{API_VERSIONS, Api, PRODUCE};
+use super::apis::{API_VERSIONS, APIS, Api, PRODUCE};
 use super::wire::ProtocolError;
 use crate::service::Throttle;
 
@@ -35,7 +35,15 @@ const LIST_GROUPS: i16 = 16;
 const CREATE_TOPICS: i16 = 19;
 const DELETE_TOPICS: i16 = 20;
 const OFFSET_DELETE: i16 = 47;
+const DESCRIBE_QUORUM: i16 = 55;
 const CONSUMER_GROUP_HEARTBEAT: i16 = 68;
+
+/// The position of `throttle_time_ms` in a flexible ApiVersions response, where the features follow
+/// it: after the frame length, the correlation ID, the error code, and the list of APIs.
+const API_VERSIONS_POSITION: usize = {
+    assert!(APIS.len() < 127, "the length of the list takes one byte");
+    4 + 4 + 2 + 1 + 7 * APIS.len()
+};
 
 pub(super) const ACCESS_CHANGED: ProtocolError = ProtocolError(
     "the client's credentials or permissions changed while a quota delayed its request",
@@ -79,6 +87,8 @@ pub(super) fn report(api: &Api, version: i16, frame: &mut [Bytes], throttle: Thr
     let frame_bytes: usize = frame.iter().map(Bytes::len).sum();
     let position = match api.key {
         _ if !api.supports(version) || version < first_version_with_field(api.key) => return,
+        DESCRIBE_QUORUM => return,
+        API_VERSIONS if api.is_flexible(version) => API_VERSIONS_POSITION,
         PRODUCE | API_VERSIONS => frame_bytes - tags_bytes - 4,
         OFFSET_DELETE => header_bytes + 2,
         _ => header_bytes,

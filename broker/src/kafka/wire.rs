@@ -169,6 +169,9 @@ pub(super) struct Writer {
     is_flexible: bool,
 }
 
+/// A tag, and the function that writes its field.
+pub(super) type TaggedField<'a> = (u32, &'a dyn Fn(&mut Writer));
+
 macro_rules! put_number {
     ($name:ident, $type:ty, $put:ident) => {
         pub(super) fn $name(&mut self, value: $type) {
@@ -265,18 +268,26 @@ impl Writer {
         }
     }
 
-    /// Ends a structure with one tagged field. Only flexible versions have tagged fields.
-    pub(super) fn tagged(&mut self, tag: u32, write: impl FnOnce(&mut Self)) {
+    /// Ends a structure with one tagged field.
+    pub(super) fn tagged(&mut self, tag: u32, write: impl Fn(&mut Self)) {
+        self.tagged_fields(&[(tag, &write)]);
+    }
+
+    /// Ends a structure with tagged fields, in ascending order of their tags. Only flexible
+    /// versions have tagged fields.
+    pub(super) fn tagged_fields(&mut self, fields: &[TaggedField<'_>]) {
         if !self.is_flexible {
             return;
         }
-        let mut field = Self::new(true);
-        write(&mut field);
-        debug_assert!(field.parts.is_empty(), "a tagged field holds no records");
-        self.varint(1);
-        self.varint(tag);
-        self.varint(u32::try_from(field.buffer.len()).unwrap_or(u32::MAX));
-        self.buffer.put_slice(&field.buffer);
+        self.varint(u32::try_from(fields.len()).unwrap_or(u32::MAX));
+        for (tag, write) in fields {
+            let mut field = Self::new(true);
+            write(&mut field);
+            debug_assert!(field.parts.is_empty(), "a tagged field holds no records");
+            self.varint(*tag);
+            self.varint(u32::try_from(field.buffer.len()).unwrap_or(u32::MAX));
+            self.buffer.put_slice(&field.buffer);
+        }
     }
 
     /// Returns the frame, with its length prefix.

@@ -9,6 +9,7 @@ use raft::eraftpb::Message;
 use tokio::sync::oneshot;
 
 use super::core::{CoreResponse, DurableDiscard, ProposalBody};
+use super::members::GroupProgress;
 use super::options::PartitionSettings;
 use super::worker_replica::Replica;
 use crate::error::BrokerError;
@@ -66,6 +67,8 @@ pub(crate) enum Input {
     },
     /// Confirm leadership, and respond with the replica's state.
     ReadIndex { group: u64, response: oneshot::Sender<Result<CoreResponse, BrokerError>> },
+    /// Respond with the position of every replica, if this one is the leader.
+    Progress { group: u64, response: oneshot::Sender<Option<GroupProgress>> },
     /// The syncer has made these sync points durable.
     Synced(Vec<GroupSyncPoint>),
     /// The result of storing a discard request.

@@ -40,6 +40,28 @@ pub struct Follower {
     pub is_active: bool,
 }
 
+/// A leader's knowledge of its group at one instant.
+#[derive(Debug)]
+pub(crate) struct GroupProgress {
+    pub(crate) term: u64,
+    pub(crate) committed_index: u64,
+    /// The leader's last entry.
+    pub(crate) last_index: u64,
+    /// All replicas, including the leader.
+    pub(crate) replicas: Vec<ReplicaPosition>,
+}
+
+/// How much of the log a replica holds.
+#[derive(Debug)]
+pub(crate) struct ReplicaPosition {
+    pub(crate) replica: u64,
+    pub(crate) node: u64,
+    /// Whether it votes, in either half of a joint configuration.
+    pub(crate) is_voter: bool,
+    /// Its last entry; `None` until it has acknowledged one to this leader.
+    pub(crate) last_index: Option<u64>,
+}
+
 impl Follower {
     /// Returns whether the follower is caught up and active, so that a quorum can rely on it.
     fn is_healthy(&self) -> bool {

@@ -49,6 +49,7 @@ mod options;
 mod partition_reader;
 mod peer_heartbeats;
 mod producers;
+mod progress;
 mod published;
 mod raft_log;
 mod recovery;
@@ -75,5 +76,6 @@ pub use engine::{
 pub(crate) use epochs::EpochEnd;
 pub use handle::{AppendTicket, PartitionHandle, PartitionStatus, Source};
 pub(crate) use input::MaySync;
+pub(crate) use members::ReplicaPosition;
 pub use members::{Members, Step};
 pub use partition_reader::Stored;

@@ -192,6 +192,9 @@ impl Worker {
                     replica.read_index_tokens.push(token);
                 }
             }
+            Input::Progress { group, response } => {
+                let _ = response.send(self.replicas.get(&group).and_then(|it| it.core.progress()));
+            }
             Input::Synced(synced) => {
                 for GroupSyncPoint { group, number, point } in synced {
                     self.with_core(group, |core, effects| core.persisted(number, &point, effects));

@@ -1,4 +1,5 @@
-//! AccessService of one listener. Authorization and validation are in [`crate::service`].
+//! AccessService and ClientQuotaService of one listener. Authorization and validation are in
+//! [`crate::service`].
 
 use highwater_proto::internal::AlterQuota;
 use highwater_proto::{quota_mask, v1};
@@ -21,6 +22,8 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.AccessService/Explain", context, explain);
     calls.unary("/highwater.v1.AccessService/SetQuota", context, set_quota);
     calls.unary("/highwater.v1.AccessService/ListQuotas", context, list_quotas);
+    calls.unary("/highwater.v1.ClientQuotaService/SetClientQuota", context, set_client_quota);
+    calls.unary("/highwater.v1.ClientQuotaService/ListClientQuotas", context, list_client_quotas);
 }
 
 async fn get_auth(
@@ -97,13 +100,30 @@ async fn set_quota(
     context: ListenerContext,
     request: Request<v1::SetQuotaRequest>,
 ) -> Result<Response<v1::SetQuotaResponse>, Status> {
-    let caller = caller_of(&request)?;
-    let mask = request.metadata().get(quota_mask::HEADER);
-    let mask = mask.map(|mask| String::from_utf8_lossy(mask.as_bytes()).into_owned());
+    let (caller, mask) = (caller_of(&request)?, quota_mask(&request));
     let quota = request.into_inner().quota.unwrap_or_default();
     let set =
         async { context.alter_quota(&caller, quota_change(quota, mask.as_deref())?, false).await };
     context.respond(set.await.map(|()| v1::SetQuotaResponse {}))
+}
+
+async fn set_client_quota(
+    context: ListenerContext,
+    request: Request<v1::SetClientQuotaRequest>,
+) -> Result<Response<v1::SetClientQuotaResponse>, Status> {
+    let (caller, mask) = (caller_of(&request)?, quota_mask(&request));
+    let v1::ClientQuota { client_id, quota } = request.into_inner().quota.unwrap_or_default();
+    let set = async {
+        let change = quota_change(quota.unwrap_or_default(), mask.as_deref())?;
+        let change = AlterQuota { client_id: Some(client_id), ..change };
+        context.alter_quota(&caller, change, false).await
+    };
+    context.respond(set.await.map(|()| v1::SetClientQuotaResponse {}))
+}
+
+fn quota_mask<T>(request: &Request<T>) -> Option<String> {
+    let mask = request.metadata().get(quota_mask::HEADER)?;
+    Some(String::from_utf8_lossy(mask.as_bytes()).into_owned())
 }
 
 /// Builds a change of the limits that `mask` lists, or of all limits if there is no mask.
@@ -133,7 +153,15 @@ async fn list_quotas(
     request: Request<v1::ListQuotasRequest>,
 ) -> Result<Response<v1::ListQuotasResponse>, Status> {
     let quotas = context.quotas(&caller_of(&request)?);
-    context.respond(quotas.map(|quotas| v1::ListQuotasResponse { quotas }))
+    context.respond(quotas.map(|quotas| v1::ListQuotasResponse { quotas: quotas.by_user() }))
+}
+
+async fn list_client_quotas(
+    context: ListenerContext,
+    request: Request<v1::ListClientQuotasRequest>,
+) -> Result<Response<v1::ListClientQuotasResponse>, Status> {
+    let quotas = context.quotas(&caller_of(&request)?).map(|quotas| quotas.by_client_id());
+    context.respond(quotas.map(|quotas| v1::ListClientQuotasResponse { quotas }))
 }
 
 async fn explain(

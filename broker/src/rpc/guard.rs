@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use highwater_proto::{client_id, v1};
 use http::request::Parts;
 use http::{Request, header};
 
@@ -50,6 +51,8 @@ async fn admit(
         .ok_or_else(|| BrokerError::Internal("the request has no connection information".into()))?;
     let call = method.map_or("unknown", |method| method.name);
     let caller = context.authenticate_request(connection, authorization, call).await?;
+    let sent_id = request.headers.get(client_id::HEADER).map(|it| client_id::decode(it.as_bytes()));
+    let caller = caller.with_client_id(&sent_id.unwrap_or_default());
     // Unknown paths need authentication too, so that anonymous callers cannot probe for methods.
     let admission = method.map(|method| method.admission).unwrap_or_default();
     if admission != Admission::Open {
@@ -58,4 +61,12 @@ async fn admit(
         context.check_authenticated(&caller)?;
     }
     Ok(caller)
+}
+
+/// Applies the client ID in a stream's first message, unless the call's metadata had one.
+pub(super) fn with_client_info(caller: Principal, info: Option<&v1::ClientInfo>) -> Principal {
+    match info {
+        Some(info) if caller.client_id().is_empty() => caller.with_client_id(&info.client_id),
+        _ => caller,
+    }
 }

@@ -17,6 +17,7 @@ use v1::produce_stream_request::Message as Request;
 use v1::produce_stream_response::Message as Response;
 
 use super::calls::ResponseStream;
+use super::guard::with_client_info;
 use super::listener_context::{ListenerContext, expired, permissions_changed};
 use super::wait_until_set;
 use crate::access::Principal;
@@ -107,15 +108,14 @@ impl Reader {
         mut inbound: Streaming<v1::ProduceStreamRequest>,
         stopping: &mut watch::Receiver<bool>,
     ) {
-        match self.initialize(&mut inbound).await {
-            Ok(Some(initialized)) => {
-                self.send(WriterItem::Message(Response::Initialized(initialized))).await;
-            }
+        let (initialized, caller) = match self.initialize(&mut inbound).await {
+            Ok(Some(started)) => started,
             Ok(None) => return,
             Err(status) => return self.end(status).await,
-        }
+        };
+        self.send(WriterItem::Message(Response::Initialized(initialized))).await;
         let read = tokio::select! {
-            read = self.read(&mut inbound) => read,
+            read = self.read(&caller, &mut inbound) => read,
             () = wait_until_set(stopping) => {
                 self.send_goodbye(&mut inbound).await;
                 Ok(())
@@ -126,11 +126,12 @@ impl Reader {
         }
     }
 
-    /// Handles the init message; `None` if the client disconnected before sending it.
+    /// Handles the init message. Returns the response, and the caller with its client ID; `None` if
+    /// the client disconnected first.
     async fn initialize(
         &self,
         inbound: &mut Streaming<v1::ProduceStreamRequest>,
-    ) -> Result<Option<v1::ProduceInitialized>, Status> {
+    ) -> Result<Option<(v1::ProduceInitialized, Principal)>, Status> {
         let init = match inbound.message().await {
             Ok(Some(v1::ProduceStreamRequest { message: Some(Request::Init(init)) })) => init,
             Ok(Some(_)) => return Err(Status::invalid_argument("the first message must be init")),
@@ -145,22 +146,26 @@ impl Reader {
             }
             (true, known) => known,
         };
-        Ok(Some(v1::ProduceInitialized {
+        let initialized = v1::ProduceInitialized {
             broker: Some(self.context.broker_info()),
             producer_id,
             producer_epoch: 0,
             batch_bytes_max: u32::try_from(highwater_proto::batch::BATCH_BYTES_MAX)
                 .unwrap_or(u32::MAX),
             in_flight_bytes_max: self.in_flight.connection_bytes_max(),
-        }))
+        };
+        Ok(Some((initialized, with_client_info(self.caller.clone(), init.client.as_ref()))))
     }
 
     /// Reads batches until the client has sent its last one.
-    async fn read(&self, inbound: &mut Streaming<v1::ProduceStreamRequest>) -> Result<(), Status> {
+    async fn read(
+        &self,
+        caller: &Principal,
+        inbound: &mut Streaming<v1::ProduceStreamRequest>,
+    ) -> Result<(), Status> {
         let mut publish_cache = PublishCache::default();
         while let Some(batch) = next_batch(inbound).await? {
-            let throttle =
-                self.context.throttle_publish(&self.caller, batch.batch.len() as u64).await;
+            let throttle = self.context.throttle_publish(caller, batch.batch.len() as u64).await;
             self.enqueue_batch(
                 batch,
                 throttle.map_err(|_| permissions_changed())?,

@@ -12,6 +12,7 @@ use v1::subscribe_request::Message as Request;
 use v1::subscribe_response::Message as Response;
 
 use super::calls::ResponseStream;
+use super::guard::with_client_info;
 use super::listener_context::{ListenerContext, expired, permissions_changed};
 use super::response_memory::ResponseMemory;
 use super::wait_until_set;
@@ -98,6 +99,7 @@ impl Client {
         };
         let (service, context) = (Arc::clone(self.context.shared()), self.context.clone());
         let can_reach = Box::new(move |node| context.address_of(node).is_some());
+        let caller = with_client_info(caller, init.client.as_ref());
         let mut subscription = Subscription::new(service, caller, &init, can_reach)
             .map_err(|error| self.status(error))?;
         self.assign(&mut subscription, init.partitions).await?;

@@ -2,13 +2,15 @@
 
 use highwater_proto::internal::AlterQuota;
 use highwater_proto::internal::edit_access::Edit;
-use highwater_proto::v1;
 
 use super::Service;
 use super::users::{invalid, qualified};
 use crate::access::rights::Operation;
-use crate::access::{Principal, Resource, Right};
+use crate::access::{Principal, Quotas, Resource, Right};
 use crate::error::BrokerError;
+
+/// The feature level from which the metadata can hold quotas by client ID.
+const CLIENT_QUOTAS_LEVEL: u32 = 6;
 
 impl Service {
     /// Sets some limits of a quota. A dry run only authorizes and validates the change.
@@ -20,23 +22,42 @@ impl Service {
     ) -> Result<(), BrokerError> {
         let node =
             self.authorize_admin(principal, Operation::ALTER_CONFIGS, Resource::Cluster).await?;
-        if change.user.is_empty() {
+        let view = node.shared_member_view()?;
+        if change.client_id.is_none() && change.user.is_empty() {
             return invalid("user", "specify a user, or '*' for the default quota");
         }
-        if is_dry_run {
-            return Ok(());
+        if change.client_id.is_some() && view.feature_level < CLIENT_QUOTAS_LEVEL {
+            let why = format!(
+                "quotas by client ID need feature level {CLIENT_QUOTAS_LEVEL}, but the cluster \
+                 stays at level {} until every node runs a version that supports it",
+                view.feature_level
+            );
+            return Err(BrokerError::NotReady { why });
         }
-        let user = change.user.clone();
-        node.edit_access(Edit::AlterQuota(change)).await?;
-        let quota = self.access().own_quota(&user).cloned().unwrap_or_default();
-        self.audit_change(principal, qualified(&user), super::format_quota(&quota));
+        let (user, client_id) = (change.user.clone(), change.client_id.clone().unwrap_or_default());
+        let edit = Edit::AlterQuota(change);
+        if is_dry_run {
+            return Ok(view.access.edited(&edit).map(drop)?);
+        }
+        node.edit_access(edit).await?;
+        let quota = self.access().quotas.get(&user, &client_id).cloned().unwrap_or_default();
+        self.audit_change(principal, audit_name(&user, &client_id), super::format_quota(&quota));
         Ok(())
     }
 
-    /// Every quota, by user.
-    pub(crate) fn quotas(&self, principal: &Principal) -> Result<Vec<v1::Quota>, BrokerError> {
+    /// Every quota.
+    pub(crate) fn quotas(&self, principal: &Principal) -> Result<Quotas, BrokerError> {
         let operation = Operation::DESCRIBE_CONFIGS;
         self.authorize_operation(principal, operation, Resource::Cluster, Right::Admin)?;
-        Ok(self.node.shared_member_view()?.access.quotas().cloned().collect())
+        Ok(self.node.shared_member_view()?.access.quotas.clone())
+    }
+}
+
+/// Names the subject of a quota in audit records.
+fn audit_name(user: &str, client_id: &str) -> String {
+    match (user, client_id) {
+        (_, "") => qualified(user),
+        ("", _) => format!("ClientId:{client_id}"),
+        _ => format!("{} ClientId:{client_id}", qualified(user)),
     }
 }

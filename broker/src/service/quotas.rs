@@ -33,10 +33,9 @@ impl Service {
         slot: &ConnectionSlot,
     ) -> Result<(), BrokerError> {
         let view = self.node.shared_view();
-        let limit = view.access.quota_of(caller.name()).map_or(0, |quota| quota.connections);
-        if limit == 0 || *caller.auth_method() == AuthMethod::AdminSocket {
-            return Ok(());
-        }
+        let limit = view.access.quotas.limit(caller.name(), "", |quota| quota.connections);
+        let is_exempt = *caller.auth_method() == AuthMethod::AdminSocket;
+        let Some((limit, _)) = limit.filter(|_| !is_exempt) else { return Ok(()) };
         let key = if *caller.auth_method() == AuthMethod::Anonymous {
             caller.host()
         } else {

@@ -1,4 +1,4 @@
-//! Delays requests to keep each user within its rate limits on this node.
+//! Delays requests to keep each user and client ID within its rate limits on this node.
 //!
 //! A request waits before it takes any memory or permit that users share, and before it has any
 //! effect. A write is charged its size. A read gets a [`PrepaidQuota`], is cut to that size, and is
@@ -6,7 +6,7 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use highwater_proto::v1::AuthState;
@@ -17,7 +17,7 @@ use super::Service;
 use super::quota_buckets::{Limit, SharedBucket};
 use super::reauthorize::access_changed;
 use super::token_bucket::{Demand, Grant, Ticket};
-use crate::access::{AuthMethod, Principal};
+use crate::access::{AuthMethod, Principal, QuotaScope};
 use crate::error::BrokerError;
 
 /// A batch cannot be divided, so a large one puts its user in debt. If repaying the debt takes
@@ -95,6 +95,29 @@ struct QueueEntry<'a> {
     ticket: Ticket,
     /// Set once the request has had to wait.
     timer: Option<Pin<Box<Sleep>>>,
+}
+
+impl QueueEntry<'_> {
+    fn poll(
+        &mut self,
+        now: Duration,
+        rate: u64,
+        demand: Demand,
+        context: &mut Context<'_>,
+    ) -> Poll<Grant> {
+        let mut bucket = self.bucket.lock();
+        bucket.set_rate(now, rate);
+        let wait = match bucket.poll(now, self.ticket, demand, context.waker()) {
+            Ok(grant) => return Poll::Ready(grant),
+            Err(wait) => wait,
+        };
+        drop(bucket);
+        let timer = self.timer.insert(Box::pin(tokio::time::sleep(wait)));
+        if timer.as_mut().poll(context).is_ready() {
+            context.waker().wake_by_ref();
+        }
+        Poll::Pending
+    }
 }
 
 impl Drop for QueueEntry<'_> {
@@ -211,9 +234,9 @@ impl Service {
 
     /// Charges an amount without waiting. Returns how long the user's next request must wait.
     pub(super) fn overdraw(&self, principal: &Principal, limit: Limit, used: u64) -> Duration {
-        let Some(rate) = self.quota_rate(principal, limit) else { return Duration::ZERO };
+        let Some((rate, scope)) = self.quota(principal, limit) else { return Duration::ZERO };
         let now = self.clock.monotonic();
-        let bucket = self.quota_buckets.bucket(now, principal.name(), limit);
+        let bucket = self.quota_buckets.bucket(now, principal, scope, limit);
         let mut bucket = bucket.lock();
         bucket.set_rate(now, rate);
         let remaining = bucket.overdraw(now, used);
@@ -223,8 +246,18 @@ impl Service {
 
     /// The principal's limit per second, if it has one.
     pub(super) fn quota_rate(&self, principal: &Principal, limit: Limit) -> Option<u64> {
+        self.quota(principal, limit).map(|(rate, _)| rate)
+    }
+
+    /// The principal's limit per second and the requests that share it, if it has one.
+    fn quota(&self, principal: &Principal, limit: Limit) -> Option<(u64, QuotaScope)> {
         let access = &self.node.shared_view().access;
-        let quota = access.quota_of(principal.name())?;
+        let found =
+            access.quotas.limit(principal.name(), principal.client_id(), |quota| match limit {
+                Limit::PublishBytes => quota.publish_bytes_per_s,
+                Limit::ConsumeBytes => quota.consume_bytes_per_s,
+                Limit::Requests => quota.requests_per_s,
+            })?;
         let is_exempt = match principal.auth_method() {
             AuthMethod::AdminSocket => true,
             // Every client is anonymous until it logs in, so all clients would share this limit,
@@ -232,12 +265,7 @@ impl Service {
             AuthMethod::Anonymous => access.state() == AuthState::On,
             _ => false,
         };
-        let rate = match limit {
-            Limit::PublishBytes => quota.publish_bytes_per_s,
-            Limit::ConsumeBytes => quota.consume_bytes_per_s,
-            Limit::Requests => quota.requests_per_s,
-        };
-        (rate > 0 && !is_exempt).then_some(rate)
+        (!is_exempt).then_some(found)
     }
 
     /// Queues for a grant. Fails if the principal's access is revoked meanwhile.
@@ -246,43 +274,35 @@ impl Service {
         principal: &Principal,
         limit: Limit,
         demand: Demand,
-        ticket: Option<Ticket>,
+        mut ticket: Option<Ticket>,
     ) -> Result<PrepaidQuota, BrokerError> {
-        if self.quota_rate(principal, limit).is_none() {
-            return Ok(PrepaidQuota::default());
-        }
-        let began = self.clock.monotonic();
-        let bucket = self.quota_buckets.bucket(began, principal.name(), limit);
-        let ticket = ticket.unwrap_or_else(|| self.quota_buckets.next_ticket());
-        let mut queued = QueueEntry { bucket: &bucket, ticket, timer: None };
-        let granted = poll_fn(|context| {
-            let Some(rate) = self.quota_rate(principal, limit) else { return Poll::Ready(None) };
-            let now = self.clock.monotonic();
-            let mut locked = bucket.lock();
-            locked.set_rate(now, rate);
-            let wait = match locked.poll(now, ticket, demand, context.waker()) {
-                Ok(grant) => return Poll::Ready(Some(grant)),
-                Err(wait) => wait,
+        let mut prepaid = PrepaidQuota::default();
+        // A change of the quotas can move a waiting request to another bucket.
+        while prepaid.grant.is_none()
+            && let Some((_, scope)) = self.quota(principal, limit)
+        {
+            let began = self.clock.monotonic();
+            let bucket = self.quota_buckets.bucket(began, principal, scope, limit);
+            let ticket = *ticket.get_or_insert_with(|| self.quota_buckets.next_ticket());
+            let mut queued = QueueEntry { bucket: &bucket, ticket, timer: None };
+            let granted = poll_fn(|context| match self.quota(principal, limit) {
+                Some((rate, current)) if current == scope => {
+                    queued.poll(self.clock.monotonic(), rate, demand, context).map(Some)
+                }
+                _ => Poll::Ready(None),
+            });
+            let grant = tokio::select! {
+                biased;
+                grant = granted => grant,
+                () = self.access_revoked(principal) => return Err(access_changed()),
             };
-            drop(locked);
-            let timer = queued.timer.insert(Box::pin(tokio::time::sleep(wait)));
-            if timer.as_mut().poll(context).is_ready() {
-                context.waker().wake_by_ref();
+            if queued.timer.is_some() {
+                prepaid.waited += self.clock.monotonic().saturating_sub(began);
             }
-            Poll::Pending
-        });
-        let grant = tokio::select! {
-            biased;
-            grant = granted => grant,
-            () = self.access_revoked(principal) => return Err(access_changed()),
-        };
-        let waited = match queued.timer {
-            Some(_) => self.clock.monotonic().saturating_sub(began),
-            None => Duration::ZERO,
-        };
-        drop(queued);
-        let prepaid = PrepaidQuota { grant: grant.map(|grant| (bucket, grant)), waited };
-        if !waited.is_zero() {
+            drop(queued);
+            prepaid.grant = grant.map(|grant| (bucket, grant));
+        }
+        if !prepaid.waited.is_zero() {
             self.check_credential(principal)?;
         }
         Ok(prepaid)

@@ -13,7 +13,7 @@ use super::Service;
 use super::permissions::validated_rules;
 use crate::access::rights::{self, Operation};
 use crate::access::{
-    Access, Principal, Resource, Right, check_password_user_name, check_user_name, secrets,
+    Access, Principal, Quotas, Resource, Right, check_password_user_name, check_user_name, secrets,
 };
 use crate::cluster::Node;
 use crate::error::BrokerError;
@@ -199,15 +199,15 @@ impl Service {
         Ok(names.into_iter().map(|name| describe(access, name)).collect())
     }
 
-    /// One user without its secrets, and its own quota.
+    /// One user without its secrets, and the quotas that name it.
     pub(crate) fn user(
         &self,
         principal: &Principal,
         name: &str,
-    ) -> Result<Option<(v1::User, Option<v1::Quota>)>, BrokerError> {
+    ) -> Result<Option<(v1::User, Quotas)>, BrokerError> {
         self.authorize(principal, Right::Admin, Resource::Cluster)?;
         let access = &self.node.shared_member_view()?.access;
-        let found = || (describe(access, name), access.own_quota(name).cloned());
+        let found = || (describe(access, name), access.quotas.of_user(name));
         Ok(access.knows_user(name).then(found))
     }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use axum::extract::{FromRequestParts, Path};
 use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
+use highwater_proto::client_id;
 
 use super::Web;
 use super::http_error::HttpError;
@@ -35,6 +36,9 @@ impl FromRequestParts<Arc<Web>> for Caller {
             || BrokerError::Internal("the request has no connection information".to_owned());
         let connection = connection.ok_or_else(missing)?;
         let principal = web.service.authenticate_request(connection, authorization, "HTTP").await?;
+        let sent_id =
+            parts.headers.get(client_id::HEADER).map(|it| client_id::decode(it.as_bytes()));
+        let principal = principal.with_client_id(&sent_id.unwrap_or_default());
         // Reject anonymous callers even where the response would be empty: browsers prompt for
         // credentials only after a 401.
         web.service.check_authenticated(&principal)?;

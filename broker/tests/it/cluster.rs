@@ -27,6 +27,7 @@ mod permissions;
 mod process_faults;
 pub(crate) mod processes;
 mod quiesce;
+mod quorum;
 mod reassignment;
 mod repair;
 mod restore;

@@ -2,10 +2,12 @@
 
 mod consumer_protocol;
 pub(crate) mod credentials;
+mod features;
 pub(crate) mod fetching;
 mod idempotence;
 mod mutated_requests;
 pub(crate) mod offset_retention;
+pub(crate) mod quorum;
 mod raw_versions;
 mod responses;
 pub(crate) mod sasl;
@@ -58,11 +60,13 @@ async fn start() -> TestBroker {
 pub(crate) struct KafkaConnection {
     stream: TcpStream,
     sent: i32,
+    /// The client ID of the next requests.
+    pub(crate) client_id: &'static str,
 }
 
 impl KafkaConnection {
     pub(crate) async fn connect(address: SocketAddr) -> Self {
-        Self { stream: TcpStream::connect(address).await.unwrap(), sent: 0 }
+        Self { stream: TcpStream::connect(address).await.unwrap(), sent: 0, client_id: "test" }
     }
 
     pub(crate) async fn connect_to(broker: &TestBroker) -> Self {
@@ -75,7 +79,7 @@ impl KafkaConnection {
             .with_request_api_key(key as i16)
             .with_request_api_version(version)
             .with_correlation_id(self.sent)
-            .with_client_id(Some(text("test")));
+            .with_client_id(Some(text(self.client_id)));
         let mut bytes = BytesMut::new();
         header.encode(&mut bytes, key.request_header_version(version)).unwrap();
         request.encode(&mut bytes, version).unwrap();

@@ -5,6 +5,8 @@
 //! therefore do not depend on timing: a request must block until the limit is lifted, and then
 //! complete.
 
+mod client_ids;
+
 use std::time::Duration;
 
 use futures::StreamExt;

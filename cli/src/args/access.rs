@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use highwater_client::Right;
 
@@ -150,7 +151,7 @@ pub(crate) enum Quota {
         #[arg(required = true, value_name = "LIMIT=NUMBER", value_parser = parse_pair)]
         limits: Vec<(String, String)>,
     },
-    /// List the quotas.
+    /// List the quotas of users.
     List {
         #[command(flatten)]
         out: OutputArgs,
@@ -160,6 +161,44 @@ pub(crate) enum Quota {
         /// User name.
         user: String,
     },
+    /// Manage the quotas of client IDs.
+    #[command(subcommand)]
+    Client(ClientQuota),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClientQuota {
+    /// Set a client ID's limits, which apply on each node. Limits that you omit are unchanged.
+    Set {
+        #[command(flatten)]
+        client: ClientArgs,
+        /// publish_bytes_per_s, consume_bytes_per_s or requests_per_s, for example
+        /// publish_bytes_per_s=10MiB; 0 removes the limit.
+        #[arg(required = true, value_name = "LIMIT=NUMBER", value_parser = parse_pair)]
+        limits: Vec<(String, String)>,
+    },
+    /// List the quotas of client IDs.
+    List {
+        #[command(flatten)]
+        out: OutputArgs,
+    },
+    /// Remove a client ID's quota.
+    Unset {
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+}
+
+/// The subject of a quota by client ID.
+#[derive(Debug, Args)]
+pub(crate) struct ClientArgs {
+    /// Client ID, or '*' for each client ID without its own quota.
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) client_id: String,
+    /// Limit only this user's clients, or with '*' each user's separately. Default: all users
+    /// share the quota.
+    #[arg(long, value_name = "USER", value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) for_user: Option<String>,
 }
 
 /// A permission as arguments: an action, a resource type and, except for the cluster, a name.

@@ -1,4 +1,4 @@
-//! The `auth`, `user` and `quota` subcommands.
+//! The `auth` and `user` subcommands.
 //!
 //! The only secret that they print is a newly created API key.
 
@@ -6,11 +6,11 @@ use highwater_client as client;
 
 use super::{Session, acl, missing};
 use crate::acl::user_of;
-use crate::args::{Auth, Key, Quota, RightArgs, User};
+use crate::args::{Auth, Key, RightArgs, User};
 use crate::failure::{Exit, Failure};
-use crate::output::{self, or_dash, table};
+use crate::output::{self, table};
 use crate::position::Timestamp;
-use crate::views::{AuthView, ExplanationView, KeyView, NewKeyView, QuotaView, UserView};
+use crate::views::{AuthView, ExplanationView, KeyView, NewKeyView, UserView};
 
 pub(crate) async fn run_auth(session: &Session, subcommand: Auth) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
@@ -130,72 +130,6 @@ async fn run_key(session: &Session, admin: &client::Admin, subcommand: Key) -> R
             session.with_timeout("revoking a key", admin.revoke_key(&name, &id)).await
         }
     }
-}
-
-pub(crate) async fn run_quota(session: &Session, subcommand: Quota) -> Result<(), Failure> {
-    let admin = session.connect().await?.admin();
-    let listed = session.with_timeout("listing quotas", admin.quotas()).await?;
-    match subcommand {
-        Quota::Set { user, limits } => {
-            let known = listed.into_iter().find(|quota| quota.user == user);
-            let mut quota = known.unwrap_or_else(|| client::Quota::new(user));
-            for (limit, value) in &limits {
-                set_limit(&mut quota, limit, value)?;
-            }
-            let names: Vec<&str> = limits.iter().map(|(limit, _)| limit.as_str()).collect();
-            session.with_timeout("setting a quota", admin.set_quota_limits(&quota, &names)).await
-        }
-        Quota::Unset { user } => {
-            if !listed.iter().any(|quota| quota.user == user) {
-                let message = format!("'{user}' has no quota");
-                return Err(Failure::new(Exit::NotFound, message)
-                    .hint("'broker-cli quota list' shows the quotas"));
-            }
-            let none = client::Quota::new(user);
-            session.with_timeout("removing a quota", admin.set_quota(&none)).await
-        }
-        Quota::List { out } => {
-            let quotas: Vec<QuotaView> = listed.into_iter().map(QuotaView::from).collect();
-            output::show(session.format(out), &quotas, |quotas| {
-                let bytes = |limit: Option<u64>| or_dash(limit.map(output::human_bytes));
-                let row = |quota: &QuotaView| {
-                    let (publish, consume) = (quota.publish_bytes_per_s, quota.consume_bytes_per_s);
-                    let (requests, connections) =
-                        (or_dash(quota.requests_per_s), or_dash(quota.connections));
-                    [quota.user.clone(), bytes(publish), bytes(consume), requests, connections]
-                };
-                let headings = ["user", "publish/s", "consume/s", "requests/s", "connections"];
-                table(&headings, quotas.iter().map(row))
-            })
-        }
-    }
-}
-
-/// Sets one limit of a quota by name. A value of 0 removes the limit.
-pub(super) fn set_limit(
-    quota: &mut client::Quota,
-    limit: &str,
-    value: &str,
-) -> Result<(), Failure> {
-    let number = match limit {
-        "requests_per_s" | "connections" => {
-            value.parse().map_err(|_| format!("'{value}' is not a valid number"))
-        }
-        _ => output::parse_size(value),
-    };
-    let slot = match limit {
-        "publish_bytes_per_s" => &mut quota.publish_bytes_per_s,
-        "consume_bytes_per_s" => &mut quota.consume_bytes_per_s,
-        "requests_per_s" => &mut quota.requests_per_s,
-        "connections" => &mut quota.connections,
-        _ => {
-            let hint =
-                "use publish_bytes_per_s, consume_bytes_per_s, requests_per_s or connections";
-            return Err(Failure::usage(format!("unknown limit '{limit}'")).hint(hint));
-        }
-    };
-    *slot = Some(number.map_err(Failure::usage)?).filter(|number| *number > 0);
-    Ok(())
 }
 
 async fn users(session: &Session, admin: &client::Admin) -> Result<Vec<UserView>, Failure> {

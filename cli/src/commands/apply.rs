@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use highwater_client::{Acl, Admin, NewTopic, Quota, TopicListing};
+use highwater_client::{Acl, Admin, NewTopic, TopicListing};
 
 use super::Session;
-use super::access::set_limit;
 use super::acl::list_if_supported;
+use super::quota::{self, all_quotas, set_limit};
 use crate::acl;
 use crate::args::Apply;
 use crate::deletion::{confirm_or_warn, warn_if_unit_is_missing};
@@ -142,12 +142,13 @@ async fn plan(
             session.with_timeout("reading the authorization state", admin.auth()).await?;
         steps.extend(Step::auth(current, desired));
     }
-    if manifest.users.values().any(|user| !user.quota.is_empty()) {
-        let quotas = session.with_timeout("listing quotas", admin.quotas()).await?;
-        for (name, user) in manifest.users.iter().filter(|(_, user)| !user.quota.is_empty()) {
-            let current = quotas.iter().find(|quota| quota.user == *name);
-            let mut desired = current.cloned().unwrap_or_else(|| Quota::new(name));
-            for (limit, value) in &user.quota {
+    let declared_quotas = manifest.quotas();
+    if !declared_quotas.is_empty() {
+        let quotas = all_quotas(session, admin).await?;
+        for (subject, limits) in declared_quotas {
+            let current = quota::find(&quotas, &subject);
+            let mut desired = current.cloned().unwrap_or(subject);
+            for (limit, value) in limits {
                 set_limit(&mut desired, limit, value.0.as_deref().unwrap_or("0"))?;
             }
             steps.extend(Step::quota(current, desired));

@@ -6,6 +6,7 @@ use highwater_client::{Admin, Auth, Quota, Right};
 
 use super::Session;
 use super::apply::access_state;
+use super::quota::all_quotas;
 use crate::acl::{self, AclEntry};
 use crate::failure::Failure;
 use crate::manifest::{Manifest, RightText, Setting, TopicEntry, UserEntry};
@@ -37,7 +38,7 @@ async fn read(session: &Session, admin: &Admin) -> Result<Manifest, Failure> {
         manifest.topics.insert(topic.name, entry);
     }
     add_users_and_rules(&mut manifest, &access)?;
-    for quota in session.with_timeout("listing quotas", admin.quotas()).await? {
+    for quota in all_quotas(session, admin).await? {
         add_quota(&mut manifest, quota);
     }
     let (auth, _) = session.with_timeout("reading the authorization state", admin.auth()).await?;
@@ -80,10 +81,23 @@ fn add_quota(manifest: &mut Manifest, quota: Quota) {
     ];
     let limits = limits
         .into_iter()
-        .filter_map(|(name, limit)| Some((name.to_owned(), Setting(Some(limit?.to_string())))));
+        .filter_map(|(name, limit)| Some((name.to_owned(), Setting(Some(limit?.to_string())))))
+        .collect();
+    match quota.client_id {
+        Some(id) if quota.user.is_empty() => _ = manifest.client_quotas.insert(id, limits),
+        Some(id) => _ = user_entry(manifest, quota.user).client_quotas.insert(id, limits),
+        None => user_entry(manifest, quota.user).quota = limits,
+    }
+}
+
+/// Returns the entry to which a quota of `user` is added.
+fn user_entry(manifest: &mut Manifest, user: String) -> &mut UserEntry {
     // Give an existing user an empty `may`, because `apply` does not create a user whose entry has
-    // only a quota.
-    let entry =
-        manifest.users.entry(quota.user).and_modify(|user| _ = user.may.get_or_insert_default());
-    entry.or_default().quota = limits.collect();
+    // only quotas.
+    let entry = manifest.users.entry(user).and_modify(|user| {
+        if !user.is_quota_only() {
+            user.may.get_or_insert_default();
+        }
+    });
+    entry.or_default()
 }

@@ -86,6 +86,28 @@ impl From<Quota> for QuotaView {
 }
 
 #[derive(Debug, Serialize)]
+pub(crate) struct ClientQuotaView {
+    pub(crate) client_id: String,
+    /// `None` if all users share the quota.
+    pub(crate) user: Option<String>,
+    pub(crate) publish_bytes_per_s: Option<u64>,
+    pub(crate) consume_bytes_per_s: Option<u64>,
+    pub(crate) requests_per_s: Option<u64>,
+}
+
+impl From<Quota> for ClientQuotaView {
+    fn from(quota: Quota) -> Self {
+        Self {
+            client_id: quota.client_id.unwrap_or_default(),
+            user: Some(quota.user).filter(|user| !user.is_empty()),
+            publish_bytes_per_s: quota.publish_bytes_per_s,
+            consume_bytes_per_s: quota.consume_bytes_per_s,
+            requests_per_s: quota.requests_per_s,
+        }
+    }
+}
+
+#[derive(Debug, Serialize)]
 pub(crate) struct KeyView {
     pub(crate) id: String,
     pub(crate) created_at_ms: i64,

@@ -111,6 +111,13 @@ async fn fill(admin: &Admin, random: &mut SmallRng) {
         quota.connections = random.random_bool(0.5).then(|| random.random_range(1..100));
         admin.set_quota(&quota).await.unwrap();
     }
+    for _ in 0..4 {
+        let user = *["", "*", "shop", "007", "absent"].choose(random).unwrap();
+        let mut quota = Quota::for_client(user, *NAMES.choose(random).unwrap());
+        quota.consume_bytes_per_s = Some(random.random_range(1..1 << 50));
+        quota.requests_per_s = random.random_bool(0.5).then(|| random.random_range(1..100));
+        admin.set_quota(&quota).await.unwrap();
+    }
     admin.set_auth(*[Auth::Open, Auth::Observe, Auth::On].choose(random).unwrap()).await.unwrap();
 }
 
@@ -118,7 +125,8 @@ fn state(cluster: &Cluster) -> (Vec<Acl>, Vec<String>, Vec<Quota>, Auth) {
     let admin = admin(cluster);
     cluster.runtime.block_on(async {
         let users = admin.users().await.unwrap().into_iter().map(|user: User| user.name);
-        let (acls, quotas) = (admin.acls().await.unwrap(), admin.quotas().await.unwrap());
+        let (acls, mut quotas) = (admin.acls().await.unwrap(), admin.quotas().await.unwrap());
+        quotas.extend(admin.client_quotas().await.unwrap());
         (acls, users.collect(), quotas, admin.auth().await.unwrap().0)
     })
 }
@@ -255,4 +263,32 @@ fn rules_are_added_explained_and_removed() {
         assert_eq!(failed.status.code(), Some(exit_code), "{command}: {}", stderr(&failed));
     }
     assert_eq!(cluster.json(&split_args("acl list -o json")).as_array().unwrap().len(), 3);
+}
+
+#[test]
+fn client_quotas_are_set_listed_applied_and_removed() {
+    let cluster = Cluster::start();
+    let quota = |arguments: &[&str]| run_ok(&cluster, &[&["quota"], arguments].concat());
+    let listed = || -> serde_json::Value {
+        serde_json::from_str(&quota(&["client", "list", "-o", "json"])).unwrap()
+    };
+    quota(&["client", "set", "etl", "publish_bytes_per_s=1KiB"]);
+    quota(&["client", "set", "etl", "requests_per_s=5"]);
+    quota(&["client", "set", "*", "--for-user", "shop", "consume_bytes_per_s=7"]);
+    let expected = json!([
+        {"client_id": "etl", "user": null, "publish_bytes_per_s": 1024,
+         "consume_bytes_per_s": null, "requests_per_s": 5},
+        {"client_id": "*", "user": "shop", "publish_bytes_per_s": null,
+         "consume_bytes_per_s": 7, "requests_per_s": null},
+    ]);
+    assert_eq!(listed(), expected);
+    assert_eq!(quota(&["list", "-o", "json"]).trim(), "[]");
+
+    let exit_code = |arguments: &[&str]| cluster.cli(arguments).status.code();
+    assert_eq!(exit_code(&["quota", "client", "set", "etl", "connections=1"]), Some(2));
+    assert_eq!(exit_code(&["quota", "client", "unset", "*"]), Some(3));
+    quota(&["client", "unset", "*", "--for-user", "shop"]);
+    let path = file(&cluster, "client-quotas: {etl: {publish_bytes_per_s: , requests_per_s: 0}}");
+    assert!(run_ok(&cluster, &["apply", &path]).starts_with("~ client etl  publish rate: 1.0 KiB"));
+    assert_eq!(listed(), json!([]));
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use highwater_proto::admin_socket::TARGET_NODE_KEY;
+use highwater_proto::client_id;
 use tonic::Code;
 use tonic::body::Body;
 use tonic::codegen::{Service, StdError, http};
@@ -36,6 +37,8 @@ pub(crate) struct GuardedChannel {
     env: Env,
     /// The credentials sent with each call.
     authorization: Option<AuthHeader>,
+    /// The client ID sent with each call.
+    client_id: Option<http::HeaderValue>,
     /// The node that the admin socket forwards each call to. `None` on network connections.
     target_node: Option<u64>,
     /// Set when the channel's background task has ended, after which every call fails.
@@ -58,12 +61,27 @@ impl GuardedChannel {
         env: Env,
     ) -> Self {
         let (address, is_closed) = (Arc::clone(address), Arc::default());
-        Self { address, channel, breaker, env, authorization: None, target_node: None, is_closed }
+        Self {
+            address,
+            channel,
+            breaker,
+            env,
+            authorization: None,
+            client_id: None,
+            target_node: None,
+            is_closed,
+        }
     }
 
     /// Sets the credentials sent with each call.
     pub(crate) fn with_authorization(self, authorization: Option<AuthHeader>) -> Self {
         Self { authorization, ..self }
+    }
+
+    /// Sets the client ID sent with each call. An empty one is not sent.
+    pub(crate) fn with_client_id(self, id: &str) -> Self {
+        let value = http::HeaderValue::try_from(client_id::encode(id)).ok();
+        Self { client_id: value.filter(|value| !value.is_empty()), ..self }
     }
 
     /// Sets the node that the admin socket forwards calls to.
@@ -183,6 +201,9 @@ impl Service<http::Request<Body>> for GuardedChannel {
             request
                 .headers_mut()
                 .insert(http::header::AUTHORIZATION, authorization.header(started));
+        }
+        if let Some(id) = &self.client_id {
+            request.headers_mut().insert(client_id::HEADER, id.clone());
         }
         if let Some(node) = self.target_node {
             request.headers_mut().insert(TARGET_NODE_KEY, node.into());

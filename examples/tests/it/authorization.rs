@@ -50,7 +50,15 @@ const UNCHECKED: &[(&str, &[&str])] = &[
     ),
     (
         "metadata that every client needs to connect",
-        &["auth_state", "broker_info", "cluster_id", "node_id", "node_view", "watch_stopping"],
+        &[
+            "auth_state",
+            "broker_info",
+            "cluster_id",
+            "features",
+            "node_id",
+            "node_view",
+            "watch_stopping",
+        ],
     ),
     (
         "they continue an operation that is already authorized",

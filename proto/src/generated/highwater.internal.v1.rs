@@ -256,7 +256,7 @@ pub struct RuleFilter {
 /// Sets some limits of a quota. A limit that is not set stays as it is; 0 removes it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterQuota {
-    /// The user's name, or "\*" for the default quota.
+    /// The user's name, or "\*" for the default quota. With a client ID, empty means all users.
     #[prost(string, tag = "1")]
     pub user: ::prost::alloc::string::String,
     /// See highwater.v1.Quota.
@@ -271,6 +271,9 @@ pub struct AlterQuota {
     /// See highwater.v1.Quota.
     #[prost(uint64, optional, tag = "5")]
     pub connections: ::core::option::Option<u64>,
+    /// The client ID, or "\*" for the default. Not set for a user's own quota.
+    #[prost(string, optional, tag = "6")]
+    pub client_id: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The user that requested a metadata command, and the permission that the command needs.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -645,6 +648,50 @@ pub struct LogHistoryImage {
     /// Like `producer_id_floors`, but for every topic.
     #[prost(int64, tag = "3")]
     pub producer_id_floor: i64,
+}
+/// Requests the state of the metadata group.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeQuorumRequest {}
+/// The state of the metadata group, after its leader has confirmed its leadership.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeQuorumResponse {
+    /// The leader's node.
+    #[prost(uint64, tag = "1")]
+    pub leader_node_id: u64,
+    /// The Raft term.
+    #[prost(uint64, tag = "2")]
+    pub leader_epoch: u64,
+    /// The last committed entry.
+    #[prost(uint64, tag = "3")]
+    pub committed_index: u64,
+    /// All replicas, including the leader's, sorted by node.
+    #[prost(message, repeated, tag = "4")]
+    pub replicas: ::prost::alloc::vec::Vec<QuorumReplica>,
+}
+/// One replica of the metadata group. Times are the leader's, in milliseconds since the Unix epoch.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QuorumReplica {
+    /// Its node.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// The id of the node's data directory; empty if the replica is being replaced.
+    #[prost(string, tag = "2")]
+    pub incarnation: ::prost::alloc::string::String,
+    /// The node's address for traffic between nodes; empty if the node has been removed.
+    #[prost(string, tag = "3")]
+    pub internal_address: ::prost::alloc::string::String,
+    /// Whether it votes, in either half of a joint configuration.
+    #[prost(bool, tag = "4")]
+    pub is_voter: bool,
+    /// Its last entry. Absent if it has not responded to this leader yet.
+    #[prost(uint64, optional, tag = "5")]
+    pub last_index: ::core::option::Option<u64>,
+    /// When the leader last received a message from its node, if ever.
+    #[prost(int64, optional, tag = "6")]
+    pub last_seen_ms: ::core::option::Option<i64>,
+    /// When it last had all of the leader's entries, if that is known.
+    #[prost(int64, optional, tag = "7")]
+    pub last_caught_up_ms: ::core::option::Option<i64>,
 }
 /// Requests a node's copies of a Raft group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1410,6 +1457,9 @@ pub struct MetadataImage {
     /// Absent below feature level 6.
     #[prost(message, optional, tag = "31")]
     pub requests: ::core::option::Option<RequestsImage>,
+    /// Quotas by client ID, sorted by user and client ID. Empty below feature level 6.
+    #[prost(message, repeated, tag = "50")]
+    pub client_quotas: ::prost::alloc::vec::Vec<super::super::v1::ClientQuota>,
     /// The index of the last RejectTopic for each name. Empty below feature level 6.
     #[prost(btree_map = "string, uint64", tag = "40")]
     pub rejected_topics: ::prost::alloc::collections::BTreeMap<
@@ -2324,6 +2374,36 @@ pub mod node_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Describes the metadata group, if this node leads it. Requires feature level 6.
+        pub async fn describe_quorum(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeQuorumRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeQuorumResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.NodeService/DescribeQuorum",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.NodeService",
+                        "DescribeQuorum",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Lists the consumer groups that this node coordinates. Requires feature level 4.
         pub async fn list_groups(
             &mut self,
@@ -2699,6 +2779,14 @@ pub mod node_service_server {
             request: tonic::Request<super::GetMembersRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetMembersResponse>,
+            tonic::Status,
+        >;
+        /// Describes the metadata group, if this node leads it. Requires feature level 6.
+        async fn describe_quorum(
+            &self,
+            request: tonic::Request<super::DescribeQuorumRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeQuorumResponse>,
             tonic::Status,
         >;
         /// Lists the consumer groups that this node coordinates. Requires feature level 4.
@@ -3651,6 +3739,51 @@ pub mod node_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetMembersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.NodeService/DescribeQuorum" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeQuorumSvc<T: NodeService>(pub Arc<T>);
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<super::DescribeQuorumRequest>
+                    for DescribeQuorumSvc<T> {
+                        type Response = super::DescribeQuorumResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeQuorumRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeService>::describe_quorum(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeQuorumSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -10,12 +10,14 @@ use highwater_proto::internal::{
 };
 use highwater_proto::v1::{AuthState, Quota};
 
-use super::{Access, filter_matches};
-use crate::access::secrets;
+use super::{Access, CLIENT_ID_BYTES_MAX, filter_matches};
+use crate::access::{NAME_BYTES_MAX, secrets};
 use crate::error::BrokerError;
 
 /// Maximum number of unexpired API keys per user.
 const KEYS_MAX: usize = 8;
+/// Maximum number of quotas with a client ID.
+const CLIENT_QUOTAS_MAX: usize = 10_000;
 
 /// The `field` of the error for a SCRAM credential that does not exist.
 pub(crate) const MISSING_CREDENTIAL: &str = "credential";
@@ -43,8 +45,14 @@ fn store_user(user: UserImage) -> ChangeAccess {
 
 impl Access {
     /// Returns the state after `edit`, and the change that produces it. The change's
-    /// `removed_rights` holds only rules that existed.
+    /// `removed_rights` holds only rules that existed. A change cannot express a quota by client
+    /// ID, so only the state machine can apply such an edit.
     pub(crate) fn edited(&self, edit: &Edit) -> Result<(Self, ChangeAccess), Rejection> {
+        if let Edit::AlterQuota(alter) = edit
+            && let Some(client_id) = &alter.client_id
+        {
+            return Ok((self.with_client_quota(client_id, alter)?, ChangeAccess::default()));
+        }
         let change = self.plan(edit)?;
         let mut next = self.clone();
         next.apply(&change);
@@ -166,8 +174,30 @@ impl Access {
         Ok(user)
     }
 
+    fn with_client_quota(&self, client_id: &str, alter: &AlterQuota) -> Result<Self, Rejection> {
+        if !(1..=CLIENT_ID_BYTES_MAX).contains(&client_id.len()) {
+            return reject("client_id", format!("must have 1 to {CLIENT_ID_BYTES_MAX} bytes"));
+        }
+        if alter.user.len() > NAME_BYTES_MAX {
+            return reject("user", format!("must have at most {NAME_BYTES_MAX} bytes"));
+        }
+        let quota = self.alter_quota(alter);
+        if quota.connections > 0 {
+            let why = "can be limited only by user, because a connection has no fixed client ID";
+            return reject("connections", why);
+        }
+        let mut next = self.clone();
+        next.quotas.set(client_id, quota);
+        if next.quotas.client_quota_count() > CLIENT_QUOTAS_MAX {
+            let why = format!("the limit of {CLIENT_QUOTAS_MAX} quotas by client ID is reached");
+            return reject("client_id", why);
+        }
+        Ok(next)
+    }
+
     fn alter_quota(&self, alter: &AlterQuota) -> Quota {
-        let old = self.quotas.get(&alter.user).cloned().unwrap_or_default();
+        let client_id = alter.client_id.as_deref().unwrap_or_default();
+        let old = self.quotas.get(&alter.user, client_id).cloned().unwrap_or_default();
         Quota {
             user: alter.user.clone(),
             publish_bytes_per_s: alter.publish_bytes_per_s.unwrap_or(old.publish_bytes_per_s),
@@ -304,9 +334,48 @@ mod tests {
         };
         edit(&mut access, alter(Some(1), None)).unwrap();
         edit(&mut access, alter(None, Some(2))).unwrap();
-        let quota = access.quota_of("a").unwrap();
+        let quota = access.quotas.get("a", "").unwrap();
         assert_eq!((quota.connections, quota.requests_per_s), (1, 2));
         edit(&mut access, alter(Some(0), Some(0))).unwrap();
-        assert_eq!(access.quota_of("a"), None);
+        assert_eq!(access.quotas.get("a", ""), None);
+    }
+
+    fn client_quota(user: &str, client_id: &str, requests_per_s: u64) -> AlterQuota {
+        AlterQuota {
+            user: user.into(),
+            client_id: Some(client_id.into()),
+            requests_per_s: Some(requests_per_s),
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn client_quotas_survive_a_snapshot_and_are_removed_with_their_user() {
+        let mut access = with_user();
+        for user in ["", "a"] {
+            edit(&mut access, Edit::AlterQuota(client_quota(user, "etl", 1))).unwrap();
+        }
+        let (image, quotas) = (access.to_image().unwrap(), access.quotas.by_client_id());
+        assert_eq!((image.quotas.len(), quotas.len()), (0, 2));
+        let mut restored = Access::from_image(image).with_client_quotas(quotas.clone());
+        assert_eq!(restored.quotas.by_client_id(), quotas);
+        edit(&mut restored, Edit::RemoveUser("a".into())).unwrap();
+        assert_eq!(restored.quotas.by_client_id(), quotas[..1]);
+    }
+
+    #[test]
+    fn client_quotas_are_validated_and_limited_in_number() {
+        let mut access = Access::default();
+        let quota = Quota { requests_per_s: 1, ..Default::default() };
+        (1..CLIENT_QUOTAS_MAX).for_each(|id| access.quotas.set(&id.to_string(), quota.clone()));
+        let mut alter = |change| edit(&mut access, Edit::AlterQuota(change)).map(drop);
+        assert_eq!(alter(client_quota("", "", 1)), Err("client_id"));
+        assert_eq!(alter(client_quota("", &"x".repeat(257), 1)), Err("client_id"));
+        assert_eq!(alter(client_quota(&"x".repeat(513), "etl", 1)), Err("user"));
+        let connections = AlterQuota { connections: Some(1), ..client_quota("", "etl", 1) };
+        assert_eq!(alter(connections), Err("connections"));
+        assert_eq!(alter(client_quota("", "last", 1)), Ok(()));
+        assert_eq!(alter(client_quota("", "one more", 1)), Err("client_id"));
+        assert_eq!(alter(client_quota("", "last", 2)), Ok(()));
     }
 }

@@ -12,7 +12,7 @@ use raft::eraftpb::{ConfState, Entry, Message, MessageType};
 use super::{Core, CoreResponse, Effects};
 use crate::error::BrokerError;
 use crate::replica::convert;
-use crate::replica::members::{self, Follower, Members};
+use crate::replica::members::{self, Follower, GroupProgress, Members, ReplicaPosition};
 
 /// Maximum number of remembered senders that are not yet known members. They are remembered so that
 /// responses can reach them.
@@ -206,6 +206,28 @@ impl Core {
             .collect();
         followers.sort_unstable_by_key(|follower| follower.replica);
         followers
+    }
+
+    /// Returns the position of every replica, or `None` on a follower.
+    pub(crate) fn progress(&self) -> Option<GroupProgress> {
+        let (raft, members, last_index) = (&self.raw.raft, self.members(), self.log.last_index());
+        let position = |(&replica, &node): (&u64, &u64)| {
+            let matched = raft.prs().get(replica)?.matched;
+            let known = if replica == self.replica { last_index } else { matched };
+            let is_voter = members.voters.contains(&replica) || members.outgoing.contains(&replica);
+            Some(ReplicaPosition {
+                replica,
+                node,
+                is_voter,
+                last_index: (known > 0).then_some(known),
+            })
+        };
+        self.is_leader().then(|| GroupProgress {
+            term: raft.term,
+            committed_index: raft.raft_log.committed,
+            last_index,
+            replicas: members.nodes.iter().filter_map(position).collect(),
+        })
     }
 
     /// Returns the membership if it has changed since the last call.

@@ -25,6 +25,7 @@ node_methods! {
     GET_COPIES = "GetCopies",
     RECOVER_GROUP = "RecoverGroup",
     GET_MEMBERS = "GetMembers",
+    DESCRIBE_QUORUM = "DescribeQuorum",
     LIST_GROUPS = "ListGroups",
     DESCRIBE_GROUPS = "DescribeGroups",
     PREVIEW_RETENTION = "PreviewRetention",

@@ -71,6 +71,7 @@ impl NodeService {
         calls.unary(node_methods::GET_COPIES, &service, Self::get_copies);
         calls.unary(node_methods::RECOVER_GROUP, &service, Self::recover_group);
         calls.unary(node_methods::GET_MEMBERS, &service, Self::get_members);
+        calls.unary(node_methods::DESCRIBE_QUORUM, &service, Self::describe_quorum);
         calls.unary(node_methods::LIST_GROUPS, &service, Self::list_groups);
         calls.unary(node_methods::DESCRIBE_GROUPS, &service, Self::describe_groups);
         calls.unary(node_methods::PREVIEW_RETENTION, &service, Self::preview_retention);
@@ -300,6 +301,14 @@ impl NodeService {
         let internal::TransferGroupRequest { group_id, to_node_id } = request.into_inner();
         let chosen = self.context.transfer_here(group_id, to_node_id).await;
         respond(chosen.map(|to_node_id| internal::TransferGroupResponse { to_node_id }))
+    }
+
+    async fn describe_quorum(
+        self: Arc<Self>,
+        request: Request<internal::DescribeQuorumRequest>,
+    ) -> Result<Response<internal::DescribeQuorumResponse>, Status> {
+        self.check(&request)?;
+        respond(self.node().describe_led_quorum().await)
     }
 
     async fn list_groups(

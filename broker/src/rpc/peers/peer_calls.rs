@@ -332,6 +332,14 @@ impl PeerCalls for GrpcPeerCalls {
         self.call(address, node_methods::FORWARD_RENEW, request).await
     }
 
+    async fn describe_quorum(
+        &self,
+        address: &str,
+        request: internal::DescribeQuorumRequest,
+    ) -> Result<internal::DescribeQuorumResponse, PeerError> {
+        self.call(address, node_methods::DESCRIBE_QUORUM, request).await
+    }
+
     async fn list_groups(
         &self,
         address: &str,

@@ -73,7 +73,7 @@ pub(super) async fn show(
     PathParams(name): PathParams<String>,
     caller: Caller,
 ) -> PageResult {
-    let (user, quota) = web.service.user(&caller.principal, &name)?.ok_or_else(|| {
+    let (user, quotas) = web.service.user(&caller.principal, &name)?.ok_or_else(|| {
         let detail = format!("there is no user '{name}'");
         HttpError::new(StatusCode::NOT_FOUND, "UNKNOWN_USER", detail)
     })?;
@@ -113,7 +113,10 @@ pub(super) async fn show(
             }
         }
         h2 { "Quota" }
-        p { (quota.as_ref().map_or_else(|| "no quota of its own".to_owned(), format_quota)) }
+        p { (quotas.get(&name, "").map_or_else(|| "no quota of its own".to_owned(), format_quota)) }
+        @for (client_id, quota) in quotas.iter().filter(|(client_id, _)| !client_id.is_empty()) {
+            p { "Client ID " code { (client_id) } ": " (format_quota(quota)) }
+        }
         @if may_change {
             details {
                 summary { "Remove this user" }

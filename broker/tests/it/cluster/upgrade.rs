@@ -4,6 +4,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use highwater_broker::cluster::FEATURE_LEVEL;
+use highwater_proto::v1;
+use highwater_proto::v1::client_quota_service_client::ClientQuotaServiceClient;
 
 use super::membership::{create, publish_until};
 use super::nodes::*;
@@ -95,4 +97,30 @@ async fn node_below_the_cluster_feature_level_is_rejected() {
     nodes.run(fourth).await;
     soon("joining", nodes.broker(fourth).wait_ready()).await;
     nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn quota_by_client_id_is_rejected_until_every_node_can_store_it() {
+    let mut nodes = Nodes::prepare(|_| {});
+    nodes.set_level(2, 5);
+    nodes.run_all().await;
+    let service =
+        |nodes: &Nodes, index| ClientQuotaServiceClient::new(nodes.clients(index).channel());
+    let limits = Some(v1::Quota { requests_per_s: 9, ..Default::default() });
+    let quota = v1::ClientQuota { client_id: "etl".into(), quota: limits };
+    let request = || v1::SetClientQuotaRequest { quota: Some(quota.clone()) };
+    let rejection = service(&nodes, 0).set_client_quota(request()).await.unwrap_err();
+    assert!(rejection.message().contains("feature level 6"), "{rejection}");
+
+    restart(&mut nodes, 2, FEATURE_LEVEL).await;
+    until("the quota to be accepted", || async {
+        service(&nodes, 0).set_client_quota(request()).await.is_ok()
+    })
+    .await;
+    restart(&mut nodes, 1, FEATURE_LEVEL).await;
+    until("the quota on a restarted node", || async {
+        let listed = service(&nodes, 1).list_client_quotas(v1::ListClientQuotasRequest {}).await;
+        listed.is_ok_and(|listed| listed.get_ref().quotas == [quota.clone()])
+    })
+    .await;
 }

@@ -301,6 +301,8 @@ pub(crate) fn request(key: ApiKey, version: i16, id: Uuid) -> RequestKind {
                 AlterUserScramCredentialsRequest::default().with_upsertions(vec![credential]);
             RequestKind::AlterUserScramCredentials(request)
         }
+        ApiKey::DescribeQuorum => quorum::request("__cluster_metadata"),
+        ApiKey::UpdateFeatures => features::update_request("group.version", 1),
         ApiKey::DescribeCluster => RequestKind::DescribeCluster(DescribeClusterRequest::default()),
         ApiKey::ConsumerGroupHeartbeat => {
             let request = ConsumerGroupHeartbeatRequest::default()
@@ -406,6 +408,8 @@ fn check(version: i16, response: &ResponseKind) {
         ResponseKind::AlterClientQuotas(body) => body.entries[0].error_code,
         ResponseKind::DescribeUserScramCredentials(body) => body.error_code,
         ResponseKind::AlterUserScramCredentials(body) => body.results[0].error_code,
+        ResponseKind::DescribeQuorum(body) => body.topics[0].partitions[0].error_code,
+        ResponseKind::UpdateFeatures(body) => body.error_code,
         ResponseKind::DescribeCluster(body) => body.error_code,
         ResponseKind::SaslHandshake(body) => body.error_code,
         ResponseKind::SaslAuthenticate(body) => body.error_code,

@@ -113,7 +113,8 @@ pub(super) async fn begin(
         let mut pending_partitions = Vec::with_capacity(partitions.len());
         for PartitionData { index, records } in partitions {
             let records = records.unwrap_or_default();
-            let received = client.sequences.receive(&topic.name, index, &records, now);
+            let topic_id = || kafka.topic_id(&topic.name);
+            let received = client.sequences.receive(&topic.name, index, &records, now, topic_id);
             let partition = u32::try_from(index).unwrap_or(u32::MAX);
             let outcome = match &level {
                 Err(rejection) => Err(rejection.clone()),
@@ -152,6 +153,9 @@ pub(super) async fn begin(
                     })
                 }
             };
+            if let (Err(_), Some(batch)) = (&outcome, received) {
+                client.sequences.reject(batch, topic_id());
+            }
             let log_start_offset = match &outcome {
                 Ok(enqueued) => enqueued.log_start_offset(),
                 Err(_) => kafka.log_start(&topic.name, partition),

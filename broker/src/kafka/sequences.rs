@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use highwater_proto::batch::{BatchHeader, sequence_add};
 use parking_lot::Mutex;
+use uuid::Uuid;
 
 /// How long a batch counts as unacknowledged. The limit is needed because the client may resend the
 /// batch through another node, and this connection would never learn of that.
@@ -36,6 +37,8 @@ struct State {
 struct ExpectedSequence {
     sequence: i32,
     expires_at: Duration,
+    /// The ID that the topic had when a batch was last rejected, if it existed.
+    rejected_in: Option<Uuid>,
 }
 
 /// A batch of an idempotent producer that the connection has received.
@@ -49,19 +52,25 @@ pub(super) struct ReceivedBatch {
 
 impl Sequences {
     /// Records a batch before anything can reject it; `None` if its producer is not idempotent.
+    /// `topic_id` looks up the topic, and is called only after a rejection.
     pub(super) fn receive(
         &self,
         topic: &str,
         partition: i32,
         batch: &[u8],
         now: Duration,
+        topic_id: impl Fn() -> Option<Uuid>,
     ) -> Option<ReceivedBatch> {
         let header = BatchHeader::read(batch).ok().filter(BatchHeader::is_idempotent)?;
         let key =
             self.hasher.hash_one((header.producer_id, header.producer_epoch, topic, partition));
         let mut state = self.state.lock();
         let is_oldest = state.expected.get(&key).is_none_or(|expected| {
-            expected.expires_at <= now || !is_after(header.base_sequence, expected.sequence)
+            // A batch for a topic that has since been deleted cannot be overtaken.
+            let is_recreated = |old| topic_id().is_some_and(|id| id != old);
+            expected.expires_at <= now
+                || !is_after(header.base_sequence, expected.sequence)
+                || expected.rejected_in.is_some_and(is_recreated)
         });
         if is_oldest {
             state.expect(key, header.base_sequence, now);
@@ -73,6 +82,12 @@ impl Sequences {
         })
     }
 
+    pub(super) fn reject(&self, batch: ReceivedBatch, topic_id: Option<Uuid>) {
+        if let Some(expected) = self.state.lock().expected.get_mut(&batch.key) {
+            expected.rejected_in = topic_id;
+        }
+    }
+
     pub(super) fn acknowledge(&self, batch: ReceivedBatch, now: Duration) {
         self.state.lock().expect(batch.key, batch.next_sequence, now);
     }
@@ -80,7 +95,8 @@ impl Sequences {
 
 impl State {
     fn expect(&mut self, key: u64, sequence: i32, now: Duration) {
-        let expected = ExpectedSequence { sequence, expires_at: now + UNACKNOWLEDGED_MAX };
+        let expected =
+            ExpectedSequence { sequence, expires_at: now + UNACKNOWLEDGED_MAX, rejected_in: None };
         if let Some(known) = self.expected.get_mut(&key) {
             *known = expected;
             return;
@@ -106,6 +122,8 @@ mod tests {
 
     use super::*;
 
+    const TOPIC_ID: Uuid = Uuid::from_u128(2);
+
     fn receive(
         sequences: &Sequences,
         partition: i32,
@@ -115,7 +133,9 @@ mod tests {
         let mut builder = BatchBuilder::new(Compression::None);
         builder.set_producer(7, 0, sequence);
         builder.push(0, None, Some(b"v"), &[]).unwrap();
-        sequences.receive("orders", partition, &builder.build().unwrap(), now).unwrap()
+        sequences
+            .receive("orders", partition, &builder.build().unwrap(), now, || Some(TOPIC_ID))
+            .unwrap()
     }
 
     #[test]
@@ -130,6 +150,16 @@ mod tests {
         assert!(receive(&sequences, 0, 0, now).is_oldest);
         assert!(!receive(&sequences, 0, 9, now).is_oldest);
         assert!(receive(&sequences, 0, 9, now + UNACKNOWLEDGED_MAX).is_oldest);
+    }
+
+    #[test]
+    fn batch_rejected_by_a_deleted_topic_does_not_block_its_successor() {
+        let deleted = Some(Uuid::from_u128(1));
+        for (rejected_in, is_oldest) in [(deleted, true), (Some(TOPIC_ID), false), (None, false)] {
+            let (sequences, now) = (Sequences::default(), Duration::ZERO);
+            sequences.reject(receive(&sequences, 0, 1, now), rejected_in);
+            assert_eq!(receive(&sequences, 0, 4, now).is_oldest, is_oldest);
+        }
     }
 
     #[test]

@@ -55,12 +55,14 @@ impl Kafka {
         })
     }
 
+    /// Returns the ID of a topic that exists and that the caller may see.
+    pub(super) fn topic_id(&self, name: &str) -> Option<Uuid> {
+        Uuid::parse_str(&self.service.visible_topic(&self.caller, name)?.id).ok()
+    }
+
     /// Builds the key of a topic for a response, looking up its ID if `by_id` is set.
     pub(super) fn topic_key(&self, by_id: bool, name: String) -> TopicKey {
-        let id = by_id.then(|| {
-            let topic = self.service.visible_topic(&self.caller, &name);
-            topic.and_then(|topic| Uuid::parse_str(&topic.id).ok()).unwrap_or_default()
-        });
+        let id = by_id.then(|| self.topic_id(&name).unwrap_or_default());
         TopicKey { name, id, unresolved: None }
     }
 }

@@ -74,6 +74,8 @@ final class MirrorScenario implements Scenario {
             highwater->kafka.heartbeats.topic.replication.factor=1
             # Skip the slow scan of the class path.
             plugin.discovery=service_load
+            kafka.plugin.discovery=service_load
+            highwater.plugin.discovery=service_load
             # Commit during every phase of a restart.
             highwater.offset.flush.interval.ms=1000
             """.formatted(source.servers, target.servers, Cluster.REQUEST_BYTES_MAX));

@@ -51,7 +51,7 @@ class KnownDifference:
         return fnmatchcase(field.path, self.pattern) and field.kafka == self.kafka
 
     def explains(self, field: Field) -> bool:
-        return self.applies_to(field) and field.highwater == self.highwater
+        return self.applies_to(field) and field.kafka != field.highwater == self.highwater
 
 
 def fields(scenario: Scenario, kafka: list[Observation], highwater: list[Observation]) -> Iterator[Field]:

@@ -3,7 +3,9 @@
 Each entry also belongs in docs/kafka.md.
 """
 
-from scenario_compare import KnownDifference
+from unittest.mock import ANY
+
+from scenario_compare import ABSENT, KnownDifference
 
 KNOWN = [
     KnownDifference(
@@ -29,5 +31,24 @@ KNOWN = [
         kafka=["INVALID_TIMESTAMP"],
         highwater=[0],
         reason="`message.timestamp.after.max.ms` has no limit by default, because the releases accepted any timestamp",
+    ),
+    KnownDifference(
+        "*.group.committed.*",
+        kafka=ABSENT,
+        highwater=[0, ""],
+        reason="a group reads a partition that appears under its subscription from the start, even with `latest`",
+    ),
+    KnownDifference(
+        "Read(backdated).partitions.*",
+        kafka=ANY,
+        highwater=ANY,
+        reason="`retention.ms` counts from the append, so a wrong or replayed timestamp does not delete an event",
+    ),
+    KnownDifference(
+        "Leave.group.*.state",
+        # librdkafka has no name for Kafka's `Reconciling`.
+        kafka="UNKNOWN",
+        highwater="STABLE",
+        reason="no partition moves while a static member is absent, so the group is not reconciling",
     ),
 ]

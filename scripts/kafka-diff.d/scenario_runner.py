@@ -21,6 +21,7 @@ from scenario_steps import (
     TopicStep,
 )
 from scenario_topics import Topics
+from wire import Closed
 
 
 def run(scenario: Scenario, cluster: Cluster) -> list[Observation]:
@@ -46,6 +47,8 @@ def run(scenario: Scenario, cluster: Cluster) -> list[Observation]:
                 observation["stuck"] = str(exception)
             except KafkaException as exception:
                 observation["stuck"] = error_name(exception)
+            except (OSError, Closed):
+                observation["stuck"] = "a node closed the connection, or does not respond"
             # The same types as in a recording.
             observations.append(json.loads(json.dumps(observation)))
             if "stuck" in observation:

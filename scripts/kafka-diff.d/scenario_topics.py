@@ -205,7 +205,11 @@ class Topics:
                 )
             except KafkaException as exception:
                 results[index] = error_name(exception)
-        producer.flush()
+        try:
+            producer.flush()
+        except SystemError as exception:
+            # confluent-kafka wraps a fatal error like this if a delivery callback runs after it.
+            raise exception.__cause__ or exception from None
         if "_MSG_TIMED_OUT" in results.values():
             raise Stuck("timed out waiting for records to be acknowledged")
         return [results[index] for index in range(len(step.records))]
@@ -248,12 +252,14 @@ class Topics:
                 message = consumer.poll(WAIT_S_MAX)
                 if message is None:
                     raise Stuck("timed out waiting for the end of the topic")
-                offset, error = self.without_fillers(topic, message.offset() or 0), message.error()
+                index, position, error = message.partition() or 0, message.offset() or 0, message.error()
                 if error and error.code() != KafkaError._PARTITION_EOF:
                     raise KafkaException(error)
-                partition = partitions[str(message.partition())]
+                partition, offset = partitions[str(index)], self.without_fillers(topic, position)
                 if error:
-                    partition["end"] = offset
+                    # A new leader's high watermark may briefly be behind, in Kafka too.
+                    if position >= self.ends[topic].get(index, 0):
+                        partition["end"] = offset
                 elif message.key() != FILLER_KEY.encode():
                     partition["records"][str(offset)] = self.describe_record(message)
             for index in indexes:

@@ -32,6 +32,8 @@ compare_scenarios() {
     )
     export HIGHWATER__TOPICS__RETENTION_CHECK_MS=500 HIGHWATER__CLUSTER__LEADER_BALANCE_MS=0
     export HIGHWATER__KAFKA__FIRST_REBALANCE_MS=0 HIGHWATER__GROUPS__OFFSETS_PARTITIONS=4
+    # On a busy machine, the default of 0.5 s causes elections that are not part of the scenario.
+    export HIGHWATER__RAFT__ELECTION_TICKS=60
     mkfifo "$work/requests" "$work/replies"
     "$python/bin/python" -B "$root/scripts/kafka-diff.d/scenarios.py" "$@" --work "$work" \
         --kafka "$(addresses "$kafka_port_offset")" --highwater "$(addresses 3)" 3>"$work/requests" <"$work/replies" &

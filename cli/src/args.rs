@@ -255,12 +255,12 @@ pub(crate) enum Topic {
         #[command(flatten)]
         out: OutputArgs,
     },
-    /// Change a topic's configuration, or add partitions.
+    /// Change a topic's configuration or replication factor, or add partitions.
     Alter {
         /// Topic name.
         name: String,
         /// Set a configuration key; may be repeated.
-        #[arg(short = 'c', long = "config", value_name = "KEY=VALUE", value_parser = parse_pair, required_unless_present_any = ["unset", "partitions"])]
+        #[arg(short = 'c', long = "config", value_name = "KEY=VALUE", value_parser = parse_pair, required_unless_present_any = ["unset", "partitions", "replication_factor"])]
         config: Vec<(String, String)>,
         /// Reset a configuration key to its default; may be repeated.
         #[arg(long, value_name = "KEY")]
@@ -269,6 +269,9 @@ pub(crate) enum Topic {
         /// partitions.
         #[arg(short = 'p', long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
         partitions: Option<u32>,
+        /// New number of replicas per partition. The data moves in the background.
+        #[arg(short = 'r', long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+        replication_factor: Option<u32>,
         #[command(flatten)]
         out: OutputArgs,
     },

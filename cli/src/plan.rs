@@ -50,6 +50,10 @@ pub(crate) enum Action {
         unset: Vec<String>,
         partitions: u32,
     },
+    SetReplicationFactor {
+        name: String,
+        factor: u32,
+    },
     DeleteTopic(String),
     AddUser {
         name: String,
@@ -164,6 +168,18 @@ impl Step {
         }
         let action = Action::AlterTopic { name, set, unset, partitions };
         Some(Self { loss, ..Self::new(Change::Alter, what, how, action) })
+    }
+
+    /// Returns the step that gives a topic another replication factor.
+    pub(crate) fn set_replication_factor(current: &TopicListing, factor: u32) -> Self {
+        let name = current.name.clone();
+        let how = format!("replicas: {} -> {factor}", current.replication_factor);
+        Self::new(
+            Change::Alter,
+            format!("topic {name}"),
+            how,
+            Action::SetReplicationFactor { name, factor },
+        )
     }
 
     /// Returns the step that deletes a topic, noting its record count and the groups that read it.

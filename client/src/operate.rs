@@ -1,7 +1,8 @@
-//! The [`Admin`] calls for operators: safety checks before maintenance, and recovery after the loss
-//! of a quorum.
+//! The [`Admin`] calls for operators: safety checks before maintenance, changes of the replication
+//! factor, and recovery after the loss of a quorum.
 
 use highwater_proto::v1;
+use highwater_proto::v1::replication_service_client::ReplicationServiceClient;
 
 use crate::admin::{Admin, RetryMode};
 use crate::connections::cluster_service;
@@ -112,6 +113,44 @@ impl Admin {
             in_progress: response.in_progress,
             notices: response.notices,
         })
+    }
+
+    /// Gives every partition of a topic `replication_factor` replicas, and returns how many
+    /// partitions had another number. Needs admin permission on the cluster.
+    ///
+    /// Returns once the change is committed. The data moves in the background, which
+    /// [`Admin::check_health`] reports. Brokers below feature level 6 fail with
+    /// [`Code::Unimplemented`](crate::Code).
+    pub async fn set_replication_factor(
+        &self,
+        topic: &str,
+        replication_factor: u32,
+    ) -> Result<u32, AdminError> {
+        self.call_set_replication_factor(topic, replication_factor, false).await
+    }
+
+    /// Validates a call of [`Admin::set_replication_factor`], and returns how many partitions it
+    /// would change.
+    pub async fn plan_replication_factor(
+        &self,
+        topic: &str,
+        replication_factor: u32,
+    ) -> Result<u32, AdminError> {
+        self.call_set_replication_factor(topic, replication_factor, true).await
+    }
+
+    async fn call_set_replication_factor(
+        &self,
+        topic: &str,
+        replication_factor: u32,
+        validate_only: bool,
+    ) -> Result<u32, AdminError> {
+        let topic = topic.to_owned();
+        let request = v1::SetReplicationFactorRequest { topic, replication_factor, validate_only };
+        let response = self.call(RetryMode::Always, request, async |channel, request| {
+            ReplicationServiceClient::new(channel).set_replication_factor(request).await
+        });
+        Ok(response.await?.changed_partitions)
     }
 
     /// Lists the surviving copies of a partition or of the metadata. Changes nothing.

@@ -18,14 +18,16 @@ use super::names::check_topic_name;
 use super::node::Node;
 use super::peer::PeerError;
 use super::placement::{self, Loads};
+use super::throttle::THROTTLE_LEVEL;
 use super::view::TopicView;
-use super::{GroupId, METADATA_GROUP};
+use super::{GroupId, METADATA_GROUP, NodeId};
 use crate::error::{Argument, BrokerError, CapacityLimit};
 
 /// Timeout for a request to the metadata group.
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a new topic's leader elections. The topic is created even if they time out.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(5);
+const ANNOUNCEMENT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Backoff between attempts to reach the metadata leader.
 pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// Number of producer ids in one lease.
@@ -51,6 +53,12 @@ impl Node {
             let (topics_max, partitions_max) = (config.topics_max, config.partitions_max);
             command.limits = Some(TopicLimits { topics_max, partitions_max });
         }
+        if let Some(Command::DeleteTopic(delete)) = &command.command
+            && let Some(topic) = metadata.topics.get(&delete.name)
+        {
+            let raft_groups = topic.partitions.iter().map(|partition| partition.group);
+            command.last_leader_epoch = self.inner.leadership.highest_term(raft_groups);
+        }
         // These commands need a request id to be applied only once. The others are idempotent, but
         // need an id if they carry an authorization: if the permission were revoked before a retry,
         // the retry would fail although the command had been applied.
@@ -61,6 +69,7 @@ impl Node {
                     | Command::UpdateTopic(_)
                     | Command::AdmitNode(_)
                     | Command::DrainNode(_)
+                    | Command::SetReplicationRates(_)
             )
         );
         if needs_id || command.authorization.is_some() {
@@ -169,7 +178,19 @@ impl Node {
         replication_factor: u32,
         config: BTreeMap<String, String>,
     ) -> Result<Arc<TopicView>, BrokerError> {
-        let create = self.place_topic(name, partitions, replication_factor)?;
+        self.create_assigned_topic(name, partitions, replication_factor, Vec::new(), config).await
+    }
+
+    /// Creates a topic. `assignment` has each partition's first nodes, or is empty.
+    pub(crate) async fn create_assigned_topic(
+        &self,
+        name: &str,
+        partitions: u32,
+        replication_factor: u32,
+        assignment: Vec<Vec<NodeId>>,
+        config: BTreeMap<String, String>,
+    ) -> Result<Arc<TopicView>, BrokerError> {
+        let create = self.place_topic(name, partitions, replication_factor, assignment)?;
         self.propose_topic(internal::CreateTopic { config, ..create }).await
     }
 
@@ -185,7 +206,7 @@ impl Node {
         if self.metadata().rejected_topics.contains_key(name) {
             return Err(BrokerError::UnknownTopic { topic: name.to_owned() });
         }
-        let create = self.place_topic(name, partitions, 0)?;
+        let create = self.place_topic(name, partitions, 0, Vec::new())?;
         self.propose_topic(internal::CreateTopic { is_automatic: true, ..create }).await
     }
 
@@ -210,13 +231,14 @@ impl Node {
         name: &str,
         partitions: u32,
         replication_factor: u32,
+        assignment: Vec<Vec<NodeId>>,
     ) -> Result<internal::CreateTopic, BrokerError> {
         let partitions = partitions.max(1);
         let replication_factor = self.check_new_topic(name, partitions, replication_factor)?;
         let metadata = self.metadata();
         let nodes = self.eligible_nodes(&metadata);
         let loads = Loads::new(&nodes, &metadata.topics);
-        let placed = placement::place(&nodes, loads, partitions, replication_factor);
+        let placed = placement::complete(&nodes, loads, assignment, partitions, replication_factor);
         Ok(internal::CreateTopic {
             name: name.to_owned(),
             id: uuid::Uuid::new_v4().to_string(),
@@ -237,6 +259,14 @@ impl Node {
             return Err(BrokerError::TopicExists { topic: name.to_owned() });
         }
         self.check_limits(partitions)?;
+        self.check_replication_factor(replication_factor)
+    }
+
+    /// Returns the number of replicas for a replication factor. 0 selects the default.
+    pub(super) fn check_replication_factor(
+        &self,
+        replication_factor: u32,
+    ) -> Result<usize, BrokerError> {
         let active = self.eligible_nodes(&self.metadata()).racks.len();
         match usize::try_from(replication_factor).unwrap_or(usize::MAX) {
             0 => {
@@ -260,12 +290,28 @@ impl Node {
         name: &str,
         partitions: u32,
     ) -> Result<Arc<TopicView>, BrokerError> {
+        self.add_assigned_partitions(name, partitions, Vec::new()).await
+    }
+
+    /// Grows a topic. `assignment` has each new partition's first nodes, or is empty.
+    pub(crate) async fn add_assigned_partitions(
+        &self,
+        name: &str,
+        partitions: u32,
+        assignment: Vec<Vec<NodeId>>,
+    ) -> Result<Arc<TopicView>, BrokerError> {
         let view = self.shared_member_view()?;
         let Some(topic) = view.topics.get(name) else { return Err(self.unknown_topic(name)) };
         let current = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
         let added = check_partitions(topic, partitions)?;
         if added == 0 {
             return Ok(Arc::clone(topic));
+        }
+        if !assignment.is_empty() && assignment.len() != added as usize {
+            return Err(BrokerError::InvalidArgument {
+                field: Argument::Partitions.name().into(),
+                why: format!("topic '{name}' has {current} partitions now; refresh and retry"),
+            });
         }
         self.check_partitions_limit(added)?;
         let metadata = self.metadata();
@@ -274,7 +320,7 @@ impl Node {
             topic.partitions.iter().map(|partition| partition.target_nodes().count());
         let replicas = replica_counts.max().unwrap_or(1).clamp(1, nodes.racks.len());
         let loads = Loads::new(&nodes, &metadata.topics);
-        let placed = placement::place(&nodes, loads, added, replicas);
+        let placed = placement::complete(&nodes, loads, assignment, added, replicas);
         let add = internal::AddPartitions {
             name: name.to_owned(),
             id: topic.id.clone(),
@@ -310,8 +356,15 @@ impl Node {
                 topic.partitions.iter().all(|p| view.leaders.contains_key(&p.group))
             })
         });
+        let all_announced = async {
+            drop(all_have_leaders.await);
+            // A local replica can learn of its leader before the leader's announcement arrives.
+            while !self.has_in_sync_sets(name) {
+                tokio::time::sleep(ANNOUNCEMENT_POLL_INTERVAL).await;
+            }
+        };
         // The topic exists even if its leaders take longer; clients try again.
-        let _ = tokio::time::timeout(LEADERS_TIMEOUT, all_have_leaders).await;
+        let _ = tokio::time::timeout(LEADERS_TIMEOUT, all_announced).await;
         let topic = self.shared_view().topics.get(name).cloned();
         topic.ok_or_else(|| BrokerError::UnknownTopic { topic: name.to_owned() })
     }
@@ -389,6 +442,7 @@ fn needed_level(command: &Command) -> u32 {
         Command::ReplaceMetadataReplica(_) => 3,
         Command::ChangeAccess(_) => 4,
         Command::ForgetTopics(_) => 5,
+        Command::SetReplicationRates(_) => THROTTLE_LEVEL,
         Command::RecordRecovery(_) => LOG_HISTORY_LEVEL,
         Command::EditAccess(_) => CHECKED_COMMANDS_LEVEL,
         Command::RejectTopic(_) => REJECTED_TOPICS_LEVEL,

@@ -53,7 +53,7 @@ impl Node {
         }
         self.learn_fences(&hello.fences);
         inner.peers.record_level(hello.node_id, hello.feature_level);
-        inner.peers.record_message(hello.node_id);
+        inner.peers.record_handshake(hello.node_id);
         Ok(())
     }
 }
@@ -94,11 +94,7 @@ impl PeerEvents for Node {
     fn hello_answered(&self, response: &PeerHello) -> Result<(), BrokerError> {
         self.validate_hello(response)?;
         // A peer that has just connected does not know the current leaders.
-        let leaders = self.inner.leadership.led_groups();
-        if !leaders.is_empty() {
-            let batch = PeerBatch { leaders, ..PeerBatch::default() };
-            self.inner.deps.streams.send(response.node_id, batch);
-        }
+        self.announce_to(response.node_id);
         Ok(())
     }
 
@@ -106,9 +102,7 @@ impl PeerEvents for Node {
         self.inner.peers.record_message(from);
         self.learn_fences(&batch.fences);
         self.inner.fences.filter(&mut batch);
-        for leader in &batch.leaders {
-            self.inner.leadership.learn(leader.group_id, from, leader.term);
-        }
+        self.learn_announcements(from, &batch);
         self.engine().deliver(from, batch);
     }
 
@@ -117,6 +111,7 @@ impl PeerEvents for Node {
     }
 
     fn broke(&self, node: NodeId) {
+        self.inner.peers.record_disconnect(node);
         self.engine().connection_lost(node);
     }
 }

@@ -23,6 +23,7 @@ use super::bootstrap::{self, BootstrapOutcome, Bootstrapper};
 use super::confirmation_state::{Confirmation, ConfirmationPolicy};
 use super::fences::Fences;
 use super::full_disk::FullDisk;
+use super::in_sync::Announcements;
 use super::joined::JoinRecord;
 use super::leadership::Leadership;
 use super::local_replicas::LocalReplicas;
@@ -35,6 +36,7 @@ use super::peer::PeerStreams;
 use super::peers::Peers;
 use super::saved_message::SavedMessage;
 use super::shared_view::SharedView;
+use super::throttle::Shaper;
 use super::{METADATA_GROUP, NodeId, commands};
 use crate::error::BrokerError;
 use crate::replica::{
@@ -52,11 +54,15 @@ const CONCURRENT_REQUESTS_MAX: usize = 16;
 /// Interval between checks that leadership has been transferred during shutdown.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-struct PeerStreamSender(Arc<dyn PeerStreams>);
+struct PeerStreamSender {
+    streams: Arc<dyn PeerStreams>,
+    shaper: Arc<Shaper>,
+}
 
 impl PeerSender for PeerStreamSender {
-    fn send(&self, node: u64, batch: PeerBatch) -> bool {
-        self.0.send(node, batch)
+    fn send(&self, node: u64, mut batch: PeerBatch) -> bool {
+        self.shaper.hold_back(node, &mut batch);
+        self.streams.send(node, batch)
     }
 }
 
@@ -124,9 +130,12 @@ impl Node {
         let leadership = Arc::new(Leadership::new(id));
         let fault = watch::Sender::new(None);
         let (pulls, transfers) = mpsc::unbounded_channel();
+        let shaper = Arc::<Shaper>::default();
+        let sender =
+            PeerStreamSender { streams: Arc::clone(&deps.streams), shaper: Arc::clone(&shaper) };
         let engine =
-            Engine::start(engine_config(id, &config, &deps, &reserve, &leadership, &fault, pulls))
-                .map_err(failed)?;
+            engine_config(id, &config, &deps, &reserve, &leadership, &fault, (sender, pulls));
+        let engine = Engine::start(engine).map_err(failed)?;
         let directory = (Arc::clone(&deps.disk), config.data_dir.clone(), lock);
         let inner = Inner {
             membership: Membership::new(directory, identity, bootstrapper, joined),
@@ -135,6 +144,8 @@ impl Node {
             replicas: LocalReplicas::new(engine, Arc::clone(&deps.clock)),
             peers: Peers::new(Arc::clone(&deps.clock)),
             leadership,
+            announcements: Announcements::default(),
+            shaper,
             addresses: AddressBook::default(),
             foreign_clusters: Mutex::default(),
             fences,
@@ -174,6 +185,7 @@ impl Node {
         tasks.spawn(self.clone().repair_loop());
         tasks.spawn(self.clone().pull_loop(pulls));
         tasks.spawn(self.clone().move_loop());
+        tasks.spawn(self.clone().throttle_loop());
         tasks.spawn(self.clone().membership_controller_loop());
         tasks.spawn(self.clone().lease_loop());
         tasks.spawn(self.clone().tombstone_expiry_loop());
@@ -506,10 +518,7 @@ impl Node {
             metadata.mark_unchanged();
             self.refresh_view();
             self.check_own_level();
-            let leaders = self.inner.leadership.take_won_elections();
-            if !leaders.is_empty() {
-                self.broadcast(&PeerBatch { leaders, ..PeerBatch::default() });
-            }
+            self.announce_elections();
             tokio::select! {
                 changed = metadata.changed() => if changed.is_err() { return },
                 () = self.inner.leadership.changed.notified() => {}
@@ -566,14 +575,14 @@ impl Node {
         }
     }
 
-    fn broadcast(&self, batch: &PeerBatch) {
+    pub(super) fn broadcast(&self, batch: &PeerBatch) {
         for node in self.shared_view().nodes.keys().filter(|node| **node != self.id()) {
             self.inner.deps.streams.send(*node, batch.clone());
         }
     }
 
     /// Sends node-level heartbeats to every peer, on behalf of quiesced Raft groups, which send
-    /// none.
+    /// none. Also drives the announcements of leaderships.
     async fn ping_loop(self) {
         let config = &self.inner.config;
         let interval = Duration::from_millis(config.tick_ms) * config.heartbeat_ticks;
@@ -594,13 +603,14 @@ impl Node {
             let is_alive = stalled_pings <= stalled_pings_max;
             let boots = self.inner.membership.identity().boot_counter;
             let beat = if is_alive { boots } else { 0 };
+            self.broadcast(&PeerBatch { beat, ..PeerBatch::default() });
             since_announcement += interval;
-            let mut leaders = Vec::new();
             if since_announcement >= ANNOUNCE_INTERVAL {
                 since_announcement = Duration::ZERO;
-                leaders = self.inner.leadership.led_groups();
+                self.announce_all();
+            } else {
+                self.announce_changes();
             }
-            self.broadcast(&PeerBatch { leaders, beat, ..PeerBatch::default() });
         }
     }
 
@@ -686,7 +696,7 @@ fn engine_config(
     reserve: &Arc<DiskReserve>,
     leadership: &Arc<Leadership>,
     fault: &watch::Sender<Option<String>>,
-    pulls: mpsc::UnboundedSender<SegmentTransfer>,
+    (sender, pulls): (PeerStreamSender, mpsc::UnboundedSender<SegmentTransfer>),
 ) -> EngineConfig {
     let leadership = Arc::clone(leadership);
     let fault = fault.clone();
@@ -708,7 +718,7 @@ fn engine_config(
         reserve: Arc::clone(reserve),
         clock: Arc::clone(&deps.clock),
         metrics: Arc::clone(&deps.metrics),
-        outbox: Arc::new(PeerStreamSender(Arc::clone(&deps.streams))),
+        outbox: Arc::new(sender),
         fatal: Arc::new(move |why| {
             tracing::error!(%why, "fatal fault");
             fault.send_if_modified(|fault| {

@@ -24,8 +24,10 @@ use litemap::LiteMap;
 use prost::Message;
 use tokio::sync::watch;
 
+use super::epoch_floors::EpochFloors;
 use super::log_history::{LOG_HISTORY_LEVEL, LogHistory};
 use super::registry::Registry;
+use super::throttle::ReplicationRates;
 use super::topic_config;
 use super::topics::Topics;
 use super::view::{PartitionView, TopicView};
@@ -74,6 +76,8 @@ pub(crate) struct Metadata {
     pub(crate) registry: Arc<Registry>,
     pub(crate) access: Arc<Access>,
     pub(crate) log_history: Arc<LogHistory>,
+    pub(crate) epoch_floors: EpochFloors,
+    pub(crate) replication_rates: ReplicationRates,
     pub(crate) requests: Requests,
     /// Log index of the last applied command plus `id_floor`, so that a recovery never lowers it. A
     /// snapshot's index may be higher, because not every entry is a command.
@@ -113,7 +117,9 @@ impl Metadata {
             Some(Command::CreateTopic(create)) => self.create_topic(create, limits),
             Some(Command::RejectTopic(reject)) => self.reject_topic(index, &reject.name),
             Some(Command::UpdateTopic(update)) => self.update_topic(update),
-            Some(Command::DeleteTopic(delete)) => self.delete_topic(delete),
+            Some(Command::DeleteTopic(delete)) => {
+                self.delete_topic(delete, command.last_leader_epoch)
+            }
             Some(Command::NodeStarted(started)) => self.node_started(started),
             Some(Command::LeaseProducerIds(lease)) => {
                 let first_producer_id = self.next_producer_id;
@@ -135,6 +141,7 @@ impl Metadata {
             Some(Command::ChangeAccess(change)) => self.change_access(change),
             Some(Command::EditAccess(edit)) => self.edit_access(edit),
             Some(Command::RecordRecovery(record)) => self.record_recovery(record),
+            Some(Command::SetReplicationRates(change)) => self.set_replication_rates(change),
             Some(Command::ForgetTopics(forget)) => {
                 for id in &forget.topic_ids {
                     self.deleted_topic_ids.remove(id);
@@ -181,6 +188,7 @@ impl Metadata {
         };
         self.topics.insert(topic);
         self.rejected_topics.remove(&create.name);
+        self.epoch_floors.topic_created(&create.name);
         MetadataOutcome::default()
     }
 
@@ -263,10 +271,12 @@ impl Metadata {
         MetadataOutcome::default()
     }
 
-    fn delete_topic(&mut self, delete: &internal::DeleteTopic) -> MetadataOutcome {
+    fn delete_topic(&mut self, delete: &internal::DeleteTopic, last_epoch: u64) -> MetadataOutcome {
         if let Some(topic) = self.topics.get(&delete.name).filter(|topic| topic.id == delete.id) {
             if self.feature_level >= LOG_HISTORY_LEVEL {
                 let raft_groups = topic.partitions.iter().map(|partition| partition.group);
+                let recoveries = raft_groups.clone().map(|it| self.log_history.recovery_epoch(it));
+                self.epoch_floors.topic_deleted(&topic.name, recoveries.fold(last_epoch, u64::max));
                 let history = Arc::make_mut(&mut self.log_history);
                 history.topic_deleted(&topic.name, raft_groups, self.next_producer_id);
             }
@@ -421,6 +431,8 @@ impl Metadata {
             access: self.access.to_image(),
             client_quotas: self.access.quotas.by_client_id(),
             log_history: self.log_history.to_image(),
+            epoch_floors: self.epoch_floors.to_image(),
+            replication_rates: self.replication_rates.to_image(),
             requests: self.requests.to_image(),
             rejected_topics: self.rejected_topics.iter().cloned().collect(),
         }
@@ -451,6 +463,8 @@ impl Metadata {
             log_history: Arc::new(
                 image.log_history.map(LogHistory::from_image).unwrap_or_default(),
             ),
+            epoch_floors: image.epoch_floors.map(EpochFloors::from_image).unwrap_or_default(),
+            replication_rates: ReplicationRates::from_image(image.replication_rates),
             requests: image.requests.map(Requests::from_image).unwrap_or_default(),
             applied_index: image.applied_index,
         }

@@ -18,6 +18,7 @@ use super::addresses::AddressBook;
 use super::confirmation_state::Confirmation;
 use super::fences::Fences;
 use super::full_disk::FullDisk;
+use super::in_sync::Announcements;
 use super::leadership::Leadership;
 use super::local_replicas::LocalReplicas;
 use super::membership::Membership;
@@ -26,6 +27,7 @@ use super::metadata_client::MetadataClient;
 use super::options::{NodeConfig, NodeDeps};
 use super::peers::Peers;
 use super::shared_view::SharedView;
+use super::throttle::Shaper;
 use super::view::{ReadyState, TopicView};
 use super::{GroupId, METADATA_GROUP, NodeId};
 use crate::error::BrokerError;
@@ -41,6 +43,8 @@ pub(super) struct Inner {
     pub(super) replicas: LocalReplicas,
     pub(super) peers: Peers,
     pub(super) leadership: Arc<Leadership>,
+    pub(super) announcements: Announcements,
+    pub(super) shaper: Arc<Shaper>,
     pub(super) addresses: AddressBook,
     /// Ids of foreign clusters found at former addresses of this cluster's nodes, by address.
     pub(super) foreign_clusters: Mutex<BTreeMap<String, String>>,

@@ -1,7 +1,7 @@
 //! Tracks each peer's liveness, boot counter and feature level. Peer addresses are in the
 //! `addresses` module.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +21,8 @@ pub(super) struct Peers {
     boot_counters: Mutex<HashMap<NodeId, (String, u64)>>,
     /// The feature level in each peer's last handshake.
     levels: Mutex<HashMap<NodeId, u32>>,
+    /// Peers whose stream has broken since their last handshake.
+    disconnected: Mutex<BTreeSet<NodeId>>,
 }
 
 impl Peers {
@@ -30,6 +32,7 @@ impl Peers {
             last_seen: Mutex::default(),
             boot_counters: Mutex::default(),
             levels: Mutex::default(),
+            disconnected: Mutex::default(),
         }
     }
 
@@ -48,6 +51,19 @@ impl Peers {
     /// Whether a message arrived from a node within `time`.
     pub(super) fn was_seen_within(&self, node: NodeId, time: Duration) -> bool {
         self.silence(node).is_some_and(|silence| silence < time)
+    }
+
+    pub(super) fn record_handshake(&self, node: NodeId) {
+        self.record_message(node);
+        self.disconnected.lock().remove(&node);
+    }
+
+    pub(super) fn record_disconnect(&self, node: NodeId) {
+        self.disconnected.lock().insert(node);
+    }
+
+    pub(super) fn is_disconnected(&self, node: NodeId) -> bool {
+        self.disconnected.lock().contains(&node)
     }
 
     /// Records a node's boot counter. Returns `Err(highest_seen)` if the counter went down, which

@@ -116,6 +116,24 @@ pub(crate) fn place(
     placed
 }
 
+/// Completes a client's `assignment` to `replication_factor` nodes per partition. Without an
+/// assignment, this is [`place`].
+pub(crate) fn complete(
+    nodes: &Nodes,
+    mut loads: Loads,
+    mut assignment: Vec<Vec<NodeId>>,
+    partitions: u32,
+    replication_factor: usize,
+) -> Vec<Vec<NodeId>> {
+    if assignment.is_empty() {
+        return place(nodes, loads, partitions, replication_factor);
+    }
+    for placed in &mut assignment {
+        grow(nodes, &mut loads, placed, replication_factor);
+    }
+    assignment
+}
+
 /// Evens out preferred leaders among the chosen replicas, correcting the greedy first pass.
 /// Terminates because every swap reduces the imbalance.
 fn balance_leaders(placed: &mut [Vec<NodeId>], loads: &mut Loads, alive: &BTreeSet<NodeId>) {
@@ -133,6 +151,42 @@ fn balance_leaders(placed: &mut [Vec<NodeId>], loads: &mut Loads, alive: &BTreeS
             loads.adjust(nodes[at], 0, -1);
             has_swapped = true;
         }
+    }
+}
+
+/// Adds nodes to `placed` until it has `count` of them, or none is left. Dead nodes are used only
+/// if there are too few live ones.
+pub(crate) fn grow(nodes: &Nodes, loads: &mut Loads, placed: &mut Vec<NodeId>, count: usize) {
+    while placed.len() < count {
+        let free = nodes.racks.keys().copied().filter(|id| !placed.contains(id));
+        let best = free.min_by_key(|id| {
+            let is_dead = !nodes.alive.contains(id);
+            (is_dead, nodes.count_in_same_rack(*id, placed), loads.get(*id).replicas)
+        });
+        let Some(best) = best else { return };
+        loads.count(best, false);
+        placed.push(best);
+    }
+}
+
+/// Removes nodes from `placed` until it has `count` of them. Replicas that are out of sync or on a
+/// draining node go first, and the preferred leader last.
+pub(crate) fn shrink(
+    nodes: &Nodes,
+    loads: &mut Loads,
+    placed: &mut Vec<NodeId>,
+    count: usize,
+    is_in_sync: impl Fn(NodeId) -> bool,
+) {
+    while placed.len() > count {
+        let worst = placed.iter().copied().enumerate().max_by_key(|&(at, id)| {
+            let (is_draining, is_follower) = (!nodes.racks.contains_key(&id), at > 0);
+            let in_same_rack = nodes.count_in_same_rack(id, placed);
+            (!is_in_sync(id), is_draining, is_follower, in_same_rack, loads.get(id).replicas)
+        });
+        let Some((at, id)) = worst else { return };
+        loads.adjust(id, -1, 0);
+        placed.remove(at);
     }
 }
 

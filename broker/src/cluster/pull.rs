@@ -41,7 +41,7 @@ impl Node {
     async fn pull(&self, pull: SegmentTransfer, slots: &Semaphore) {
         let SegmentTransfer { group, from_node, receiver, done } = pull;
         let Ok(_slot) = slots.acquire().await else { return };
-        done(self.receive(group, from_node, receiver).await);
+        done(self.receive(group, from_node, receiver, slots).await);
     }
 
     async fn receive(
@@ -49,6 +49,7 @@ impl Node {
         group_id: u64,
         from_node: NodeId,
         mut receiver: CompactedReceiver,
+        slots: &Semaphore,
     ) -> Result<StagedCompaction, String> {
         while let Some(wanted) = receiver.wanted() {
             let address =
@@ -61,6 +62,8 @@ impl Node {
                 from: wanted.from,
                 bytes_max: wanted.bytes.min(CHUNK_BYTES),
             };
+            let transfers = || PULLS_MAX - slots.available_permits();
+            self.pace_transfer(group_id, from_node, request.bytes_max, transfers).await;
             let response = self.inner.deps.calls.read_compacted(&address, request).await;
             let data = response.map_err(|error| error.to_string())?.data;
             let written =

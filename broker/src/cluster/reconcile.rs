@@ -84,8 +84,8 @@ impl Node {
         let has_deletions = last.has_deletions(&metadata);
         let before = last.metadata.replace(Arc::clone(&metadata));
         let all_removed = self.remove_superseded_replicas(&topics).await;
-        let (node, to_open) = (self.clone(), Arc::clone(&topics));
-        let open = move || node.open_assigned_replicas(&to_open, before.as_deref());
+        let (node, to_open, now) = (self.clone(), Arc::clone(&topics), Arc::clone(&metadata));
+        let open = move || node.open_assigned_replicas(&to_open, &now, before.as_deref());
         // Opening files blocks.
         match self.inner.deps.tasks.run_blocking(open).await {
             Ok(is_complete) => last.complete_at = is_complete.then_some(taken_out),
@@ -101,7 +101,10 @@ impl Node {
         }
         for group in to_delete {
             tracing::info!(group, "deleting the data of a deleted topic or a removed replica");
-            self.inner.leadership.forget(group);
+            // Clients may still ask this node for the leader of a partition that has moved away.
+            if metadata.topics.partition(group).is_none() || self.leader_of(group).is_none() {
+                self.inner.leadership.forget(group);
+            }
             self.inner.replicas.clear_out_of_service(group);
             if let Err(error) = self.engine().remove(group).await {
                 tracing::warn!(group, %error, "cannot remove data; retrying at the next metadata change");
@@ -119,8 +122,13 @@ impl Node {
     }
 
     /// Puts this node's replicas of `topics` into service, and returns whether all of them are.
-    /// `before` is the previous pass's metadata. Blocks.
-    fn open_assigned_replicas(&self, topics: &[Arc<TopicView>], before: Option<&Metadata>) -> bool {
+    /// They are from `metadata`, and `before` is that of the previous pass. Blocks.
+    fn open_assigned_replicas(
+        &self,
+        topics: &[Arc<TopicView>],
+        metadata: &Metadata,
+        before: Option<&Metadata>,
+    ) -> bool {
         let mut missing = Vec::new();
         for topic in topics {
             let earlier = before.and_then(|before| before.topics.get(&topic.name));
@@ -132,7 +140,10 @@ impl Node {
                 }
                 // Skip the common case: in service and unchanged.
                 if !is_same || self.engine().get(partition.group).is_none() {
-                    missing.extend(self.open_assigned_replica(topic, number, partition, &settings));
+                    let new = self.open_assigned_replica(topic, number, partition, &settings);
+                    missing.extend(
+                        new.map(|it| (it, metadata.epoch_floors.initial_epoch(&topic.name))),
+                    );
                 }
             }
         }
@@ -272,12 +283,12 @@ impl Node {
         Ok((is_missing && !self.inner.fences.is_retired(group, replica)).then(new))
     }
 
-    fn create(&self, missing: Vec<NewReplica>) {
+    fn create(&self, missing: Vec<(NewReplica, u64)>) {
         if missing.is_empty() {
             return;
         }
         open_files::check(self.engine().count() + missing.len());
-        for (group, error) in self.engine().create_many(missing) {
+        for (group, error) in self.engine().create_partitions(missing) {
             self.inner.replicas.mark_failed(group, &error);
         }
     }
@@ -304,7 +315,9 @@ impl Node {
         let settings = partition_settings(topic);
         match self.open_or_missing(topic, number, partition, replica, settings)? {
             None => Ok(()),
-            Some(new) => self.engine().create(new, None).map(drop),
+            Some(new) => self
+                .engine()
+                .create_partition(new, metadata.epoch_floors.initial_epoch(&topic.name)),
         }
     }
 

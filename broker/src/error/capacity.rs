@@ -8,15 +8,23 @@ use super::BrokerError;
 pub(crate) enum CapacityLimit {
     Topics,
     Partitions,
+    Groups,
+    /// The stored size of one consumer group.
+    GroupBytes,
+    StreamPartitions,
 }
 
 impl CapacityLimit {
-    const ALL: [Self; 2] = [Self::Topics, Self::Partitions];
+    const ALL: [Self; 5] =
+        [Self::Topics, Self::Partitions, Self::Groups, Self::GroupBytes, Self::StreamPartitions];
 
     fn description(self) -> &'static str {
         match self {
             Self::Topics => "number of topics (limits.topics)",
             Self::Partitions => "number of partitions (limits.partitions)",
+            Self::Groups => "groups of one coordinator (groups.groups)",
+            Self::GroupBytes => "the group",
+            Self::StreamPartitions => "partitions of one stream",
         }
     }
 

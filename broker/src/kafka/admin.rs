@@ -3,11 +3,16 @@
 use super::metadata::OPERATIONS_OMITTED;
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors, wire_id};
+use crate::error::BrokerError;
 use crate::service::{CallError, Election};
 
 /// Endpoint types of DescribeCluster (KIP-919).
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
+
+/// Election types of ElectLeaders (KIP-460).
+const PREFERRED: i8 = 0;
+const UNCLEAN: i8 = 1;
 
 impl Kafka {
     pub(super) fn describe_cluster(
@@ -101,14 +106,22 @@ impl Kafka {
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
-        let is_unclean = version >= 1 && body.i8()? == 1;
+        let election_type = if version >= 1 { body.i8()? } else { PREFERRED };
         let requested = body.nullable_list(|body| {
             let topic = (body.string()?, body.list(Reader::i32)?);
             body.tags().map(|()| topic)
         })?;
         let _timeout = body.i32()?;
-        let elected =
-            self.service.elect_leaders(&self.caller, requested.as_deref(), is_unclean).await;
+        let elected = match election_type {
+            PREFERRED | UNCLEAN => {
+                let is_unclean = election_type == UNCLEAN;
+                self.service.elect_leaders(&self.caller, requested.as_deref(), is_unclean).await
+            }
+            unknown => Err(BrokerError::InvalidArgument {
+                field: "election_type".to_owned(),
+                why: format!("{unknown} is not a known election type"),
+            }),
+        };
         let (code, rows): (i16, Vec<(String, Vec<_>)>) = match elected {
             Ok(elections) => {
                 let rows = elections.into_iter().map(|(topic, outcomes)| {
@@ -150,6 +163,10 @@ fn result_of(outcome: Result<Election, CallError>) -> (i16, Option<String>) {
     match outcome {
         Ok(Election::Elected) => (errors::NONE, None),
         Ok(Election::NotNeeded) => (errors::ELECTION_NOT_NEEDED, None),
+        Ok(Election::PreferredUnavailable) => {
+            let message = "the preferred leader is unreachable or not in sync".to_owned();
+            (errors::PREFERRED_LEADER_NOT_AVAILABLE, Some(message))
+        }
         Ok(Election::NoEligibleLeader) => (errors::ELIGIBLE_LEADERS_NOT_AVAILABLE, None),
         Err(error) => (errors::code_for_call(&error), Some(error.to_string())),
     }

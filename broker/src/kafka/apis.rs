@@ -82,6 +82,8 @@ pub(super) const APIS: &[Api] = &[
     api(42, "Kafka/DeleteGroups", 0, 2, 2),
     api(43, "Kafka/ElectLeaders", 0, 2, 2),
     api(44, "Kafka/IncrementalAlterConfigs", 0, 1, 1),
+    api(45, "Kafka/AlterPartitionReassignments", 0, 1, 0),
+    api(46, "Kafka/ListPartitionReassignments", 0, 0, 0),
     api(47, "Kafka/OffsetDelete", 0, 0, 1),
     api(48, "Kafka/DescribeClientQuotas", 0, 1, 1),
     api(49, "Kafka/AlterClientQuotas", 0, 1, 1),
@@ -92,6 +94,7 @@ pub(super) const APIS: &[Api] = &[
     api(60, "Kafka/DescribeCluster", 0, 1, 0),
     api(68, "Kafka/ConsumerGroupHeartbeat", 0, 1, 0),
     api(69, "Kafka/ConsumerGroupDescribe", 0, 1, 0),
+    api(75, "Kafka/DescribeTopicPartitions", 0, 0, 0),
 ];
 
 /// Returns the API with this key.

@@ -7,7 +7,7 @@ use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::error::BrokerError;
 use crate::service::topic_config::{Setting, ValueKind};
-use crate::service::{ConfigChange, ConfigResource, ListChange};
+use crate::service::{ConfigChange, ConfigResource, ListChange, RateSetting};
 
 /// Resource types.
 const TOPIC: i8 = 2;
@@ -16,8 +16,10 @@ const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
-/// Config sources: a per-topic override, a node's configuration, or the default.
+/// Config sources: highest precedence first.
 const DYNAMIC_TOPIC_CONFIG: i8 = 1;
+const DYNAMIC_BROKER_CONFIG: i8 = 2;
+const DYNAMIC_DEFAULT_BROKER_CONFIG: i8 = 3;
 const STATIC_BROKER_CONFIG: i8 = 4;
 const DEFAULT: i8 = 5;
 
@@ -33,6 +35,42 @@ struct ResourceChange {
     name: String,
     config: ConfigChange,
     rejection: Option<(i16, &'static str)>,
+}
+
+/// A setting in a DescribeConfigs response.
+struct ConfigEntry {
+    name: String,
+    value: String,
+    source: i8,
+    is_read_only: bool,
+    /// The name, value and source at every level that has one, highest precedence first.
+    synonyms: Vec<(String, String, i8)>,
+    kind: ValueKind,
+    description: &'static str,
+}
+
+impl ConfigEntry {
+    fn of_setting(setting: Setting, is_of_broker: bool) -> Self {
+        let source =
+            if is_of_broker && setting.is_set { STATIC_BROKER_CONFIG } else { source(&setting) };
+        let Setting { name, value, default, is_set, kind, description } = setting;
+        let set = is_set.then(|| (name.clone(), value.clone(), source));
+        let default = default.map(|(name, value)| (name.to_owned(), value, DEFAULT));
+        let synonyms = set.into_iter().chain(default).collect();
+        Self { name, value, source, is_read_only: is_of_broker, synonyms, kind, description }
+    }
+
+    /// Returns `None` for a rate that is not set.
+    fn of_rate(RateSetting { name, of_node, of_all_nodes }: RateSetting) -> Option<Self> {
+        let levels =
+            [(of_node, DYNAMIC_BROKER_CONFIG), (of_all_nodes, DYNAMIC_DEFAULT_BROKER_CONFIG)];
+        let synonym =
+            |(rate, source): (Option<u64>, i8)| Some((name.to_owned(), rate?.to_string(), source));
+        let synonyms: Vec<_> = levels.into_iter().filter_map(synonym).collect();
+        let (name, value, source) = synonyms.first()?.clone();
+        let (kind, description) = (ValueKind::Long, "");
+        Some(Self { name, value, source, is_read_only: false, synonyms, kind, description })
+    }
 }
 
 fn config_type(kind: ValueKind) -> i8 {
@@ -102,24 +140,17 @@ impl Kafka {
             out.i8(kind);
             out.string(&name);
             out.list(settings, |out, setting| {
-                let (is_read_only, is_sensitive) = (kind == BROKER, false);
-                let source = match kind {
-                    BROKER if setting.is_set => STATIC_BROKER_CONFIG,
-                    _ => source(&setting),
-                };
+                let is_sensitive = false;
                 out.string(&setting.name);
                 out.nullable_string(Some(&setting.value));
-                out.boolean(is_read_only);
-                out.i8(source);
+                out.boolean(setting.is_read_only);
+                out.i8(setting.source);
                 out.boolean(is_sensitive);
-                // The synonyms: the value from every source, highest precedence first.
-                let set = setting.is_set.then_some((&*setting.name, &setting.value, source));
-                let default = setting.default.as_ref().map(|(name, value)| (*name, value, DEFAULT));
-                let synonyms = set.into_iter().chain(default).filter(|_| with_synonyms);
-                out.list(synonyms.collect::<Vec<_>>(), |out, (name, value, source)| {
+                let synonyms = if with_synonyms { &setting.synonyms[..] } else { &[] };
+                out.list(synonyms, |out, (name, value, source)| {
                     out.string(name);
                     out.nullable_string(Some(value));
-                    out.i8(source);
+                    out.i8(*source);
                     out.tags();
                 });
                 if version >= 3 {
@@ -135,10 +166,18 @@ impl Kafka {
         Ok(())
     }
 
-    fn config_of(&self, kind: i8, name: &str) -> Result<Vec<Setting>, Failure> {
+    fn config_of(&self, kind: i8, name: &str) -> Result<Vec<ConfigEntry>, Failure> {
         let resource = resource(kind, name)?;
-        let settings = self.service.describe_config(&self.caller, resource);
-        settings.map_err(|error| failure(resource, &error))
+        let failed = |error| failure(resource, &error);
+        let settings = self.service.describe_config(&self.caller, resource).map_err(failed)?;
+        let rates = match resource {
+            ConfigResource::Broker(id) => {
+                self.service.describe_rates(&self.caller, id).map_err(failed)?
+            }
+            _ => Vec::new(),
+        };
+        let settings = settings.into_iter().map(|it| ConfigEntry::of_setting(it, kind == BROKER));
+        Ok(settings.chain(rates.into_iter().filter_map(ConfigEntry::of_rate)).collect())
     }
 
     pub(super) async fn alter_configs(

@@ -397,6 +397,8 @@ async fn dispatch(kafka: &Kafka, client: &Client, mut request: Request) -> Respo
         42 => kafka.delete_groups(body, out_ref).await?,
         43 => kafka.elect_leaders(version, body, out_ref).await?,
         44 => kafka.incremental_alter_configs(body, out_ref).await?,
+        45 => kafka.alter_partition_reassignments(version, body, out_ref).await?,
+        46 => kafka.list_partition_reassignments(body, out_ref).await?,
         47 => kafka.delete_offsets(body, out_ref).await?,
         48 => kafka.describe_client_quotas(body, out_ref)?,
         49 => kafka.alter_client_quotas(body, out_ref).await?,
@@ -405,6 +407,7 @@ async fn dispatch(kafka: &Kafka, client: &Client, mut request: Request) -> Respo
         55 => kafka.describe_quorum(version, body, out_ref).await?,
         57 => kafka.update_features(version, body, out_ref).await?,
         60 => kafka.describe_cluster(version, body, out_ref)?,
+        75 => kafka.describe_topic_partitions(body, out_ref).await?,
         _ => return Err(UNSUPPORTED_API),
     }
     out.tags();

@@ -5,7 +5,7 @@
 
 use highwater_proto::batch::BatchError;
 
-use crate::error::{Argument, BrokerError};
+use crate::error::{Argument, BrokerError, CapacityLimit};
 use crate::groups::classic::ClassicError;
 use crate::groups::{JoinRejection, MemberError};
 use crate::service::CallError;
@@ -50,8 +50,10 @@ pub(super) const FETCH_SESSION_ID_NOT_FOUND: i16 = 70;
 const FENCED_LEADER_EPOCH: i16 = 74;
 const UNSUPPORTED_COMPRESSION_TYPE: i16 = 76;
 const MEMBER_ID_REQUIRED: i16 = 79;
+pub(super) const PREFERRED_LEADER_NOT_AVAILABLE: i16 = 80;
 pub(super) const ELIGIBLE_LEADERS_NOT_AVAILABLE: i16 = 83;
 pub(super) const ELECTION_NOT_NEEDED: i16 = 84;
+pub(super) const NO_REASSIGNMENT_IN_PROGRESS: i16 = 85;
 const GROUP_MAX_SIZE_REACHED: i16 = 81;
 pub(super) const FENCED_INSTANCE_ID: i16 = 82;
 pub(super) const GROUP_SUBSCRIBED_TO_TOPIC: i16 = 86;
@@ -83,6 +85,8 @@ pub(super) fn code_for(error: &BrokerError) -> i16 {
         (_, Some(Argument::TopicConfig)) => INVALID_CONFIG,
         (_, Some(Argument::Partitions)) => INVALID_PARTITIONS,
         (_, Some(Argument::ReplicationFactor)) => INVALID_REPLICATION_FACTOR,
+        // Clients would retry the code for overload until their timeout.
+        _ if CapacityLimit::from_error(error).is_some() => POLICY_VIOLATION,
         _ => code_for_reason(error.reason()),
     }
 }
@@ -91,6 +95,12 @@ pub(super) fn code_for(error: &BrokerError) -> i16 {
 pub(super) fn code_for_call(error: &CallError) -> i16 {
     match error {
         CallError::Local(error) => code_for(error),
+        CallError::Remote { reason, metadata, .. }
+            if reason == "OVERLOADED"
+                && metadata.get("retriable").is_some_and(|it| it == "false") =>
+        {
+            POLICY_VIOLATION
+        }
         CallError::Remote { reason, .. } => code_for_reason(reason),
     }
 }
@@ -168,7 +178,11 @@ pub(super) fn code_for_produce(error: &BrokerError) -> i16 {
 pub(super) fn code_for_group(error: &BrokerError) -> i16 {
     match error {
         BrokerError::NotCoordinator { .. } | BrokerError::NotLeader { .. } => NOT_COORDINATOR,
-        BrokerError::Overloaded { .. } => COORDINATOR_LOAD_IN_PROGRESS,
+        BrokerError::Overloaded { .. } => match CapacityLimit::from_error(error) {
+            Some(CapacityLimit::GroupBytes) => GROUP_MAX_SIZE_REACHED,
+            Some(_) => POLICY_VIOLATION,
+            None => COORDINATOR_LOAD_IN_PROGRESS,
+        },
         _ if Argument::from_error(error) == Some(Argument::Group) => INVALID_GROUP_ID,
         _ if Argument::from_error(error) == Some(Argument::OffsetMetadata) => {
             OFFSET_METADATA_TOO_LARGE

@@ -10,8 +10,11 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::wire::{ProtocolError, Reader, Writer};
-use super::{Kafka, errors, topic_key, wire_id};
-use crate::service::{NodeId, PartitionView, TopicView, VisibleCluster, is_internal};
+use super::{Kafka, errors, topic_key, wire_id, write_node_ids};
+use crate::error::BrokerError;
+use crate::service::{
+    NodeId, PartitionView, ReplicaSet, ReplicaStates, TopicView, VisibleCluster, is_internal,
+};
 
 /// The value of an authorized-operations field that the client did not request.
 pub(super) const OPERATIONS_OMITTED: i32 = i32::MIN;
@@ -54,6 +57,52 @@ struct TopicResult {
     topic: Result<Arc<TopicView>, i16>,
 }
 
+/// The leader ID and epoch of a partition without a leader.
+const NO_LEADER: (i32, i32) = (-1, -1);
+
+/// A partition as Metadata and DescribeTopicPartitions report it.
+pub(super) struct PartitionState {
+    pub(super) leader_id: i32,
+    pub(super) leader_epoch: i32,
+    pub(super) replicas: Vec<NodeId>,
+    pub(super) in_sync: Vec<NodeId>,
+    pub(super) offline: Vec<NodeId>,
+}
+
+/// What this node knows about all partitions at one moment.
+pub(super) struct PartitionStates<'a> {
+    cluster: &'a VisibleCluster<'a>,
+    replicas: ReplicaStates,
+    alive: BTreeSet<NodeId>,
+    /// The live nodes that have an address for clients of this listener.
+    reachable: BTreeSet<NodeId>,
+}
+
+impl PartitionStates<'_> {
+    pub(super) fn of(&self, partition: &PartitionView) -> PartitionState {
+        let leader = self.cluster.leader(partition).filter(|(it, _)| self.reachable.contains(it));
+        let leads = |node| leader.is_some_and(|(leader, _)| leader == node);
+        let is_in_sync = |node: &NodeId| leads(*node) || self.replicas.is_in_sync(partition, *node);
+        let is_offline = |node: &NodeId| {
+            !self.alive.contains(node) || self.replicas.is_out_of_service(partition, *node)
+        };
+        let on_wire = |(node, epoch)| Some((wire_id(node)?, i32::try_from(epoch).unwrap_or(-1)));
+        let (leader_id, leader_epoch) = leader.and_then(on_wire).unwrap_or(NO_LEADER);
+        let replicas = ReplicaSet::of(partition).replicas;
+        let in_sync = replicas.iter().copied().filter(is_in_sync).collect();
+        let offline = replicas.iter().copied().filter(is_offline).collect();
+        PartitionState { leader_id, leader_epoch, replicas, in_sync, offline }
+    }
+}
+
+/// Returns the error code for a topic that cannot be described.
+pub(super) fn code_for_topic(error: &BrokerError) -> i16 {
+    match errors::code_for(error) {
+        errors::NOT_LEADER_OR_FOLLOWER => errors::LEADER_NOT_AVAILABLE,
+        code => code,
+    }
+}
+
 impl Kafka {
     pub(super) async fn metadata(
         &self,
@@ -84,7 +133,7 @@ impl Kafka {
         // A topic that was just created has leaders that the earlier snapshot lacks.
         let cluster = self.service.visible_cluster(&self.caller);
         self.write_nodes(version, &cluster, out);
-        let reachable = self.reachable_nodes(&cluster);
+        let states = self.partition_states(&cluster);
         out.list(results, |out, TopicResult { name, id, topic }| {
             let code = topic.as_ref().err().copied().unwrap_or(errors::NONE);
             let authorized = name.as_deref().filter(|_| code != errors::TOPIC_AUTHORIZATION_FAILED);
@@ -101,7 +150,7 @@ impl Kafka {
                 out.boolean(authorized.is_some_and(is_internal));
             }
             let partitions = topic.as_ref().map_or(&[][..], |topic| &topic.partitions[..]);
-            Self::write_partitions(version, &cluster, &reachable, partitions, out);
+            Self::write_partitions(version, &states, partitions, out);
             if version >= 8 {
                 let name = authorized.filter(|_| request.include_topic_operations);
                 let operations = |name| self.service.topic_operations(&self.caller, name);
@@ -123,7 +172,7 @@ impl Kafka {
     }
 
     /// Waits until this node has caught up. Until then, newer topics would appear deleted.
-    async fn caught_up_cluster(&self) -> Result<VisibleCluster<'_>, ProtocolError> {
+    pub(super) async fn caught_up_cluster(&self) -> Result<VisibleCluster<'_>, ProtocolError> {
         let deadline = self.service.clock.monotonic() + CATCH_UP_MAX;
         loop {
             match self.service.current_cluster(&self.caller) {
@@ -143,11 +192,7 @@ impl Kafka {
             true => self.service.topic_or_create(&self.caller, &name).await,
             false => self.service.topic_for(&self.caller, &name),
         };
-        let topic = found.map_err(|error| match errors::code_for(&error) {
-            errors::NOT_LEADER_OR_FOLLOWER => errors::LEADER_NOT_AVAILABLE,
-            code => code,
-        });
-        TopicResult { name: Some(name), id, topic }
+        TopicResult { name: Some(name), id, topic: found.map_err(|error| code_for_topic(&error)) }
     }
 
     async fn topic_by_id(&self, id: Uuid) -> TopicResult {
@@ -165,43 +210,39 @@ impl Kafka {
     /// Writes every partition, including leaderless ones, because clients count them.
     fn write_partitions(
         version: i16,
-        cluster: &VisibleCluster<'_>,
-        reachable: &BTreeSet<NodeId>,
+        states: &PartitionStates<'_>,
         partitions: &[PartitionView],
         out: &mut Writer,
     ) {
-        out.list(partitions.iter().zip(0_i32..).collect::<Vec<_>>(), |out, (partition, index)| {
-            let leader = cluster.leader(partition);
-            let (leader, epoch) = match leader.filter(|(node, _)| reachable.contains(node)) {
-                Some((node, epoch)) => (wire_id(node), i32::try_from(epoch).ok()),
-                None => (None, None),
-            };
-            out.i16(if leader.is_some() { errors::NONE } else { errors::LEADER_NOT_AVAILABLE });
+        out.list(partitions.iter().zip(0..i32::MAX), |out, (partition, index)| {
+            let state = states.of(partition);
+            out.i16(if state.leader_id < 0 { errors::LEADER_NOT_AVAILABLE } else { errors::NONE });
             out.i32(index);
-            out.i32(leader.unwrap_or(-1));
+            out.i32(state.leader_id);
             if version >= 7 {
-                out.i32(epoch.unwrap_or(-1));
+                out.i32(state.leader_epoch);
             }
-            let replicas_where = |is_wanted: &dyn Fn(NodeId) -> bool| -> Vec<i32> {
-                let nodes = partition.replicas.iter().map(|(_, node)| *node);
-                nodes.filter(|node| is_wanted(*node)).filter_map(wire_id).collect()
-            };
-            let is_alive = |node| cluster.is_alive(node);
-            out.list(replicas_where(&|_| true), Writer::i32);
-            // Report the live replicas as the ISR: only leaders know the real one, and this request
-            // is frequent.
-            out.list(replicas_where(&is_alive), Writer::i32);
+            write_node_ids(&state.replicas, out);
+            write_node_ids(&state.in_sync, out);
             if version >= 5 {
-                out.list(replicas_where(&|node| !is_alive(node)), Writer::i32);
+                write_node_ids(&state.offline, out);
             }
             out.tags();
         });
     }
 
-    /// The nodes that clients of this listener can reach now.
-    fn reachable_nodes(&self, cluster: &VisibleCluster<'_>) -> BTreeSet<NodeId> {
-        let alive = cluster.nodes().filter(|node| cluster.is_alive(node.id));
-        alive.filter(|node| self.address_of(node).is_some()).map(|node| node.id).collect()
+    pub(super) fn partition_states<'a>(
+        &self,
+        cluster: &'a VisibleCluster<'a>,
+    ) -> PartitionStates<'a> {
+        let alive: Vec<_> = cluster.nodes().filter(|node| cluster.is_alive(node.id)).collect();
+        let reachable = alive.iter().filter(|node| self.address_of(node).is_some());
+        PartitionStates {
+            cluster,
+            replicas: cluster.replica_states(),
+            reachable: reachable.map(|node| node.id).collect(),
+            alive: alive.iter().map(|node| node.id).collect(),
+        }
     }
 
     /// Writes the reachable brokers and the cluster fields. Any broker accepts controller requests.

@@ -22,12 +22,14 @@ mod offsets;
 mod produce;
 mod quorum;
 mod quotas;
+mod reassignments;
 mod rejection_log;
 mod request;
 mod sasl;
 mod sequences;
 mod throttle;
 mod topic_key;
+mod topic_partitions;
 mod topics;
 mod users;
 mod wire;
@@ -121,6 +123,16 @@ const CALL: &str = crate::service::KAFKA_CALL;
 /// Converts a node id to Kafka's `i32`, if it fits.
 fn wire_id(node: NodeId) -> Option<i32> {
     i32::try_from(node).ok()
+}
+
+/// Converts a broker ID from a request. A negative one becomes an ID that no node has.
+fn node_id(id: i32) -> NodeId {
+    NodeId::try_from(id).unwrap_or(0)
+}
+
+fn write_node_ids(nodes: &[NodeId], out: &mut wire::Writer) {
+    let ids: Vec<i32> = nodes.iter().copied().filter_map(wire_id).collect();
+    out.list(ids, wire::Writer::i32);
 }
 
 impl Kafka {

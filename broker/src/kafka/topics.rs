@@ -1,15 +1,15 @@
 //! CreateTopics, DeleteTopics, CreatePartitions and DeleteRecords.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use highwater_proto::v1;
 use uuid::Uuid;
 use v1::position::{At, End};
 
 use super::wire::{ProtocolError, Reader, Writer};
-use super::{Kafka, errors};
+use super::{Kafka, errors, node_id};
 use crate::error::BrokerError;
-use crate::service::{NewTopic, summary, topic_config, wire_offset};
+use crate::service::{NewTopic, NodeId, summary, topic_config, wire_offset};
 
 const DUPLICATE_TOPIC: &str = "the topic appears more than once in the request";
 /// The tagged field `TopicConfigErrorCode` of CreateTopics.
@@ -43,6 +43,10 @@ type Outcome<T = ()> = (String, Result<T, (i16, String)>);
 
 fn failure(error: &BrokerError) -> (i16, String) {
     (errors::code_for(error), error.to_string())
+}
+
+fn invalid_assignment(why: impl Into<String>) -> (i16, String) {
+    (errors::INVALID_REPLICA_ASSIGNMENT, why.into())
 }
 
 /// Separates out the topics that appear more than once, which are ambiguous and fail.
@@ -87,29 +91,24 @@ fn read_creatable_topic(body: &mut Reader) -> Result<CreatableTopic, ProtocolErr
 }
 
 impl Kafka {
-    /// Validates a manual assignment and returns its replication factor. The cluster still chooses
-    /// the placement.
-    fn check_assignments<'a>(
+    /// Validates a manual assignment. Returns it with its number of replicas per partition.
+    fn check_assignment<'a>(
         &self,
-        assignments: impl IntoIterator<Item = &'a Vec<i32>>,
-    ) -> Result<u32, (i16, String)> {
+        assignment: impl IntoIterator<Item = &'a Vec<i32>>,
+    ) -> Result<(Vec<Vec<NodeId>>, u32), (i16, String)> {
         let cluster = self.service.visible_cluster(&self.caller);
-        let failure = |message: &str| Err((errors::INVALID_REPLICA_ASSIGNMENT, message.to_owned()));
-        let mut replicas = None;
-        for nodes in assignments {
-            let distinct: BTreeSet<u64> =
-                nodes.iter().filter_map(|node| u64::try_from(*node).ok()).collect();
-            if distinct.len() != nodes.len() || distinct.is_empty() {
-                return failure("each partition needs replicas on different nodes");
-            }
-            if !distinct.iter().all(|node| cluster.has_node(*node)) {
-                return failure("a replica is placed on a node that is not in the cluster");
-            }
-            if *replicas.get_or_insert(nodes.len()) != nodes.len() {
-                return failure("all partitions must have the same number of replicas");
+        let assignment: Vec<Vec<NodeId>> =
+            assignment.into_iter().map(|ids| ids.iter().copied().map(node_id).collect()).collect();
+        let replicas = assignment.first().map_or(0, Vec::len);
+        for nodes in &assignment {
+            cluster.check_assignment(nodes).map_err(invalid_assignment)?;
+            if nodes.len() != replicas {
+                return Err(invalid_assignment(
+                    "all partitions must have the same number of replicas",
+                ));
             }
         }
-        Ok(replicas.and_then(|replicas| u32::try_from(replicas).ok()).unwrap_or(0))
+        Ok((assignment, u32::try_from(replicas).unwrap_or(u32::MAX)))
     }
 
     async fn create(
@@ -147,13 +146,14 @@ impl Kafka {
             }
             assignments.sort_by_key(|(index, _)| *index);
             if !assignments.iter().map(|(index, _)| *index).eq((0..).take(assignments.len())) {
-                let message = "partitions must be numbered from 0, without gaps".to_owned();
-                return Err((errors::INVALID_REPLICA_ASSIGNMENT, message));
+                return Err(invalid_assignment("partitions must be numbered from 0, without gaps"));
             }
             request.partitions = u32::try_from(assignments.len()).unwrap_or(u32::MAX);
-            request.replication_factor =
-                self.check_assignments(assignments.iter().map(|it| &it.1))?;
+            (request.assignment, request.replication_factor) =
+                self.check_assignment(assignments.iter().map(|it| &it.1))?;
         }
+        let cluster = self.service.visible_cluster(&self.caller);
+        request.replication_factor = cluster.replicas_for_kafka(request.replication_factor);
         Ok(request)
     }
 
@@ -314,22 +314,31 @@ impl Kafka {
         let request = v1::TopicServiceUpdateRequest { name, partitions, ..Default::default() };
         let update = self.service.begin_topic_update(&self.caller, request).await;
         let update = update.map_err(|error| failure(&error))?;
-        let current = update.partitions().map_err(|error| failure(&error))?;
+        let (current, factor) = update.size().map_err(|error| failure(&error))?;
         if partitions as usize <= current {
             let message = format!(
                 "the topic already has {current} partitions; the new count ({count}) must be higher"
             );
             return Err((errors::INVALID_PARTITIONS, message));
         }
-        if let Some(assignments) = assignments {
-            self.check_assignments(&assignments)?;
-            if assignments.len() + current != partitions as usize {
-                let message = "the assignment must cover exactly the new partitions".to_owned();
-                return Err((errors::INVALID_REPLICA_ASSIGNMENT, message));
+        let (assignment, replicas) = self.check_assignment(assignments.iter().flatten())?;
+        if assignments.is_some() {
+            if assignment.len() + current != partitions as usize {
+                return Err(invalid_assignment(
+                    "the assignment must cover exactly the new partitions",
+                ));
+            }
+            let raised = self.service.visible_cluster(&self.caller).replicas_for_kafka(replicas);
+            if factor != replicas && factor != raised {
+                return Err(invalid_assignment(format!(
+                    "the assignment has {replicas} replicas per partition, but the topic has {factor}"
+                )));
             }
         }
-        let outcome =
-            if validate_only { update.plan().await.map(drop) } else { update.apply().await };
+        let outcome = match validate_only {
+            true => update.plan().await.map(drop),
+            false => update.apply_assigned(assignment).await,
+        };
         outcome.map_err(|error| failure(&error))
     }
 

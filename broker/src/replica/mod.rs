@@ -76,6 +76,6 @@ pub use engine::{
 pub(crate) use epochs::EpochEnd;
 pub use handle::{AppendTicket, PartitionHandle, PartitionStatus, Source};
 pub(crate) use input::MaySync;
-pub(crate) use members::ReplicaPosition;
+pub(crate) use members::{Follower, ReplicaPosition};
 pub use members::{Members, Step};
 pub use partition_reader::Stored;

@@ -1,4 +1,5 @@
-//! ClusterService of one listener. The rules and permissions are in [`crate::service`].
+//! ClusterService and ReplicationService of one listener. The rules and permissions are in
+//! [`crate::service`].
 
 use futures::StreamExt;
 use highwater_proto::v1;
@@ -20,6 +21,7 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.ClusterService/Rebalance", context, rebalance);
     calls.unary("/highwater.v1.ClusterService/CheckHealth", context, check_health);
     calls.unary("/highwater.v1.ClusterService/Recover", context, recover);
+    calls.unary("/highwater.v1.ReplicationService/SetReplicationFactor", context, set_factor);
 }
 
 async fn get_cluster(
@@ -123,4 +125,12 @@ async fn rebalance(
     request: Request<v1::RebalanceRequest>,
 ) -> Result<Response<v1::RebalanceResponse>, Status> {
     context.respond(context.rebalance(&caller_of(&request)?, request.get_ref().execute).await)
+}
+
+async fn set_factor(
+    context: ListenerContext,
+    request: Request<v1::SetReplicationFactorRequest>,
+) -> Result<Response<v1::SetReplicationFactorResponse>, Status> {
+    let caller = caller_of(&request)?;
+    context.respond(context.set_replication_factor(&caller, request.into_inner()).await)
 }

@@ -1,11 +1,13 @@
 //! Configuration as Kafka's tools read and change it: by resource, with Kafka's own keys.
 
 mod broker;
+mod rates;
 
 use std::collections::BTreeMap;
 
 use highwater_proto::v1;
 
+pub(crate) use self::rates::RateSetting;
 use super::topic_config::{self, Setting, ValueKind};
 use super::{Service, TopicView, replication_factor};
 use crate::access::rights::Operation;
@@ -39,6 +41,8 @@ pub(crate) struct ConfigChange {
     pub(crate) set: BTreeMap<String, String>,
     pub(crate) unset: Vec<String>,
     pub(crate) list_changes: Vec<ListChange>,
+    /// Whether `set` is the whole configuration. `unset` then has all other keys of a topic.
+    is_replacement: bool,
 }
 
 /// Items to add to the list that a key holds, or to remove from it.
@@ -55,7 +59,12 @@ impl ConfigChange {
     /// configuration, so it also resets a key that is set concurrently.
     pub(crate) fn replacing(set: BTreeMap<String, String>) -> Self {
         let others = topic_config::key_names().filter(|key| !set.contains_key(*key));
-        Self { unset: others.map(str::to_owned).collect(), set, list_changes: Vec::new() }
+        Self {
+            unset: others.map(str::to_owned).collect(),
+            set,
+            list_changes: Vec::new(),
+            is_replacement: true,
+        }
     }
 }
 
@@ -83,23 +92,16 @@ impl Service {
         change: ConfigChange,
         validate_only: bool,
     ) -> Result<(), BrokerError> {
+        if let ConfigResource::Broker(id) = target {
+            return self.alter_rates(principal, id, change, validate_only).await;
+        }
         let ConfigResource::Topic(name) = target else {
             let operation = Operation::ALTER_CONFIGS;
             self.authorize_operation(principal, operation, target.resource(), Right::Admin)?;
-            // Nodes have no dynamic settings, so a reset has nothing to do.
-            // kafka-reassign-partitions sends such a reset when it finishes, to remove its
-            // throttles.
-            if let ConfigResource::Broker(id) = target
-                && change.set.is_empty()
-                && change.list_changes.is_empty()
-            {
-                return self.broker_settings(id).map(drop);
-            }
-            let why = "only topics can be configured by this request; brokers use files and flags";
-            return Err(invalid_resource(why.to_owned()));
+            return Err(invalid_resource("only topics and brokers can be configured".to_owned()));
         };
         let node = self.authorize_on_topic(principal, &[Operation::ALTER_CONFIGS], name).await?;
-        let ConfigChange { mut set, unset, list_changes } = change;
+        let ConfigChange { mut set, unset, list_changes, .. } = change;
         if !list_changes.is_empty() {
             // The list may just have been changed through another node.
             node.confirm_metadata().await?;
@@ -113,7 +115,7 @@ impl Service {
         let mut request = v1::TopicServiceUpdateRequest { name, set, unset, partitions: 0 };
         match validate_only {
             true => self.check_update(&mut request).map(drop),
-            false => self.apply_update(principal, &node, request).await,
+            false => self.apply_update(principal, &node, request, Vec::new()).await,
         }
     }
 }

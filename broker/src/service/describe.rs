@@ -298,9 +298,9 @@ pub(crate) fn offset_range(partition: &v1::Partition) -> Option<Range<i64>> {
     }
 }
 
-/// Returns the number of replicas per partition.
+/// Returns the number of replicas per partition, once any reassignment has finished.
 pub(crate) fn replication_factor(topic: &TopicView) -> u32 {
-    let replicas = topic.partitions.first().map_or(0, |placement| placement.replicas.len());
+    let replicas = topic.partitions.first().map_or(0, |placement| placement.target_nodes().count());
     u32::try_from(replicas).unwrap_or(u32::MAX)
 }
 

@@ -2,17 +2,22 @@
 //!
 //! Problems are human-readable, and are flagged if they need an operator.
 
+use std::collections::BTreeMap;
+
 use highwater_proto::v1;
 
 use super::Service;
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::{NodeId, SharedView};
+use crate::cluster::{FAULT_TOLERANT_REPLICAS, NodeId, SharedView};
 use crate::config::{is_loopback, split_address};
 use crate::error::BrokerError;
 
 /// Problems are reported only if a second check after this delay also finds a problem. The second
 /// check filters out replicas that are one heartbeat behind.
 const RECHECK_DELAY: std::time::Duration = std::time::Duration::from_millis(300);
+
+/// Maximum number of topics that a notice names. The rest are only counted.
+const TOPICS_NAMED_MAX: usize = 100;
 
 /// The result of a health check.
 #[derive(Debug, Default)]
@@ -21,14 +26,19 @@ pub(crate) struct Health {
     in_progress: Vec<String>,
     /// Information for the operator that does not affect health.
     notices: Vec<String>,
-    /// Whether other machines have unrestricted access.
-    is_open: bool,
+    /// Notices about lasting states. `GetHealth` omits them: it lists notices as changes in
+    /// progress, and programs wait for that list to become empty.
+    advice: Vec<String>,
     leaderless: u32,
     under_replicated: u32,
     dead_nodes: Vec<NodeId>,
 }
 
 impl Health {
+    pub(crate) fn take_advice(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.advice)
+    }
+
     fn problem(&mut self, text: impl Into<String>) {
         self.problems.push(v1::HealthProblem { text: text.into(), needs_operator: false });
     }
@@ -54,12 +64,11 @@ impl From<Health> for v1::GetHealthResponse {
 
 impl From<Health> for v1::CheckHealthResponse {
     fn from(health: Health) -> Self {
-        let open = health.is_open.then(|| OPEN_NOTICE.to_owned());
         Self {
             is_safe: health.problems.is_empty() && health.in_progress.is_empty(),
             problems: health.problems,
             in_progress: health.in_progress,
-            notices: health.notices.into_iter().chain(open).collect(),
+            notices: health.notices.into_iter().chain(health.advice).collect(),
         }
     }
 }
@@ -118,7 +127,8 @@ impl Service {
             )),
         }
         health.notices = self.node.other_clusters();
-        health.is_open = is_open(&view);
+        health.advice = self.fragile_topic_notices(principal, &view);
+        health.advice.extend(is_open(&view).then(|| OPEN_NOTICE.to_owned()));
         health.problems.append(&mut replicas.problems);
         health.leaderless = replicas.leaderless;
         health.under_replicated = replicas.under_replicated;
@@ -128,6 +138,38 @@ impl Service {
         health.in_progress =
             self.node.in_progress_with_names(|topic| self.reported_name(principal, topic));
         health
+    }
+
+    /// Names the topics with a partition that stops when one node does. That may be deliberate, so
+    /// it is not a problem, and on a single node it goes without saying.
+    fn fragile_topic_notices(&self, principal: &Principal, view: &SharedView) -> Vec<String> {
+        if view.nodes.len() == 1 {
+            return Vec::new();
+        }
+        let mut by_replicas: BTreeMap<usize, Vec<&str>> = BTreeMap::new();
+        for topic in view.topics.values() {
+            let fewest = topic.partitions.iter().map(|it| it.target_nodes().count()).min();
+            if let Some(fewest) = fewest.filter(|count| *count < FAULT_TOLERANT_REPLICAS) {
+                by_replicas.entry(fewest).or_default().push(&topic.name);
+            }
+        }
+        let first =
+            if view.nodes.len() < FAULT_TOLERANT_REPLICAS { "add a node, then " } else { "" };
+        let notice = |(replicas, topics): (usize, Vec<&str>)| {
+            let named = topics.iter().take(TOPICS_NAMED_MAX);
+            let mut names: Vec<String> =
+                named.map(|it| self.reported_name(principal, it)).collect();
+            if topics.len() > names.len() {
+                names.push(format!("and {} more", topics.len() - names.len()));
+            }
+            let cause = if replicas == 1 { "one replica" } else { "two replicas, and need both" };
+            format!(
+                "these topics cannot lose a node, because they have {cause}: {}; {first}run \
+                 'broker-cli topic alter TOPIC --replication-factor {FAULT_TOLERANT_REPLICAS}'",
+                names.join(", ")
+            )
+        };
+        by_replicas.into_iter().map(notice).collect()
     }
 
     /// Adds the problems of partitions, and the quarantined replicas of the metadata group.

@@ -1,20 +1,31 @@
 //! Routes leadership transfers and elections to a partition's current leader.
 //!
-//! The leader's replica decides whether the target is eligible.
+//! The leader's replica decides whether the target is eligible. A call succeeds only once the
+//! leadership has moved.
 
+use std::time::Duration;
+
+use futures::{StreamExt, stream};
 use highwater_proto::{internal, v1};
 
 use super::Service;
 use super::error::{CallError, from_peer};
 use crate::access::Principal;
-use crate::cluster::{NodeId, PartitionView, TopicView};
+use crate::cluster::{GroupId, NodeId, PartitionView, ReplicaStates, SharedView, TopicView};
 use crate::error::BrokerError;
+
+/// How long the target of a transfer has to win its election.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of concurrent transfers of one request.
+const CONCURRENT_TRANSFERS_MAX: usize = 64;
 
 /// The outcome of an election for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Election {
     Elected,
     NotNeeded,
+    /// The preferred leader is unreachable or not in sync, or did not take over.
+    PreferredUnavailable,
     /// An unclean election was requested, but a replica that lacks acknowledged records is never
     /// elected.
     NoEligibleLeader,
@@ -34,7 +45,8 @@ impl Service {
         self.retry_until_leader(|| self.transfer(request)).await
     }
 
-    /// Hands the `wanted` partitions, or all, to their preferred leaders.
+    /// Hands the `wanted` partitions to their preferred leaders. `None` selects all, and then the
+    /// result omits those that needed no election, as in Kafka.
     pub(crate) async fn elect_leaders(
         &self,
         principal: &Principal,
@@ -42,21 +54,27 @@ impl Service {
         is_unclean: bool,
     ) -> Result<Elections, BrokerError> {
         self.authorize_on_cluster(principal).await?;
+        let (view, states) = (self.node.shared_member_view()?, self.node.replica_states());
         let all = || {
-            let view = self.node.shared_view();
             let indexes = |count| (0..).take(count).collect();
             view.topics.values().map(|it| (it.name.clone(), indexes(it.partitions.len()))).collect()
         };
+        let topics: Vec<(String, Vec<i32>)> = wanted.map_or_else(all, <[_]>::to_vec);
         let mut elections = Vec::new();
-        for (topic, partitions) in wanted.map_or_else(all, <[_]>::to_vec) {
-            let mut outcomes = Vec::with_capacity(partitions.len());
-            for index in partitions {
-                let partition = u32::try_from(index).unwrap_or(u32::MAX);
-                outcomes.push((index, self.elect(&topic, partition, is_unclean).await));
-            }
-            elections.push((topic, outcomes));
+        for (topic, indexes) in &topics {
+            let numbers = indexes.iter().map(|index| u32::try_from(*index).unwrap_or(u32::MAX));
+            elections.extend(numbers.map(|number| self.elect(topic, number, is_unclean, &states)));
         }
-        Ok(elections)
+        let outcomes: Vec<_> =
+            stream::iter(elections).buffered(CONCURRENT_TRANSFERS_MAX).collect().await;
+        let mut outcomes = outcomes.into_iter();
+        let by_topic = topics.into_iter().map(|(topic, indexes)| {
+            let results = indexes.into_iter().zip(outcomes.by_ref());
+            let results = results
+                .filter(|(_, it)| wanted.is_some() || !matches!(it, Ok(Election::NotNeeded)));
+            (topic, results.collect())
+        });
+        Ok(by_topic.collect())
     }
 
     async fn elect(
@@ -64,22 +82,30 @@ impl Service {
         name: &str,
         partition: u32,
         is_unclean: bool,
+        states: &ReplicaStates,
     ) -> Result<Election, CallError> {
         let topic = self.known_topic(name)?;
         let found = find_partition(&topic, partition)?;
-        let Some(&(_, preferred)) = found.replicas.first() else {
-            return Ok(Election::NoEligibleLeader);
-        };
         let leader = self.node.shared_view().leaders.get(&found.group).map(|(leader, _)| *leader);
-        if leader == Some(preferred) || (is_unclean && leader.is_some()) {
-            return Ok(Election::NotNeeded);
-        }
-        if is_unclean {
-            return Ok(Election::NoEligibleLeader);
-        }
+        let leader = leader.filter(|leader| self.node.is_connected(*leader));
+        let preferred = match (leader, found.target_nodes().next()) {
+            (Some(leader), preferred) if is_unclean || preferred == Some(leader) => {
+                return Ok(Election::NotNeeded);
+            }
+            (None, _) if is_unclean => return Ok(Election::NoEligibleLeader),
+            (Some(_), Some(preferred)) if states.is_in_sync(found, preferred) => preferred,
+            _ => return Ok(Election::PreferredUnavailable),
+        };
         let topic = name.to_owned();
         let request = v1::TransferLeadershipRequest { topic, partition, to_node_id: preferred };
-        self.transfer(&request).await.map(|_| Election::Elected)
+        match self.retry_until_leader(|| self.transfer(&request)).await {
+            Ok(_) => Ok(Election::Elected),
+            // The replica has just become unreachable, or does not vote yet.
+            Err(error) if ["TIMEOUT", "INVALID_ARGUMENT"].contains(&error.reason()) => {
+                Ok(Election::PreferredUnavailable)
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Transfers leadership, forwarding the request to the current leader if necessary.
@@ -99,21 +125,40 @@ impl Service {
             }
             .into());
         }
-        let leader =
-            self.node.shared_view().leaders.get(&placement.group).map(|&(leader, _)| leader);
-        match leader {
-            None => Err(BrokerError::NotLeader { leader: None }.into()),
-            Some(leader) if leader == self.node.id() => {
-                Ok(self.transfer_here(placement.group, to_node_id).await?)
-            }
-            Some(leader) => {
-                let address = self.internal_address_of(leader)?;
-                let transfer =
-                    internal::TransferGroupRequest { group_id: placement.group, to_node_id };
-                let response = self.calls.transfer_group(&address, transfer).await;
-                Ok(response.map_err(from_peer)?.to_node_id)
-            }
+        if to_node_id != 0 && !self.node.is_connected(to_node_id) {
+            let why = format!("node {to_node_id} is unreachable; start it, or choose another node");
+            return Err(BrokerError::InvalidArgument { field: "to_node_id".to_owned(), why }.into());
         }
+        let group_id = placement.group;
+        let leader = self.node.shared_view().leaders.get(&group_id).map(|&(leader, _)| leader);
+        let leader = leader.ok_or(BrokerError::NotLeader { leader: None })?;
+        let target = if leader == self.node.id() {
+            self.transfer_here(group_id, to_node_id).await?
+        } else {
+            let address = self.internal_address_of(leader)?;
+            let transfer = internal::TransferGroupRequest { group_id, to_node_id };
+            self.calls.transfer_group(&address, transfer).await.map_err(from_peer)?.to_node_id
+        };
+        let is_wanted = |node| node == target || (to_node_id == 0 && node != leader);
+        let timeout = || BrokerError::Timeout {
+            what: format!("node {target} did not become the leader; it may still be catching up"),
+        };
+        Ok(self.wait_for_leader(group_id, is_wanted).await.ok_or_else(timeout)?)
+    }
+
+    /// Waits until a wanted node leads a Raft group, and returns that node.
+    async fn wait_for_leader(
+        &self,
+        group: GroupId,
+        is_wanted: impl Fn(NodeId) -> bool,
+    ) -> Option<NodeId> {
+        let find = |view: &SharedView| {
+            view.leaders.get(&group).map(|(leader, _)| *leader).filter(|it| is_wanted(*it))
+        };
+        let mut views = self.node.watch_shared_view();
+        let elected = views.wait_for(|view| find(view).is_some());
+        let view = tokio::time::timeout(TRANSFER_TIMEOUT, elected).await.ok()?.ok()?;
+        find(&view)
     }
 
     /// Transfers the leadership of a Raft group that this node leads.
@@ -127,7 +172,10 @@ impl Service {
     }
 }
 
-fn find_partition(topic: &TopicView, partition: u32) -> Result<&PartitionView, BrokerError> {
+pub(super) fn find_partition(
+    topic: &TopicView,
+    partition: u32,
+) -> Result<&PartitionView, BrokerError> {
     topic.partitions.get(partition as usize).ok_or_else(|| BrokerError::UnknownPartition {
         topic: topic.name.clone(),
         partition,

@@ -53,6 +53,7 @@ mod quorum;
 mod quota_admin;
 mod quota_buckets;
 mod quotas;
+mod reassignments;
 mod reauthorize;
 mod registry;
 mod request_limits;
@@ -86,7 +87,7 @@ pub(crate) use append::{BatchOrigin, PendingAppend, TIMEOUT_MS_DEFAULT};
 pub(crate) use ask::RegisteredInstance;
 pub(crate) use authenticate::TLS_REQUIRED;
 pub(crate) use authorize::PublishCache;
-pub(crate) use configs::{ConfigChange, ConfigResource, ListChange};
+pub(crate) use configs::{ConfigChange, ConfigResource, ListChange, RateSetting};
 pub(crate) use cursor::{Cursor, LogPosition, PartitionSlice};
 pub(crate) use decode::memory_bytes;
 pub(crate) use describe::{DescribeFor, offset_range, replication_factor};
@@ -106,6 +107,7 @@ pub(crate) use poll::{FetchTarget, PollBounds, PolledPartition};
 pub(crate) use positions::{FoundOffset, OffsetQuery};
 pub(crate) use provider::Provider;
 pub(crate) use quotas::format_quota;
+pub(crate) use reassignments::{MovingTopic, Reassignment};
 pub(crate) use responders::ResponderSession;
 pub(crate) use scan::{Page, PageBounds, ScanDirection};
 pub(crate) use tail::Tail;
@@ -125,7 +127,10 @@ use crate::budget::ReadLimits;
 use crate::cluster::peer::PeerCalls;
 use crate::cluster::topic_config::TopicConfig;
 use crate::cluster::{Node, SharedView};
-pub(crate) use crate::cluster::{NodeId, NodeView, PartitionView, TopicView, topic_config};
+pub(crate) use crate::cluster::{
+    NodeId, NodeView, PartitionView, ReassignError, ReplicaSet, ReplicaStates, TopicView,
+    topic_config,
+};
 use crate::config::Config;
 use crate::env::{Clock, Tasks};
 use crate::error::{Argument, BrokerError};

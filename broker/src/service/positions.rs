@@ -47,7 +47,8 @@ pub(super) fn fence_recovered(
 ) -> Result<(), BrokerError> {
     let current = handle.leader_epoch();
     match u64::try_from(known_epoch) {
-        Ok(known) if may_span_recovery(known, current) => {
+        // No partition ever has epoch 0, so such a client does not track epochs.
+        Ok(known @ 1..) if may_span_recovery(known, current) => {
             Err(BrokerError::FencedLeaderEpoch { known, current })
         }
         _ => Ok(()),

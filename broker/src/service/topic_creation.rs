@@ -8,7 +8,7 @@ use highwater_proto::v1;
 use super::describe::DescribeFor;
 use super::topic_permissions::Grant;
 use super::visible_cluster::count;
-use super::{Service, TopicView, is_internal, reject_internal_topic, topic_config};
+use super::{NodeId, Service, TopicView, is_internal, reject_internal_topic, topic_config};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 use crate::cluster::{Node, check_topic_name};
@@ -19,6 +19,8 @@ use crate::error::BrokerError;
 pub(crate) struct NewTopic {
     pub(crate) partitions: u32,
     pub(crate) replication_factor: u32,
+    /// The first nodes of each partition. If it is empty, the cluster chooses all of them.
+    pub(crate) assignment: Vec<Vec<NodeId>>,
     pub(crate) config: BTreeMap<String, String>,
 }
 
@@ -47,8 +49,18 @@ impl TopicCreation<'_> {
 
     pub(crate) async fn create(&self, topic: NewTopic) -> Result<Arc<TopicView>, BrokerError> {
         let created = async {
-            let (NewTopic { partitions, replication_factor, config }, _) = self.validated(topic)?;
-            self.grant.node.create_topic(self.name, partitions, replication_factor, config).await
+            let (NewTopic { partitions, replication_factor, assignment, config }, _) =
+                self.validated(topic)?;
+            self.grant
+                .node
+                .create_assigned_topic(
+                    self.name,
+                    partitions,
+                    replication_factor,
+                    assignment,
+                    config,
+                )
+                .await
         };
         let created = created.await;
         match &created {
@@ -168,5 +180,5 @@ impl Service {
 /// The name and the settings in a native request.
 pub(super) fn split(request: v1::TopicServiceCreateRequest) -> (String, NewTopic) {
     let v1::TopicServiceCreateRequest { name, partitions, replication_factor, config } = request;
-    (name, NewTopic { partitions, replication_factor, config })
+    (name, NewTopic { partitions, replication_factor, assignment: Vec::new(), config })
 }

@@ -9,7 +9,9 @@ use highwater_proto::{internal, v1};
 
 use super::describe::DescribeFor;
 use super::visible_cluster::count;
-use super::{Service, is_internal, reject_internal_topic, replication_factor, topic_creation};
+use super::{
+    NodeId, Service, is_internal, reject_internal_topic, replication_factor, topic_creation,
+};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 use crate::cluster::{self, Node, TopicView, topic_config};
@@ -45,9 +47,10 @@ pub(crate) struct UpdatePlan {
 }
 
 impl TopicUpdate<'_> {
-    /// The topic's current number of partitions.
-    pub(crate) fn partitions(&self) -> Result<usize, BrokerError> {
-        Ok(self.service.known_topic(&self.request.name)?.partitions.len())
+    /// The topic's current number of partitions, and its replication factor.
+    pub(crate) fn size(&self) -> Result<(usize, u32), BrokerError> {
+        let topic = self.service.known_topic(&self.request.name)?;
+        Ok((topic.partitions.len(), replication_factor(&topic)))
     }
 
     /// Validates the update without applying it.
@@ -67,7 +70,15 @@ impl TopicUpdate<'_> {
     }
 
     pub(crate) async fn apply(self) -> Result<(), BrokerError> {
-        self.service.apply_update(self.principal, &self.node, self.request).await
+        self.apply_assigned(Vec::new()).await
+    }
+
+    /// Applies the update, with the first nodes of each new partition.
+    pub(crate) async fn apply_assigned(
+        self,
+        assignment: Vec<Vec<NodeId>>,
+    ) -> Result<(), BrokerError> {
+        self.service.apply_update(self.principal, &self.node, self.request, assignment).await
     }
 }
 
@@ -173,6 +184,7 @@ impl Service {
         principal: &Principal,
         node: &Node,
         mut request: v1::TopicServiceUpdateRequest,
+        assignment: Vec<Vec<NodeId>>,
     ) -> Result<(), BrokerError> {
         // Validate both parts before either is applied.
         let before = self.check_update(&mut request)?;
@@ -182,7 +194,7 @@ impl Service {
             internal::UpdateTopic { name: name.clone(), set, unset, id: before.id.clone() };
         node.propose_metadata(cluster::command(Command::UpdateTopic(update))).await?;
         if partitions > 0 {
-            node.add_partitions(&name, partitions).await?;
+            node.add_assigned_partitions(&name, partitions, assignment).await?;
         }
         self.audit_change(principal, Resource::Topic(&name).to_string(), change);
         Ok(())

@@ -8,7 +8,7 @@ use highwater_proto::v1;
 use tokio_stream::wrappers::WatchStream;
 
 use super::topic_config::TopicConfig;
-use super::{NodeId, NodeView, PartitionView, Service, SharedView, TopicView};
+use super::{NodeId, NodeView, PartitionView, ReplicaStates, Service, SharedView, TopicView};
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 
@@ -39,8 +39,9 @@ impl VisibleCluster<'_> {
         self.view.nodes.values()
     }
 
-    pub(crate) fn has_node(&self, node: NodeId) -> bool {
-        self.view.nodes.contains_key(&node)
+    /// Checks that `nodes` can hold the replicas of one partition.
+    pub(crate) fn check_assignment(&self, nodes: &[NodeId]) -> Result<(), String> {
+        self.service.node.check_assignment(nodes)
     }
 
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {
@@ -60,6 +61,15 @@ impl VisibleCluster<'_> {
     /// The leader of a partition and its epoch, if known.
     pub(crate) fn leader(&self, partition: &PartitionView) -> Option<(NodeId, u64)> {
         self.view.leaders.get(&partition.group).copied()
+    }
+
+    pub(crate) fn replica_states(&self) -> ReplicaStates {
+        self.service.node.replica_states()
+    }
+
+    /// The replication factor that a Kafka client gets for the one that it requests.
+    pub(crate) fn replicas_for_kafka(&self, requested: u32) -> u32 {
+        count(self.service.node.replicas_for_kafka(requested as usize))
     }
 
     fn may_see(&self, topic: &str) -> bool {

@@ -30,6 +30,7 @@ mod quiesce;
 mod quorum;
 mod reassignment;
 mod repair;
+mod replication;
 mod restore;
 mod revocation;
 mod rolling_replacement;

@@ -28,7 +28,7 @@ macro_rules! kafka {
         }
     }};
 }
-use kafka;
+pub(crate) use kafka;
 
 /// An operation, with Kafka's code for it.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -131,7 +131,18 @@ async fn plan(
         listed.iter().map(|topic| (topic.name.as_str(), topic)).collect();
     let mut steps = Vec::new();
     for (name, entry) in &manifest.topics {
-        steps.extend(plan_topic(session, admin, name, entry, existing.get(name.as_str())).await?);
+        let current = existing.get(name.as_str());
+        steps.extend(plan_topic(session, admin, name, entry, current).await?);
+        if let Some((current, factor)) = current.zip(entry.replication_factor)
+            && factor != current.replication_factor
+        {
+            let context = format!(
+                "planning a change of the replication factor from {} to {factor} for topic '{name}'",
+                current.replication_factor
+            );
+            session.with_timeout(&context, admin.plan_replication_factor(name, factor)).await?;
+            steps.push(Step::set_replication_factor(current, factor));
+        }
     }
     let mentions_users = !manifest.users.is_empty() || !manifest.prune.users.is_empty();
     if mentions_users || !manifest.acls.is_empty() || !manifest.prune.acls.is_empty() {
@@ -194,15 +205,6 @@ async fn plan_topic(
         let planned = session.with_timeout(&context, admin.plan_topic(new)).await?;
         return Ok(Some(Step::create_topic(planned)));
     };
-    if let Some(desired) =
-        entry.replication_factor.filter(|factor| *factor != current.replication_factor)
-    {
-        let actual = current.replication_factor;
-        let message =
-            format!("{context}: cannot change the replication factor from {actual} to {desired}");
-        return Err(Failure::usage(message)
-            .hint(format!("set 'replication-factor: {actual}', or remove that line")));
-    }
     let unset = entry.config.iter().filter(|(_, value)| value.0.is_none());
     let unset = unset.map(|(key, _)| key.clone());
     let planned = admin.preview_topic_update(name, set, unset, entry.partitions.unwrap_or(0));
@@ -249,6 +251,10 @@ async fn execute(session: &Session, admin: &Admin, batch: &[Step]) -> Result<(),
                 session.change_with_retry(&context, add).await?;
             }
             Ok(())
+        }
+        Action::SetReplicationFactor { name, factor } => {
+            let changed = admin.set_replication_factor(name, *factor);
+            session.with_timeout(&context, changed).await.map(drop)
         }
         Action::DeleteTopic(name) => {
             session.with_timeout(&context, admin.delete_topic(name)).await.map(drop)

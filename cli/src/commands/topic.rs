@@ -51,9 +51,15 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
             let topic = session.with_timeout(&context, admin.get_topic(&name)).await?;
             output::show(session.format(out), &TopicView::from(topic), describe)
         }
-        Topic::Alter { name, config, unset, partitions, out } => {
+        Topic::Alter { name, config, unset, partitions, replication_factor, out } => {
             let admin = session.connect().await?.admin();
             let context = format!("changing '{name}'");
+            if let Some(factor) = replication_factor {
+                // Validate it first, so that an invalid factor changes nothing else.
+                session
+                    .with_timeout(&context, admin.plan_replication_factor(&name, factor))
+                    .await?;
+            }
             let mut topic = None;
             if !config.is_empty() || !unset.is_empty() {
                 confirm_change(session, &admin, &name, &config, &unset).await?;
@@ -65,6 +71,15 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
                     admin.add_partitions(&name, partitions).await
                 });
                 topic = Some(added.await.map_err(with_limit_hint)?);
+            }
+            if let Some(factor) = replication_factor {
+                let changed = admin.set_replication_factor(&name, factor);
+                if session.with_timeout(&context, changed).await? > 0 {
+                    notice(
+                        "the replicas change in the background; 'cluster health --wait' waits for that",
+                    );
+                    topic = None;
+                }
             }
             let topic = match topic {
                 Some(topic) => topic,

@@ -1,6 +1,6 @@
-//! `cluster health --wait` right after a node has died.
+//! `cluster health` right after a node has died, and for topics that cannot lose one.
 
-use crate::{cli, stdout};
+use crate::{cli, stderr, stdout};
 
 #[test]
 fn wait_fails_while_a_node_is_down_and_succeeds_when_it_returns() {
@@ -26,5 +26,33 @@ fn wait_fails_while_a_node_is_down_and_succeeds_when_it_returns() {
         runtime.block_on(cluster.start_node(2));
         assert_eq!(stdout(&long_wait.join().expect("the command exits")), "healthy\n");
     });
+    runtime.block_on(cluster.stop());
+}
+
+#[test]
+fn notice_names_fragile_topics_until_alter_and_apply_add_replicas() {
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = runtime.block_on(highwater_testing::Cluster::start(3));
+    let servers = cluster.servers();
+    let run = |arguments: &[&str]| {
+        let output =
+            cli(dir.path(), &[&["--server", &servers, "--timeout", "60s"], arguments].concat());
+        assert!(output.status.success(), "{arguments:?}: {}", stderr(&output));
+        stdout(&output)
+    };
+    run(&["topic", "create", "orders", "-r", "1"]);
+    run(&["topic", "create", "bills", "-r", "2"]);
+    let report = run(&["cluster", "health", "--wait"]);
+    assert!(report.starts_with("healthy\nnotices\n"), "{report}");
+    assert!(report.contains("orders") && report.contains("bills"), "{report}");
+
+    run(&["topic", "alter", "orders", "-r", "3"]);
+    let file = dir.path().join("shop.yaml");
+    std::fs::write(&file, "topics:\n  bills: {replication-factor: 3}\n").unwrap();
+    let file = file.to_str().unwrap();
+    assert_eq!(run(&["apply", file]), "~ topic bills  replicas: 2 -> 3\n");
+    assert_eq!(run(&["cluster", "health", "--wait"]), "healthy\n");
+    assert_eq!(run(&["apply", "--plan", file]), "");
     runtime.block_on(cluster.stop());
 }

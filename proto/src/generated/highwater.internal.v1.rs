@@ -649,6 +649,25 @@ pub struct LogHistoryImage {
     #[prost(int64, tag = "3")]
     pub producer_id_floor: i64,
 }
+/// The leader epochs above which topics start, in a metadata snapshot.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EpochFloorsImage {
+    /// By the name of an existing topic.
+    #[prost(btree_map = "string, uint64", tag = "1")]
+    pub existing: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
+    /// By the name of a deleted topic, for the next one of that name.
+    #[prost(btree_map = "string, uint64", tag = "2")]
+    pub deleted: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
+    /// For every new topic.
+    #[prost(uint64, tag = "3")]
+    pub global: u64,
+}
 /// Requests the state of the metadata group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeQuorumRequest {}
@@ -760,6 +779,36 @@ pub struct RecoverMetadata {
     /// The highest node id that any running node knows of.
     #[prost(uint64, tag = "3")]
     pub highest_node_id: u64,
+}
+/// The in-sync replicas of a Raft group, according to its leader.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InSyncReplicas {
+    /// The Raft group.
+    #[prost(uint64, tag = "1")]
+    pub group_id: u64,
+    /// Their ids, including the leader's.
+    #[prost(uint64, repeated, tag = "2")]
+    pub replica_ids: ::prost::alloc::vec::Vec<u64>,
+}
+/// All of the sender's replicas that are quarantined or cannot be opened.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OfflineReplicas {
+    /// Their Raft groups.
+    #[prost(uint64, repeated, tag = "1")]
+    pub group_ids: ::prost::alloc::vec::Vec<u64>,
+}
+/// Changes the rates that limit reassignments. Feature level 6.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetReplicationRates {
+    /// The node; 0 for the defaults of all nodes.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// Bytes per second, by the name of Kafka's broker setting.
+    #[prost(btree_map = "string, uint64", tag = "2")]
+    pub set: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
+    /// Settings to remove.
+    #[prost(string, repeated, tag = "3")]
+    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// An Ask request forwarded by another node.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1018,10 +1067,13 @@ pub struct MetadataCommand {
     /// Bounds CreateTopic and AddPartitions. Feature level 6.
     #[prost(message, optional, tag = "102")]
     pub limits: ::core::option::Option<TopicLimits>,
+    /// For DeleteTopic: the topic's highest leader epoch that the proposer knows. Feature level 6.
+    #[prost(uint64, tag = "105")]
+    pub last_leader_epoch: u64,
     /// The command type.
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40, 41, 60"
+        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40, 41, 45, 60"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -1093,6 +1145,9 @@ pub mod metadata_command {
         /// An edit of users, rules or quotas. Feature level 6.
         #[prost(message, tag = "41")]
         EditAccess(super::EditAccess),
+        /// Changes the rates that limit reassignments. Feature level 6.
+        #[prost(message, tag = "45")]
+        SetReplicationRates(super::SetReplicationRates),
         /// A request to create a topic was rejected. Feature level 6.
         #[prost(message, tag = "60")]
         RejectTopic(super::RejectTopic),
@@ -1460,6 +1515,12 @@ pub struct MetadataImage {
     /// Quotas by client ID, sorted by user and client ID. Empty below feature level 6.
     #[prost(message, repeated, tag = "50")]
     pub client_quotas: ::prost::alloc::vec::Vec<super::super::v1::ClientQuota>,
+    /// Absent below feature level 6.
+    #[prost(message, optional, tag = "35")]
+    pub epoch_floors: ::core::option::Option<EpochFloorsImage>,
+    /// By node. Empty below feature level 6.
+    #[prost(message, repeated, tag = "36")]
+    pub replication_rates: ::prost::alloc::vec::Vec<SetReplicationRates>,
     /// The index of the last RejectTopic for each name. Empty below feature level 6.
     #[prost(btree_map = "string, uint64", tag = "40")]
     pub rejected_topics: ::prost::alloc::collections::BTreeMap<
@@ -4250,6 +4311,12 @@ pub struct PeerBatch {
     /// The fences of all recoveries known to the sender; sent when they change.
     #[prost(message, repeated, tag = "7")]
     pub fences: ::prost::alloc::vec::Vec<Fence>,
+    /// For some of `leaders`. In the other groups, exactly the partition's replicas are in sync.
+    #[prost(message, repeated, tag = "8")]
+    pub in_sync: ::prost::alloc::vec::Vec<InSyncReplicas>,
+    /// Sent with each announcement of all leaderships.
+    #[prost(message, optional, tag = "9")]
+    pub offline: ::core::option::Option<OfflineReplicas>,
 }
 /// A message of the quiescence protocol, by which an idle Raft group stops ticking and sending
 /// heartbeats.

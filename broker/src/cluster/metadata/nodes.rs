@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use highwater_proto::internal::{
     FoundingMember, JoinNode, MetadataOutcome, NodeImage, NodeStarted, RaiseFeatureLevel,
-    ReplaceMetadataReplica,
+    ReplaceMetadataReplica, SetReplicationRates,
 };
 
 use super::{Metadata, VOTERS_MAX, rejected};
 use crate::cluster::log_history::LOG_HISTORY_LEVEL;
-use crate::cluster::{NodeId, ReplicaId};
+use crate::cluster::{NodeId, ReplicaId, ReplicationRates};
 
 /// The feature level from which the addresses of removed nodes are kept.
 const REMOVED_ADDRESSES_LEVEL: u32 = 4;
@@ -68,6 +68,7 @@ impl Metadata {
         }
         if self.feature_level < LOG_HISTORY_LEVEL && raise.to >= LOG_HISTORY_LEVEL {
             Arc::make_mut(&mut self.log_history).begin(self.next_producer_id);
+            self.epoch_floors.assume_unknown_deletions();
         }
         self.feature_level = self.feature_level.max(raise.to);
         MetadataOutcome::default()
@@ -270,6 +271,18 @@ impl Metadata {
         }
     }
 
+    pub(super) fn set_replication_rates(
+        &mut self,
+        change: &SetReplicationRates,
+    ) -> MetadataOutcome {
+        let id = change.node_id;
+        if id != ReplicationRates::DEFAULTS && !self.nodes.contains_key(&id) {
+            return no_such_node(id);
+        }
+        self.replication_rates.apply(change);
+        MetadataOutcome::default()
+    }
+
     pub(super) fn retire_node(&mut self, id: NodeId) -> MetadataOutcome {
         if self.removed_nodes.contains(&id) {
             return MetadataOutcome::default();
@@ -281,6 +294,7 @@ impl Metadata {
             Some(node) if node.is_draining => {
                 let removed = self.nodes.remove(&id);
                 self.removed_nodes.insert(id);
+                self.replication_rates.remove_node(id);
                 // Nodes at a lower level would drop the address, and their snapshots would differ.
                 if self.feature_level >= REMOVED_ADDRESSES_LEVEL {
                     self.removed_addresses.extend(removed.map(|node| (id, node.internal_address)));

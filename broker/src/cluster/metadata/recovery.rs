@@ -52,6 +52,7 @@ impl Metadata {
         self.next_producer_id = self.next_producer_id.max(producer_id_floor);
         // The lost commands may have deleted topics or recovered partitions.
         Arc::make_mut(&mut self.log_history).begin(self.next_producer_id);
+        self.epoch_floors.assume_unknown_deletions();
         self.node_id_floor =
             self.next_node_id().max(highest_node_id).saturating_add(NODE_IDS_SKIPPED);
         self.replace_metadata_replicas(node_id, id_floor);

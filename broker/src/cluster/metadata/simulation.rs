@@ -199,6 +199,14 @@ impl Clients {
                     end_offset: random.random_range(0..100),
                 })
             }),
+            99 => {
+                Some(Command::SetReplicationRates(highwater_proto::internal::SetReplicationRates {
+                    node_id,
+                    set: [(crate::cluster::RATE_KEYS[0].to_owned(), random.random_range(0..1_000))]
+                        .into(),
+                    unset: Vec::new(),
+                }))
+            }
             _ => None,
         };
         chosen.unwrap_or_else(|| {
@@ -379,6 +387,7 @@ impl Subject for Clients {
             Command::ChangeAccess(_) | Command::EditAccess(_) => "users or permissions changed",
             Command::ForgetTopics(_) => "tombstones expired",
             Command::RecordRecovery(_) => "recoveries recorded",
+            Command::SetReplicationRates(_) => "replication rates changed",
         }
     }
 }

@@ -156,3 +156,24 @@ fn rebalance_separates_replicas_in_the_same_rack() {
         assert_ne!(four.racks[&pair[0]], four.racks[&pair[1]], "{pair:?}");
     }
 }
+
+#[test]
+fn added_replicas_prefer_live_nodes_in_other_racks() {
+    let mut nodes = racks(&["a", "a", "b", "c", "d"]);
+    nodes.alive.remove(&3);
+    let mut placed = vec![1];
+    grow(&nodes, &mut empty(&nodes), &mut placed, 9);
+    assert_eq!(placed, [1, 4, 5, 2, 3]);
+}
+
+#[test]
+fn removed_replicas_are_those_out_of_sync_and_then_those_that_share_a_rack() {
+    let nodes = racks(&["a", "a", "b", "c"]);
+    for (behind, count, expected) in
+        [(0, 3, &[1, 3, 4][..]), (4, 3, &[1, 2, 3]), (0, 1, &[1]), (1, 3, &[2, 3, 4])]
+    {
+        let mut placed = vec![1, 2, 3, 4];
+        shrink(&nodes, &mut empty(&nodes), &mut placed, count, |node| node != behind);
+        assert_eq!(placed, expected);
+    }
+}

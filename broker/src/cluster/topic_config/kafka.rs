@@ -21,8 +21,8 @@ pub(super) struct KafkaKey {
 
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
-/// Maximum length of a value. Replica lists can be long.
-const VALUE_BYTES_MAX: usize = 4 << 10;
+/// Maximum length of a value, as in Kafka. Replica lists can be long.
+const VALUE_BYTES_MAX: usize = (32 << 10) - 1;
 
 const NO_EFFECT: &str = "A Kafka setting that is stored for compatibility and has no effect.";
 
@@ -37,9 +37,9 @@ pub(super) const KEYS: &[KafkaKey] = &[
     // Any value is satisfied: the fsync starts as soon as a record is appended.
     key("flush.messages", long(1), LONG_MAX),
     key("flush.ms", long(0), LONG_MAX),
-    key("follower.replication.throttled.replicas", Kind::Replicas, ""),
+    throttled("follower.replication.throttled.replicas"),
     key("index.interval.bytes", int(0), "4096"),
-    key("leader.replication.throttled.replicas", Kind::Replicas, ""),
+    throttled("leader.replication.throttled.replicas"),
     // As in Kafka, these two apply only with `remote.storage.enable=true`.
     key("local.retention.bytes", long(-2), "-2"),
     key("local.retention.ms", long(-2), "-2"),
@@ -83,6 +83,11 @@ const fn long(min: i64) -> Kind {
 
 const fn key(name: &'static str, kind: Kind, default_value: &'static str) -> KafkaKey {
     KafkaKey { default_value: Some(default_value), ..without_default(name, kind, NO_EFFECT) }
+}
+
+const fn throttled(name: &'static str) -> KafkaKey {
+    let description = "The replicas to which a node's rate limit for reassignments applies.";
+    KafkaKey { description, ..key(name, Kind::Replicas, "") }
 }
 
 const fn without_default(name: &'static str, kind: Kind, description: &'static str) -> KafkaKey {

@@ -33,7 +33,7 @@ use crate::replica::raft_log::RaftLog;
 /// A new group starts with its log truncated at this nonzero index, so that a replica that joins
 /// later always receives the membership in a snapshot.
 pub(super) const INITIAL_INDEX: u64 = 5;
-/// Term of the truncated entry.
+/// Lowest term of the truncated entry.
 const INITIAL_TERM: u64 = 5;
 /// Ticks for which a new group's preferred leader campaigns early.
 const EARLY_CAMPAIGN_TICKS: u32 = 20;
@@ -108,12 +108,17 @@ impl Core {
     /// incomplete and can be cleared.
     pub(crate) fn create(config: CoreConfig, new: NewCore) -> Result<Self, OpenError> {
         let preferred = new.preferred;
-        Self::write_files(&config, new)?;
+        Self::write_files(&config, new, 0)?;
         Self::open_new(config, preferred)
     }
 
-    /// Writes the files of a new replica to its directory.
-    pub(crate) fn write_files(config: &CoreConfig, new: NewCore) -> Result<(), OpenError> {
+    /// Writes the files of a new replica to its directory. The group's first leader will have a
+    /// term above `term_floor`, which must be the same for all initial members.
+    pub(crate) fn write_files(
+        config: &CoreConfig,
+        new: NewCore,
+        term_floor: u64,
+    ) -> Result<(), OpenError> {
         let disk = Arc::clone(&config.disk);
         let io = |operation: &'static str| {
             let path = config.dir.clone();
@@ -136,7 +141,7 @@ impl Core {
         // leader sends it a snapshot, which includes the membership.
         let joined = nodes.is_empty();
         let (initial_index, initial_term) =
-            if joined { (0, 0) } else { (INITIAL_INDEX, INITIAL_TERM) };
+            if joined { (0, 0) } else { (INITIAL_INDEX, INITIAL_TERM.max(term_floor)) };
         let start =
             LogStart { first_index: initial_index + 1, prev_term: initial_term, next_offset: 0 };
         drop(Log::create(Arc::clone(&disk), &config.dir, start, config.log.clone())?);

@@ -19,14 +19,19 @@ const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
 
 impl Service {
-    /// Returns the settings of the node with this ID, sorted by name. An empty ID stands for the
-    /// dynamic settings of all nodes, of which there are none.
+    /// Returns the node that a broker resource names.
+    pub(super) fn configured_node(&self, id: &str) -> Result<NodeView, BrokerError> {
+        let node = id.parse().ok().and_then(|node| self.node_view(node));
+        node.ok_or_else(|| invalid_resource(format!("there is no broker '{id}'")))
+    }
+
+    /// Returns the settings of the node with this ID, sorted by name. An empty ID stands for all
+    /// nodes, which share only replication rates.
     pub(super) fn broker_settings(&self, id: &str) -> Result<Vec<Setting>, BrokerError> {
         if id.is_empty() {
             return Ok(Vec::new());
         }
-        let node = id.parse().ok().and_then(|node| self.node_view(node));
-        let node = node.ok_or_else(|| invalid_resource(format!("there is no broker '{id}'")))?;
+        let node = self.configured_node(id)?;
         let nodes = count(self.node.shared_view().nodes.len());
         let replicas = self.config.topics.default_replication_factor.min(nodes);
         let mut defaults = fixed(replicas);

@@ -14,13 +14,14 @@ use crate::web::Web;
 use crate::web::caller::Caller;
 
 pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> PageResult {
-    let health = v1::GetHealthResponse::from(web.service.health(&caller.principal).await?);
+    let mut health = web.service.health(&caller.principal).await?;
+    let (notices, health) = (health.take_advice(), v1::GetHealthResponse::from(health));
     let nodes = nodes::list(&web, &caller)?;
     let alive = nodes.iter().filter(|node| node.alive).count();
     let cluster = web.service.visible_cluster(&caller.principal);
     let topics: Vec<_> = cluster.topics().filter(|topic| !is_internal(&topic.name)).collect();
     let main = html! {
-        (status_summary(&health))
+        (status_summary(&health, &notices))
         dl.facts {
             div { dt { "Nodes alive" } dd { (alive) " of " (nodes.len()) } }
             div { dt { "Topics" } dd { a href="/topics" { (number(topics.len())) } } }
@@ -54,7 +55,7 @@ fn problems(problems: &[String]) -> Markup {
     }
 }
 
-fn status_summary(health: &v1::GetHealthResponse) -> Markup {
+fn status_summary(health: &v1::GetHealthResponse, notices: &[String]) -> Markup {
     html! {
         section.verdict .good[health.healthy] .bad[!health.healthy] {
             @if health.healthy { h1 { "The cluster is healthy" } } @else {
@@ -64,6 +65,10 @@ fn status_summary(health: &v1::GetHealthResponse) -> Markup {
             @if !health.in_progress.is_empty() {
                 p { "In progress:" }
                 ul { @for line in &health.in_progress { li { (line) } } }
+            }
+            @if !notices.is_empty() {
+                p { "Notices:" }
+                ul { @for line in notices { li { (line) } } }
             }
         }
     }

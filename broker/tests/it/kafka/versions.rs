@@ -252,6 +252,29 @@ pub(crate) fn request(key: ApiKey, version: i16, id: Uuid) -> RequestKind {
             let request = ElectLeadersRequest::default();
             RequestKind::ElectLeaders(request.with_topic_partitions(Some(vec![topic])))
         }
+        ApiKey::AlterPartitionReassignments => {
+            use alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+            let partition = ReassignablePartition::default().with_replicas(Some(vec![1.into()]));
+            let topic =
+                ReassignableTopic::default().with_name(orders()).with_partitions(vec![partition]);
+            let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+            RequestKind::AlterPartitionReassignments(request)
+        }
+        ApiKey::ListPartitionReassignments => {
+            let topic =
+                list_partition_reassignments_request::ListPartitionReassignmentsTopics::default();
+            let topic = topic.with_name(orders()).with_partition_indexes(vec![0]);
+            let request =
+                ListPartitionReassignmentsRequest::default().with_topics(Some(vec![topic]));
+            RequestKind::ListPartitionReassignments(request)
+        }
+        ApiKey::DescribeTopicPartitions => {
+            use describe_topic_partitions_request::{Cursor, TopicRequest};
+            let request = DescribeTopicPartitionsRequest::default()
+                .with_topics(vec![TopicRequest::default().with_name(orders())])
+                .with_cursor(Some(Cursor::default().with_topic_name(orders())));
+            RequestKind::DescribeTopicPartitions(request)
+        }
         ApiKey::IncrementalAlterConfigs => {
             let config = AlterableConfig::default()
                 .with_name(text("retention.ms"))
@@ -410,6 +433,11 @@ fn check(version: i16, response: &ResponseKind) {
         ResponseKind::AlterUserScramCredentials(body) => body.results[0].error_code,
         ResponseKind::DescribeQuorum(body) => body.topics[0].partitions[0].error_code,
         ResponseKind::UpdateFeatures(body) => body.error_code,
+        ResponseKind::AlterPartitionReassignments(body) => {
+            body.responses[0].partitions[0].error_code
+        }
+        ResponseKind::ListPartitionReassignments(body) => body.error_code,
+        ResponseKind::DescribeTopicPartitions(body) => body.topics[0].error_code,
         ResponseKind::DescribeCluster(body) => body.error_code,
         ResponseKind::SaslHandshake(body) => body.error_code,
         ResponseKind::SaslAuthenticate(body) => body.error_code,

@@ -51,4 +51,16 @@ KNOWN = [
         highwater="STABLE",
         reason="no partition moves while a static member is absent, so the group is not reconciling",
     ),
+    KnownDifference(
+        "AlterSetting(lenient).*",
+        kafka=ANY,
+        highwater=ANY,
+        reason="values in any case, and `compression.type=none`, stay valid because the releases accepted them",
+    ),
+    KnownDifference(
+        "AlterSetting(huge).*",
+        kafka=ANY,
+        highwater=ANY,
+        reason="`max.message.bytes` is at most 20 MiB, because every batch must fit the memory budgets",
+    ),
 ]

@@ -47,14 +47,14 @@ ASSIGNORS: tuple[Assignor, Assignor] = ("uniform", "range")
 
 # Valid and invalid values around the ends of Kafka's ranges. None of them deletes a record.
 BOUNDARY_VALUES = {
-    "cleanup.policy": ("delete", "compact", "compact,delete", "delete,compact", "delete, compact", "Compact", "none"),
-    "compression.type": ("producer", "zstd", "uncompressed", "none"),
+    "cleanup.policy": ("delete", "compact", "compact,delete", "delete,compact", "delete, compact", "none"),
+    "compression.type": ("producer", "zstd", "uncompressed", "brotli"),
     "delete.retention.ms": ("-1", "0", LONG_MAX),
     "max.compaction.lag.ms": ("0", "1", str(DAY_MS), LONG_MAX),
     "max.message.bytes": ("-1", "0", "1048588", str(10 * MIB), str(2**31)),
     "message.timestamp.after.max.ms": ("-1", "0", LONG_MAX),
     "message.timestamp.before.max.ms": ("-1", "0", LONG_MAX),
-    "message.timestamp.type": ("CreateTime", "LogAppendTime", "logappendtime"),
+    "message.timestamp.type": ("CreateTime", "LogAppendTime", "AppendTime"),
     "min.cleanable.dirty.ratio": ("-0.1", "0", "0.50", "1", "1.1"),
     "min.compaction.lag.ms": ("-1", "0", str(2 * DAY_MS)),
     "min.insync.replicas": ("0", "1", "2"),
@@ -63,6 +63,9 @@ BOUNDARY_VALUES = {
     "segment.bytes": (str(MIB - 1), str(MIB), str(2**31 - 1), str(2**31)),
     "segment.ms": ("0", "1", LONG_MAX),
 }
+
+# Values that Kafka rejects, and that the releases of Highwater accepted.
+LENIENT_VALUES = (("cleanup.policy", "Delete"), ("compression.type", "none"), ("message.timestamp.type", "createtime"))
 
 
 class Generator:
@@ -212,6 +215,10 @@ class Generator:
                 yield CreateTopics((f"{self.prefix}{number}",), 1, {key: value})
             else:
                 yield AlterSetting(self.topic, key, value)
+        lenient, huge = self.prefix + "lenient", self.prefix + "huge"
+        yield CreateTopics((lenient, huge), 1)
+        yield AlterSetting(lenient, *self.random.choice(LENIENT_VALUES))
+        yield AlterSetting(huge, "max.message.bytes", str(100 * MIB))
         yield CreateAfterRejection(self.prefix + "rejected")
 
     def settings(self) -> Iterator[Step]:

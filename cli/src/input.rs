@@ -4,10 +4,12 @@
 
 use std::io;
 
+use highwater_client::LARGE_RECORD_BYTES_MAX;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt};
 
-/// The maximum line length. The client enforces the topic's own size limit.
-const LINE_BYTES_MAX: usize = 8 << 20;
+/// The maximum line length: the largest event as JSON, in which an escaped byte takes up to six.
+/// The client enforces the topic's own size limit.
+const LINE_BYTES_MAX: usize = 6 * LARGE_RECORD_BYTES_MAX + (1 << 20);
 /// The UTF-8 byte order mark, which many Windows programs write.
 const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 

@@ -46,8 +46,8 @@ pub(crate) use guarded::{BrokerWait, GuardedChannel};
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 /// The HTTP/2 receive window of one connection.
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
-/// The largest message in either direction: a 4 MiB batch with headroom.
-const MESSAGE_BYTES_MAX: usize = 8 << 20;
+/// The largest message in either direction.
+pub(crate) const MESSAGE_BYTES_MAX: usize = highwater_proto::batch::LARGE_MESSAGE_BYTES_MAX;
 /// The largest HTTP/2 frame accepted. A typical batch fits in one and needs no reassembly.
 const FRAME_BYTES_MAX: u32 = 2 << 20;
 /// Caps the TCP connect timeout, to leave time for other addresses.
@@ -67,7 +67,7 @@ const STREAMS_MAX: usize = 64;
 /// The client's name and version, as sent to brokers.
 pub(crate) const CLIENT_VERSION: &str = concat!("highwater-client/", env!("CARGO_PKG_VERSION"));
 /// The highest feature level the client understands.
-pub(crate) const FEATURE_LEVEL: u32 = 1;
+pub(crate) const FEATURE_LEVEL: u32 = 6;
 
 /// The circuit breaker state of one broker address.
 #[derive(Clone, Debug, PartialEq, Eq)]

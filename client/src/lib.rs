@@ -129,6 +129,9 @@ pub use group::{
 };
 /// Shared with `broker-cli`, which depends only on this crate.
 #[doc(hidden)]
+pub use highwater_proto::batch::{LARGE_BATCH_BYTES_MAX, LARGE_RECORD_BYTES_MAX};
+/// Shared with `broker-cli`, which depends only on this crate.
+#[doc(hidden)]
 pub use highwater_proto::bounded;
 pub use highwater_proto::deletion::Deletion;
 /// Shared with `broker-cli`, which depends only on this crate.

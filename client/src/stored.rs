@@ -269,7 +269,7 @@ impl Admin {
     /// and is `to` afterwards. Offsets that no batch covers remain gaps.
     ///
     /// The write is atomic, but its outcome may be unknown ([`AdminError::may_have_been_written`]).
-    /// It requires the admin permission on the topic. One call accepts about 7 MiB.
+    /// It requires the admin permission on the topic. One call accepts about 23 MiB.
     pub async fn restore_batches(
         &self,
         topic: &str,

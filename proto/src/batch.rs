@@ -65,10 +65,19 @@ pub const HEADER_BYTES: usize = 61;
 pub const RECORDS_MAX: u32 = 1_000_000;
 /// The maximum size of a batch's decompressed records, in bytes.
 pub const DECOMPRESSED_BYTES_MAX: usize = 32 << 20;
-/// The maximum size of a record's key, value, header keys and header values together, in bytes.
+/// The default limit on a record's key, value, header keys and header values together, in bytes.
 pub const RECORD_BYTES_MAX: usize = 1 << 20;
-/// The maximum encoded size of a batch, including its header and after any compression, in bytes.
+/// The default limit on a batch's encoded size, including its header and after any compression, in
+/// bytes.
 pub const BATCH_BYTES_MAX: usize = 4 << 20;
+/// The largest record in any topic, and so the highest value of `max.message.bytes`, in bytes.
+pub const LARGE_RECORD_BYTES_MAX: usize = 20 << 20;
+/// The largest encoded batch in any topic, in bytes.
+pub const LARGE_BATCH_BYTES_MAX: usize = LARGE_RECORD_BYTES_MAX + BATCH_OVERHEAD_BYTES_MAX;
+/// The size limit of a gRPC message that carries records, in bytes.
+pub const LARGE_MESSAGE_BYTES_MAX: usize = 24 << 20;
+/// The feature level from which records and batches may exceed the default limits.
+pub const LARGE_BATCHES_LEVEL: u32 = 6;
 /// The maximum number of headers on a record. A header takes as little as two bytes on the wire,
 /// but far more memory in a reader.
 pub const RECORD_HEADERS_MAX: u32 = 4096;
@@ -77,10 +86,14 @@ pub const MAGIC: i8 = 2;
 
 /// The maximum encoding overhead of a record: its fixed fields and two lengths for each header.
 const RECORD_OVERHEAD_BYTES_MAX: usize = 40 + 10 * RECORD_HEADERS_MAX as usize;
+/// An upper bound on what a batch adds to the size of a single record.
+const BATCH_OVERHEAD_BYTES_MAX: usize = 64 << 10;
 
 const _: () = {
-    assert!(RECORD_BYTES_MAX + RECORD_OVERHEAD_BYTES_MAX + HEADER_BYTES <= BATCH_BYTES_MAX);
-    assert!(BATCH_BYTES_MAX <= DECOMPRESSED_BYTES_MAX);
+    assert!(RECORD_OVERHEAD_BYTES_MAX + HEADER_BYTES <= BATCH_OVERHEAD_BYTES_MAX);
+    assert!(RECORD_BYTES_MAX + BATCH_OVERHEAD_BYTES_MAX <= BATCH_BYTES_MAX);
+    assert!(LARGE_BATCH_BYTES_MAX <= DECOMPRESSED_BYTES_MAX);
+    assert!(LARGE_BATCH_BYTES_MAX + (1 << 20) <= LARGE_MESSAGE_BYTES_MAX);
     // `RECORDS_MAX` records of the minimum size must fit into a batch.
     assert!(RECORDS_MAX as usize * record::RECORD_ENCODED_BYTES_MIN <= DECOMPRESSED_BYTES_MAX);
     // The format stores lengths and counts as `i32`.

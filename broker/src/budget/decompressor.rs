@@ -125,10 +125,12 @@ impl Decompressor {
             }
         }
         let Slots { medium, large } = &self.publishers;
-        let first = check.clone();
-        let outcome = medium.run(tasks, topic, move || first(MEDIUM_BYTES_MAX)).await?;
-        if !exceeds_limit(&outcome) {
-            return outcome;
+        if batch_bytes <= MEDIUM_BYTES_MAX {
+            let first = check.clone();
+            let outcome = medium.run(tasks, topic, move || first(MEDIUM_BYTES_MAX)).await?;
+            if !exceeds_limit(&outcome) {
+                return outcome;
+            }
         }
         large.run(tasks, topic, move || check(DECOMPRESSED_BYTES_MAX)).await?
     }

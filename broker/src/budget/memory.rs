@@ -25,7 +25,10 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 pub(crate) struct ReadLimits {
     /// Records collected for pages.
     pub(crate) pages: MemoryBudget,
-    /// Records that were decompressed, or received from another node.
+    /// Records received from another node. Separate from `records`, because a reader holds this
+    /// memory while the other node waits for its own: two nodes could otherwise block each other.
+    pub(crate) forwarded: MemoryBudget,
+    /// Records that were decompressed, and large ones that are copied into a response.
     pub(crate) records: MemoryBudget,
     /// Large records rendered as JSON.
     pub(crate) json: MemoryBudget,
@@ -37,6 +40,7 @@ impl ReadLimits {
     pub(crate) fn new(metrics: &Arc<Metrics>) -> Self {
         Self {
             pages: MemoryBudget::new("memory for pages", 128 << 20, metrics),
+            forwarded: MemoryBudget::new("memory for forwarded records", 128 << 20, metrics),
             records: MemoryBudget::new("memory for decoded records", 256 << 20, metrics),
             json: MemoryBudget::new("memory for records as JSON", 128 << 20, metrics),
             threads: FairLimit::new(16 * cores(), 2 * cores()),

@@ -29,10 +29,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const REPAIRS_MAX: usize = 2;
 /// Backoff after no other replica could supply the missing entries.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
-/// Maximum payload of one `FetchEntries` response.
+/// Maximum payload of one `FetchEntries` response. A larger entry is sent alone.
 const FETCH_BYTES: u64 = 2 << 20;
-
-const _: () = assert!(FETCH_BYTES + highwater_proto::batch::BATCH_BYTES_MAX as u64 <= 7 << 20);
 
 impl Node {
     /// Repairs corrupt replicas, a few at a time, until the node stops.

@@ -10,7 +10,7 @@ mod timestamps;
 
 use std::collections::BTreeMap;
 
-use highwater_proto::batch::{Compression, RECORD_BYTES_MAX};
+use highwater_proto::batch::{Compression, LARGE_RECORD_BYTES_MAX};
 use highwater_proto::quantity::Quantity;
 use highwater_proto::typed::excerpt;
 
@@ -38,8 +38,6 @@ pub struct TopicKey {
 enum Kind {
     /// A whole number within bounds.
     Number { min: i64, max: i64 },
-    /// A limit of at least 1. Values above `max` are clamped.
-    Limit { max: i64 },
     /// A fraction from 0 to 1.
     Ratio,
     /// One of a fixed set of words.
@@ -97,9 +95,9 @@ pub const TOPIC_KEYS: &[TopicKey] = &[
     TopicKey {
         name: "max.message.bytes",
         default_value: "1048576",
-        bounds: "1..1048576 (bytes; larger values are capped)",
-        description: "Largest record: key, value and headers together, before compression.",
-        kind: Kind::Limit { max: RECORD_BYTES_MAX as i64 },
+        bounds: "0..20971520 (bytes)",
+        description: "Largest record (key, value and headers) before compression; for Kafka clients, the largest batch after compression.",
+        kind: Kind::Number { min: 0, max: LARGE_RECORD_BYTES_MAX as i64 },
     },
     TopicKey {
         name: timestamps::AFTER_MAX,
@@ -264,7 +262,6 @@ impl Kind {
             |item: &str| item.split_once(':').is_some_and(|(a, b)| is_digits(a) && is_digits(b));
         match *self {
             Self::Number { min, max } => number(min, max),
-            Self::Limit { max } => number(1, max),
             Self::Ratio => value.parse::<f64>().is_ok_and(|ratio| (0.0..=1.0).contains(&ratio)),
             Self::Word(accepted) => accepted.contains(&value),
             Self::Boolean => matches!(value, "true" | "false"),
@@ -286,7 +283,6 @@ impl Kind {
         let number = || Quantity::of(name).read(value);
         let normalized = match *self {
             Self::Number { .. } => number()?.to_string(),
-            Self::Limit { max } => number()?.min(max.unsigned_abs()).to_string(),
             Self::Word(accepted) => {
                 let word = normalize_words(value);
                 // Kafka spells this 'uncompressed' for topics and 'none' for producers.
@@ -458,7 +454,8 @@ mod tests {
             ("min.cleanable.dirty.ratio", "1.5"),
             ("min.cleanable.dirty.ratio", "NaN"),
             ("segment.bytes", "1"),
-            ("max.message.bytes", "0"),
+            ("max.message.bytes", "-1"),
+            ("max.message.bytes", "20971521"),
             ("max.message.bytes", "1e3"),
             ("compression.type", "brotli"),
             ("cleanup.policy", "compact,archive"),
@@ -480,7 +477,8 @@ mod tests {
             ("segment.bytes", "64MiB", "67108864"),
             ("retention.bytes", "64MB", "64000000"),
             ("retention.bytes", "-1", "-1"),
-            ("max.message.bytes", "1048588", "1048576"),
+            ("max.message.bytes", "1048588", "1048588"),
+            ("max.message.bytes", "20MiB", "20971520"),
             ("cleanup.policy", "[compact]", "compact"),
             ("cleanup.policy", "DELETE", "delete"),
             ("cleanup.policy", "[delete, compact]", "delete,compact"),

@@ -5,6 +5,7 @@
 //! order.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
+use highwater_proto::batch::BATCH_BYTES_MAX;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 
@@ -24,7 +26,7 @@ use super::wire::{ProtocolError, Writer};
 use super::{CALL, Client, Kafka, errors, throttle};
 use crate::access::Principal;
 use crate::error::BrokerError;
-use crate::net::{self, Socket, wait_until_set};
+use crate::net::{self, RequestAdmission, Socket, wait_until_set};
 use crate::service::{Features, Throttle};
 
 /// The limit on requests in flight. At the limit, the connection stops reading.
@@ -48,6 +50,7 @@ pub(super) struct Connection {
     sasl: SaslState,
     socket: Socket,
     buffer: BytesMut,
+    large_request: RequestAdmission,
     responses: VecDeque<PendingResponse>,
     /// The request being admitted, which may wait for a quota or for in-flight memory.
     admitting:
@@ -70,7 +73,7 @@ impl Connection {
         let caller = caller.unwrap_or_else(|_| Principal::anonymous().with_host(&info.host));
         let accepts_secrets = kafka.service.accepts_secrets(&info);
         let sasl = SaslState::new(info.clone());
-        let net::Connection { in_flight, slot, host, .. } = info;
+        let net::Connection { in_flight, gate, slot, host, .. } = info;
         Self {
             kafka: Arc::new(Kafka {
                 caller,
@@ -82,6 +85,7 @@ impl Connection {
             client: Arc::new(Client { host, slot, in_flight, sequences: Default::default() }),
             socket,
             buffer: BytesMut::new(),
+            large_request: RequestAdmission::new(gate),
             responses: VecDeque::new(),
             admitting: None,
             client_id: String::new(),
@@ -134,7 +138,7 @@ impl Connection {
                     }
                     self.push_response(ready(Ok(response)).boxed());
                 }
-                frame = read_frame(&mut self.socket, &mut self.buffer, bytes_max, is_raw), if may_read => {
+                frame = read_frame(&mut self.socket, &mut self.buffer, &mut self.large_request, bytes_max, is_raw), if may_read => {
                     self.latest = None;
                     let Some(frame) = frame? else { return Ok(()) };
                     // Clients retry after a closed connection, but not after a failed login.
@@ -248,13 +252,21 @@ async fn wait_for_admission<T>(admitting: &mut Option<BoxFuture<'static, T>>) ->
 async fn read_frame(
     socket: &mut Socket,
     buffer: &mut BytesMut,
+    admission: &mut RequestAdmission,
     bytes_max: usize,
     is_raw_token: bool,
 ) -> io::Result<Option<Bytes>> {
     loop {
         let frame = if is_raw_token { split_token(buffer) } else { split_request(buffer) };
         let missing = match frame.map_err(invalid)? {
-            Ok(frame) => return Ok(Some(frame)),
+            Ok(frame) => {
+                admission.mark_arrived();
+                if frame.len() > BATCH_BYTES_MAX {
+                    // An idle connection would otherwise keep the large allocation.
+                    *buffer = BytesMut::from(&buffer[..]);
+                }
+                return Ok(Some(frame));
+            }
             Err(missing) => missing,
         };
         if buffer.len() + missing > bytes_max {
@@ -262,6 +274,7 @@ async fn read_frame(
                 "the request is too large for an unauthenticated client",
             )));
         }
+        poll_fn(|context| admission.poll_admit(context, buffer.len() + missing)).await;
         // Grow the buffer with the bytes received, not the declared length, in steps large enough
         // to avoid repeated copies.
         let step_bytes = if buffer.len() < READ_BYTES / 2 { READ_BYTES } else { LARGE_READ_BYTES };

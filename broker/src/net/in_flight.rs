@@ -28,6 +28,11 @@ impl ByteBudget {
         u32::try_from(self.semaphore.available_permits()).is_ok_and(|left| left >= self.bytes_max)
     }
 
+    /// Whether nothing is left, which is always the case while a caller waits.
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.semaphore.available_permits() == 0
+    }
+
     /// Waits for `bytes` in FIFO order, so that small batches cannot starve large ones.
     pub(crate) async fn acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         // A request above the whole budget would wait forever.

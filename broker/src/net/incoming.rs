@@ -16,6 +16,7 @@ use tokio_rustls::{TlsAcceptor, TlsStream};
 
 use super::connection_slots::ConnectionSlot;
 use super::in_flight::{ByteBudget, InFlight};
+use super::large_requests::{LargeRequests, RequestGate};
 use super::single_log_throttle::LogThrottle;
 use super::tls::{ClientTls, NodeTls};
 use super::wire::PlainOrTls;
@@ -56,6 +57,8 @@ pub(crate) struct ConnectionLimits {
     pub(crate) connection_bytes_max: u64,
     /// Produce bytes in flight on the node.
     pub(crate) node_bytes: Arc<ByteBudget>,
+    /// Large requests on the node that are not in flight yet.
+    pub(crate) large_requests: Arc<LargeRequests>,
     /// The node's metrics.
     pub(crate) metrics: Arc<Metrics>,
     /// Throttles the log line about the connection limit.
@@ -69,6 +72,8 @@ pub(crate) struct ConnectionLimits {
 pub(crate) struct Connection {
     /// The limits on the connection's in-flight produce bytes.
     pub(crate) in_flight: Arc<InFlight>,
+    /// The limit on large requests, which does not apply to the admin socket.
+    pub(crate) gate: Option<Arc<RequestGate>>,
     /// The connection's slot in the user's connection quota.
     pub(crate) slot: Arc<ConnectionSlot>,
     /// The peer's IP address, as text.
@@ -89,6 +94,7 @@ impl Connection {
         let (slot, password, host) = (Arc::default(), Arc::default(), "local".into());
         Self {
             in_flight,
+            gate: None,
             slot,
             host,
             user: None,
@@ -315,6 +321,7 @@ fn admit(
     let host = peer.map_or_else(|| "unknown".to_owned(), |peer| peer.to_string());
     let connection = Connection {
         in_flight: Arc::new(in_flight),
+        gate: Some(Arc::new(RequestGate::new(Arc::clone(&limits.large_requests)))),
         slot: Arc::default(),
         host: host.into(),
         user: None,

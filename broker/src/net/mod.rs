@@ -6,6 +6,7 @@ mod connection_slots;
 mod fetch;
 mod in_flight;
 mod incoming;
+mod large_requests;
 mod log_throttle;
 mod proxy;
 mod resolver;
@@ -22,6 +23,7 @@ pub(crate) use incoming::{
     Caller, Connection, ConnectionLimits, ConnectionStream, ProtocolStart, Socket,
     accept_admin_socket, accept_clients, accept_nodes, accept_probes,
 };
+pub(crate) use large_requests::{LargeRequests, RequestAdmission};
 pub(crate) use log_throttle::KeyedLogThrottle;
 pub(crate) use resolver::CachingResolver;
 pub(crate) use serving::{run_http, serve_each};

@@ -186,7 +186,7 @@ fn entry_from_wire(wire: RaftEntry) -> Result<Entry, InvalidMessage> {
     let parsed = envelope::parse(&entry, 0).map_err(|error| InvalidMessage(error.to_string()))?;
     if parsed.meta.kind == EntryKind::Batch as u8 {
         // Network checksums are weak, and this replica may one day hold the only copy.
-        batch::check_stored(&entry.data, &batch::BatchLimits::default())
+        batch::check_stored(&entry.data, &batch::BatchLimits::CEILING)
             .map_err(|error| InvalidMessage(format!("entry {}: {error}", entry.index)))?;
     }
     Ok(entry)

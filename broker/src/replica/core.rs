@@ -92,7 +92,8 @@ const COMMAND_BYTES_MAX: usize = 1 << 20;
 /// Maximum bytes of committed entries per `Ready`.
 const COMMITTED_BYTES_MAX: u64 = 16 << 20;
 
-const _: () = assert!(highwater_proto::batch::BATCH_BYTES_MAX as u64 <= UNCOMMITTED_BYTES_MAX);
+const _: () =
+    assert!(highwater_proto::batch::LARGE_BATCH_BYTES_MAX as u64 <= UNCOMMITTED_BYTES_MAX);
 const _: () = assert!(MESSAGE_BYTES_MAX <= UNCOMMITTED_BYTES_MAX);
 
 /// A replicated state machine. The metadata group has one; partitions do not.

@@ -42,6 +42,7 @@ use crate::env::{self, Clock};
 use crate::locks::{Rank, RankedLock};
 use crate::metrics::Metrics;
 
+use super::options::log_options;
 #[expect(deprecated, reason = "re-exports the names of the first release")]
 pub use super::options::{
     NewReplica, Outbox, PartitionSettings, PeerSender, Pull, ReplicaError, SegmentTransfer,
@@ -363,7 +364,7 @@ impl Engine {
                 segment_bytes: settings.segment_bytes,
                 spares: Some(self.inner.spares.clone()),
                 open_sealed: self.inner.open_sealed.clone(),
-                ..LogOptions::default()
+                ..log_options()
             },
             synced_tree: None,
             heartbeat_ticks: config.heartbeat_ticks,
@@ -478,7 +479,7 @@ impl Engine {
         let disk = &self.inner.config.disk;
         // Replicas compact independently, so compacted files cannot be repaired from a peer.
         Compacted::open(Arc::clone(disk), &dir, self.inner.open_sealed.clone())?.verify()?;
-        Ok(Repair::begin(Arc::clone(disk), &dir, LogOptions::default(), floor)?)
+        Ok(Repair::begin(Arc::clone(disk), &dir, log_options(), floor)?)
     }
 
     /// Delivers a peer's messages to the local replicas. Malformed messages are logged and dropped.

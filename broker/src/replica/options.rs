@@ -4,10 +4,18 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use highwater_proto::batch::LARGE_BATCH_BYTES_MAX;
 use highwater_proto::internal::PeerBatch;
 use highwater_storage::{CompactedReceiver, LogOptions, StagedCompaction, StorageError};
 
 use super::core::{NewCore, OpenError};
+
+/// Returns the options of a log that can hold the largest batch. They do not depend on the topic's
+/// `max.message.bytes`, because a follower must store whatever its leader has accepted.
+pub(super) fn log_options() -> LogOptions {
+    let payload_bytes_max = u32::try_from(LARGE_BATCH_BYTES_MAX).unwrap_or(u32::MAX);
+    LogOptions { payload_bytes_max, ..LogOptions::default() }
+}
 
 /// Sends message batches to other nodes.
 pub trait PeerSender: Send + Sync + 'static {

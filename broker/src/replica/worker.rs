@@ -30,8 +30,7 @@ use crate::env::Clock;
 use crate::error::BrokerError;
 use crate::metrics::Metrics;
 
-/// Payload bytes at which a peer batch is sent and a new one started. One more message still fits
-/// in a request.
+/// Payload bytes at which a peer batch is sent and a new one started.
 const PEER_BATCH_BYTES: usize = 3 << 20;
 /// Ticks between attempts to refill the disk reserve.
 const RESERVE_TICKS: u64 = 8;
@@ -42,9 +41,6 @@ const SEND_CLOCK_TICKS: u64 = 256;
 /// Ticks between writes of log progress to the journal. The recorded progress reveals lost entries
 /// when a log is opened.
 const PROGRESS_TICKS: u64 = 16;
-
-const _: () =
-    assert!(PEER_BATCH_BYTES + highwater_proto::batch::BATCH_BYTES_MAX + (1 << 16) < 8 << 20);
 
 /// The response channel and arrival time of each pending request, by token.
 type PendingRequests = HashMap<u64, (oneshot::Sender<Result<CoreResponse, BrokerError>>, Duration)>;

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, Stream};
+use highwater_proto::batch::LARGE_MESSAGE_BYTES_MAX;
 use highwater_transport::grpc;
 use prost::Message;
 use tonic::body::Body;
@@ -22,16 +23,17 @@ use tower::ServiceExt;
 
 use super::any_message::{AnyMessage, RawCodec};
 use super::methods::{Method, Methods};
-use super::response_memory;
+use super::{large_messages, response_memory};
 
 /// The response stream of a streaming method.
 pub(super) type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 pub(super) type ResponseFuture = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
-type Call = dyn Fn(http::Request<Body>) -> ResponseFuture + Send + Sync;
+/// Serves a call whose request messages are limited to the given size.
+type Call = dyn Fn(http::Request<Body>, usize) -> ResponseFuture + Send + Sync;
 
 /// The handler of all calls on a port. It is type-erased, so the HTTP/2 server is compiled once.
-pub(super) type CallHandler = Arc<Call>;
+pub(super) type CallHandler = Arc<dyn Fn(http::Request<Body>) -> ResponseFuture + Send + Sync>;
 
 /// The methods of a server.
 pub(super) struct Calls {
@@ -42,7 +44,7 @@ pub(super) struct Calls {
 }
 
 impl Calls {
-    /// Creates an empty table with a message size limit for both directions.
+    /// Creates an empty table with a size limit for requests that carry no batches.
     pub(super) fn new(bytes_max: usize) -> Self {
         Self { bytes_max, by_path: HashMap::new(), methods: Methods::default() }
     }
@@ -77,11 +79,9 @@ impl Calls {
     }
 
     fn add_unary(&mut self, path: &'static str, method: Unary) {
-        let bytes_max = self.bytes_max;
-        self.add(
-            path,
-            Box::new(move |request| serve_unary(method.clone(), request, bytes_max).boxed()),
-        );
+        let call =
+            move |request, bytes_max| serve_unary(method.clone(), request, bytes_max).boxed();
+        self.add(path, Box::new(call));
     }
 
     /// Adds a server-streaming method.
@@ -118,8 +118,8 @@ impl Calls {
         Resp: Message + 'static,
         F: Future<Output = Result<Response<ResponseStream<Resp>>, Status>> + Send + 'static,
     {
-        let (service, bytes_max) = (service.clone(), self.bytes_max);
-        let call = move |request| {
+        let service = service.clone();
+        let call = move |request, bytes_max| {
             let service = service.clone();
             let response = grpc::serve(request, bytes_max, move |request| method(service, request));
             response.map(|response| response.map(response_memory::track)).boxed()
@@ -134,9 +134,15 @@ impl Calls {
 
     /// Builds the handler, which falls back to `others` for unknown paths.
     pub(super) fn into_handler(self, others: Routes) -> CallHandler {
-        let (by_path, others) = (self.by_path, others.prepare());
+        let (Self { bytes_max, by_path, methods }, others) = (self, others.prepare());
+        let with_method = |(path, call)| (path, (call, methods.find(path).copied()));
+        let by_path: HashMap<&str, (Box<Call>, _)> = by_path.into_iter().map(with_method).collect();
         Arc::new(move |request| match by_path.get(request.uri().path()) {
-            Some(call) => call(request),
+            Some((call, Some(Method { carries_batches: true, is_unary, .. }))) => {
+                let call = |request| call(request, LARGE_MESSAGE_BYTES_MAX);
+                large_messages::admit(request, *is_unary, call)
+            }
+            Some((call, _)) => call(request, bytes_max),
             None => others.clone().oneshot(request).boxed(),
         })
     }
@@ -162,8 +168,8 @@ async fn serve_unary(
     request: http::Request<Body>,
     bytes_max: usize,
 ) -> Result<http::Response<Body>, Infallible> {
-    let grpc = Grpc::new(RawCodec).max_decoding_message_size(bytes_max);
-    Ok(response_memory::track(
-        grpc.max_encoding_message_size(bytes_max).unary(method, request).await,
-    ))
+    let mut grpc = Grpc::new(RawCodec)
+        .max_decoding_message_size(bytes_max)
+        .max_encoding_message_size(LARGE_MESSAGE_BYTES_MAX.max(bytes_max));
+    Ok(response_memory::track(grpc.unary(method, request).await))
 }

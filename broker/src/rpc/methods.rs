@@ -26,6 +26,8 @@ pub(super) struct Method {
     /// Only unary calls are timed and traced.
     pub(super) is_unary: bool,
     pub(super) admission: Admission,
+    /// Whether a request may be as large as the largest batch.
+    pub(super) carries_batches: bool,
 }
 
 /// The methods of one server, by path.
@@ -37,7 +39,8 @@ impl Methods {
     pub(super) fn add(&mut self, path: &'static str, is_unary: bool) -> &mut Method {
         debug_assert!(!self.0.contains_key(path), "{path} is declared twice");
         let name = path.rsplit_once('.').map_or(path, |(_, name)| name);
-        self.0.entry(path).or_insert(Method { name, is_unary, admission: Admission::default() })
+        let admission = Admission::default();
+        self.0.entry(path).or_insert(Method { name, is_unary, admission, carries_batches: false })
     }
 
     pub(super) fn find(&self, path: &str) -> Option<&Method> {
@@ -54,6 +57,11 @@ impl Method {
     /// Replaces the default admission rule.
     pub(super) fn admit(&mut self, admission: Admission) {
         self.admission = admission;
+    }
+
+    /// Allows requests as large as the largest batch, within the node's limit on large requests.
+    pub(super) fn accept_batches(&mut self) {
+        self.carries_batches = true;
     }
 }
 

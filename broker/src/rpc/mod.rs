@@ -13,6 +13,7 @@ mod consume;
 mod groups;
 mod guard;
 mod health;
+mod large_messages;
 mod listener_context;
 mod membership;
 mod methods;
@@ -44,8 +45,8 @@ pub(crate) use serve::serve_http2;
 use crate::access::Principal;
 use crate::env;
 use crate::net::{
-    ByteBudget, Certificates, Connection, ConnectionLimits, LogThrottle, accept_clients,
-    accept_nodes, wait_until_set,
+    ByteBudget, Certificates, Connection, ConnectionLimits, LargeRequests, LogThrottle,
+    accept_clients, accept_nodes, wait_until_set,
 };
 use crate::service::Service;
 use calls::{CallHandler, Calls};
@@ -65,8 +66,8 @@ const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 const WINDOW_BYTES_MIN: u32 = 256 << 10;
 /// A window is at most 1/N of memory, because a slow disk fills the windows of all connections.
 const WINDOW_MEMORY_DIVISOR: u64 = 1024;
-/// The floor of the memory-based limit on bytes in flight, so that a few of the largest batches
-/// fit.
+/// The floor of the memory-based limit on bytes in flight, so that a few full batches fit. A larger
+/// batch is in flight alone.
 const NODE_BYTES_MIN: u64 = 16 << 20;
 /// Batches in flight use at most 1/N of memory, regardless of the configuration.
 const IN_FLIGHT_MEMORY_DIVISOR: u64 = 4;
@@ -74,26 +75,18 @@ const IN_FLIGHT_MEMORY_DIVISOR: u64 = 4;
 const FRAME_BYTES_MAX: u32 = 2 << 20;
 /// The size limit of a header block. It has room for the largest token of an identity provider.
 const HEADER_BYTES_MAX: u32 = 64 << 10;
-/// The message size limit on client listeners, in both directions.
+/// The size limit of a client's request, unless it carries batches.
 const MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// The message size limit between nodes.
-const INTERNAL_MESSAGE_BYTES_MAX: usize = 16 << 20;
+const INTERNAL_MESSAGE_BYTES_MAX: usize = 32 << 20;
 /// How long a connection may be idle before it is pinged.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout for a ping's acknowledgement.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-// The message size limit must allow a request with the largest batch and its envelope, and a
-// response that exceeds the fetch limit by one batch.
-const _: () = {
-    use highwater_proto::batch::BATCH_BYTES_MAX;
-    assert!(BATCH_BYTES_MAX + (1 << 20) <= MESSAGE_BYTES_MAX);
-    assert!(
-        BATCH_BYTES_MAX as u64 + crate::service::FETCH_BYTES_MAX + (1 << 19)
-            <= MESSAGE_BYTES_MAX as u64
-    );
-    assert!(MESSAGE_BYTES_MAX <= INTERNAL_MESSAGE_BYTES_MAX);
-};
+// A node must be able to forward every request that it accepts.
+const _: () =
+    assert!(highwater_proto::batch::LARGE_MESSAGE_BYTES_MAX <= INTERNAL_MESSAGE_BYTES_MAX);
 
 /// The HTTP/2 limits of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,10 +146,14 @@ impl Servers {
             );
         }
         let connections = usize::try_from(config.connections).unwrap_or(Semaphore::MAX_PERMITS);
+        let in_flight = Arc::new(ByteBudget::new(node_bytes));
+        let large_requests =
+            LargeRequests::new(node_bytes / 2, Arc::clone(&in_flight), service.tasks.clone());
         let limits = ConnectionLimits {
             connections: Arc::new(Semaphore::new(connections)),
             connection_bytes_max: config.in_flight_bytes_per_connection,
-            node_bytes: Arc::new(ByteBudget::new(node_bytes)),
+            node_bytes: in_flight,
+            large_requests: Arc::new(large_requests),
             metrics: Arc::clone(&service.metrics),
             limit_log: LogThrottle::new(Arc::clone(&service.clock)),
             handshake_log: LogThrottle::new(Arc::clone(&service.clock)),

@@ -12,8 +12,8 @@ use crate::net::Connection;
 use crate::service::TIMEOUT_MS_DEFAULT;
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
-    calls.unary("/highwater.v1.ProducerService/Produce", context, produce);
-    calls.stream(grpc::PRODUCE_STREAM, context, produce_stream);
+    calls.unary("/highwater.v1.ProducerService/Produce", context, produce).accept_batches();
+    calls.stream(grpc::PRODUCE_STREAM, context, produce_stream).accept_batches();
 }
 
 async fn produce(

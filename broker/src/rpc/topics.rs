@@ -18,7 +18,7 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.TopicService/List", context, list);
     calls.unary("/highwater.v1.TopicService/Delete", context, delete);
     calls.unary("/highwater.v1.TopicService/Trim", context, trim);
-    calls.unary("/highwater.v1.TopicService/Restore", context, restore);
+    calls.unary("/highwater.v1.TopicService/Restore", context, restore).accept_batches();
     calls.unary("/highwater.v1.TopicService/ListOptions", context, list_options);
     calls.unary("/highwater.v1.TopicService/Plan", context, plan);
 }

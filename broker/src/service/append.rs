@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_proto::batch::{
-    self, BATCH_BYTES_MAX, BatchBuilder, BatchError, BatchHeader, BatchLimits, BatchView,
-    Compression, ValidateDepth,
+    self, BatchBuilder, BatchError, BatchHeader, BatchLimits, BatchView, Compression, ValidateDepth,
 };
 use highwater_proto::v1;
 
 use super::audit_queue::AuditEvent;
 use super::fault_hook::FaultPoint;
-use super::{PublishCache, Service, acks, batch_limits, reject_internal_topic, wire_offset};
+use super::size_limits::{batch_limits, check_batch_bytes, kafka_batch_limits};
+use super::{PublishCache, Service, acks, reject_internal_topic, wire_offset};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::{TimestampPolicy, TopicConfig};
@@ -25,13 +25,6 @@ use crate::traces;
 
 /// The produce timeout if the client sets none.
 pub(crate) const TIMEOUT_MS_DEFAULT: u32 = 30_000;
-
-/// The difference between Kafka's batch size limit and ours: Kafka's 1,048,588 is our 1 MiB.
-const KAFKA_OVERHEAD_BYTES: usize = 12;
-
-/// The largest record in a batch from a Kafka client. Kafka limits only whole, compressed batches;
-/// this limit ensures that every reader can receive the record.
-pub(super) const KAFKA_RECORD_BYTES_MAX: usize = 3 << 20;
 
 /// The source of a batch, which determines how it is validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,7 +147,6 @@ impl Service {
         may_create: bool,
     ) -> Result<PendingAppend, BrokerError> {
         let acks = acks(produce.acks)?;
-        check_batch_bytes(produce.batch.len())?;
         if origin != BatchOrigin::Internal {
             reject_internal_topic(&produce.topic)?;
         }
@@ -248,12 +240,9 @@ impl Service {
     ) -> Result<(Bytes, BatchHeader), BrokerError> {
         let limits = match origin {
             BatchOrigin::Native | BatchOrigin::Internal => batch_limits(config),
-            BatchOrigin::Kafka { .. } => BatchLimits {
-                batch_bytes_max: batch_limits(config).record_bytes_max + KAFKA_OVERHEAD_BYTES,
-                record_bytes_max: KAFKA_RECORD_BYTES_MAX,
-                ..batch_limits(config)
-            },
+            BatchOrigin::Kafka { .. } => kafka_batch_limits(config),
         };
+        check_batch_bytes(batch.len(), &limits)?;
         let codec = config.compression;
         let check = move |batch, limits: &BatchLimits| {
             let (batch, header) = check(batch, codec, limits, origin)?;
@@ -267,7 +256,9 @@ impl Service {
         if compression == Compression::None && codec.is_none_or(|codec| codec == compression) {
             return check(batch, &limits);
         }
-        let bytes = batch.len();
+        // Compression lets a Kafka client's records exceed the topic's limit.
+        let record_bytes_max = limits.record_bytes_max.min(self.stored_limits().record_bytes_max);
+        let (bytes, limits) = (batch.len(), BatchLimits { record_bytes_max, ..limits });
         let check_within = move |decompressed_bytes_max| {
             check(batch.clone(), &BatchLimits { decompressed_bytes_max, ..limits })
         };
@@ -289,7 +280,7 @@ fn check(
         }
     };
     match codec {
-        Some(codec) if codec != header.compression()? => recompress(batch, codec),
+        Some(codec) if codec != header.compression()? => recompress(batch, codec, limits),
         _ => Ok((batch, header)),
     }
 }
@@ -298,10 +289,16 @@ fn check(
 /// still deduplicated.
 ///
 /// The batch has been validated, so it decompresses within the limit of the caller's slot.
-fn recompress(batch: Bytes, codec: Compression) -> Result<(Bytes, BatchHeader), BrokerError> {
+fn recompress(
+    batch: Bytes,
+    codec: Compression,
+    limits: &BatchLimits,
+) -> Result<(Bytes, BatchHeader), BrokerError> {
     let view = BatchView::parse(batch)?;
     let header = *view.header();
     let mut builder = BatchBuilder::new(codec);
+    // The topic's limit applies to the result, not to the records before compression.
+    builder.set_topic_limits(BatchLimits::CEILING);
     builder.set_producer(header.producer_id, header.producer_epoch, header.base_sequence);
     let not_utf8 = || BatchError::InvalidRecord { index: 0, problem: "a header key is not UTF-8" };
     for record in view.records()? {
@@ -315,22 +312,9 @@ fn recompress(batch: Bytes, codec: Compression) -> Result<(Bytes, BatchHeader), 
         builder.push(record.timestamp_ms, key, value, &headers)?;
     }
     let bytes = builder.build()?;
-    check_batch_bytes(bytes.len())?;
+    check_batch_bytes(bytes.len(), limits)?;
     let header = BatchHeader::read(&bytes)?;
     Ok((bytes, header))
-}
-
-/// Rejects an oversized batch.
-fn check_batch_bytes(bytes: usize) -> Result<(), BrokerError> {
-    if bytes <= BATCH_BYTES_MAX {
-        return Ok(());
-    }
-    Err(BrokerError::TooLarge {
-        what: "batch",
-        bytes: bytes as u64,
-        bytes_max: BATCH_BYTES_MAX as u64,
-        setting: "fixed",
-    })
 }
 
 fn timeout(timeout_ms: u32) -> Duration {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use highwater_proto::batch::BatchHeader;
+use highwater_proto::batch::{BATCH_BYTES_MAX, BatchHeader};
 use highwater_proto::v1;
 use prost::Message;
 
@@ -210,6 +210,16 @@ fn is_empty(response: &v1::FetchResponse) -> bool {
     response.records.is_empty() && response.batches.is_empty()
 }
 
+/// Returns the memory of a response that consists of one large batch or record, and otherwise 0.
+fn large_item_bytes(response: &v1::FetchResponse) -> usize {
+    let bytes = match (&response.batches[..], &response.records[..]) {
+        ([batch], []) => batch.len(),
+        ([], [record]) => decode::memory_bytes(record),
+        _ => 0,
+    };
+    if bytes > BATCH_BYTES_MAX { bytes } else { 0 }
+}
+
 /// Returns the default position: the start of the log.
 pub(crate) fn start() -> v1::Position {
     v1::Position { at: Some(v1::position::At::Start(v1::position::Start {})) }
@@ -228,7 +238,32 @@ impl Service {
             None => self.fetch_anywhere(&request).left_future(),
             Some(_) => self.fetch_metered(principal, request.clone()).boxed().right_future(),
         };
+        let fetching =
+            async { Ok(self.reserve_for_encoding(&request.topic, fetching.await?).await?) };
         self.while_authorized(principal, Right::Consume, topic, fetching).await?
+    }
+
+    /// Serves a fetch that another node has authorized and forwarded.
+    pub(crate) async fn fetch_for_node(
+        &self,
+        request: &v1::FetchRequest,
+    ) -> Result<FetchOutput, BrokerError> {
+        self.reserve_for_encoding(&request.topic, self.fetch_here(request).await?).await
+    }
+
+    /// Waits for the memory into which a unary response copies a large batch or record. Without a
+    /// reservation the item is a slice of a mapped segment, so holding it meanwhile costs nothing.
+    async fn reserve_for_encoding(
+        &self,
+        topic: &str,
+        (response, memory): FetchOutput,
+    ) -> Result<FetchOutput, BrokerError> {
+        let bytes = large_item_bytes(&response);
+        if bytes <= memory.bytes_max() {
+            return Ok((response, memory));
+        }
+        drop(memory);
+        Ok((response, self.read_limits.records.reserve(topic, bytes).await?))
     }
 
     /// Fetches within the principal's quota. It holds no prepaid quota while it waits for records,
@@ -323,8 +358,10 @@ impl Service {
         address: &str,
         request: &v1::FetchRequest,
     ) -> Result<FetchOutput, CallError> {
-        let budget = &self.read_limits.records;
-        let memory_of = |it: &v1::FetchResponse| it.records.iter().map(decode::memory_bytes).sum();
+        let budget = &self.read_limits.forwarded;
+        let memory_of = |it: &v1::FetchResponse| {
+            it.records.iter().map(decode::memory_bytes).sum::<usize>().max(large_item_bytes(it))
+        };
         let mut memory = Reservation::default();
         loop {
             let forwarded = self.calls.forward_fetch(address, request.clone()).await;
@@ -338,17 +375,14 @@ impl Service {
                 response.records.iter_mut().for_each(decode::detach);
                 return Ok((response, memory));
             }
-            // One large record. Fetch it again later rather than hold it while waiting.
+            // One large record or batch. Fetch it again later rather than hold it while waiting.
             drop((response, memory));
             memory = budget.reserve(&request.topic, bytes).await?;
         }
     }
 
     /// Fetches from a partition that this node leads, without forwarding.
-    pub(crate) async fn fetch_here(
-        &self,
-        request: &v1::FetchRequest,
-    ) -> Result<FetchOutput, BrokerError> {
+    async fn fetch_here(&self, request: &v1::FetchRequest) -> Result<FetchOutput, BrokerError> {
         check_wait(request)?;
         self.check_fault(FaultPoint::Read, &request.topic)?;
         self.topic(&request.topic, &request.topic_id, false).await?;

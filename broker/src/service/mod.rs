@@ -63,6 +63,7 @@ mod retention_gaps;
 mod revocation;
 mod scan;
 mod scrape;
+mod size_limits;
 pub(crate) mod subscription;
 mod tail;
 mod throttle;
@@ -79,7 +80,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use highwater_proto::batch::BatchLimits;
 use highwater_proto::v1;
 use tokio::sync::watch;
 
@@ -105,6 +105,7 @@ use passwords::Passwords;
 pub(crate) use permissions::check_rule;
 pub(crate) use poll::{FetchTarget, PollBounds, PolledPartition};
 pub(crate) use positions::{FoundOffset, OffsetQuery};
+pub(crate) use produce::PublishPermit;
 pub(crate) use provider::Provider;
 pub(crate) use quotas::format_quota;
 pub(crate) use reassignments::{MovingTopic, Reassignment};
@@ -125,7 +126,6 @@ use self::request_limits::RequestLimits;
 use self::responders::Responders;
 use crate::budget::ReadLimits;
 use crate::cluster::peer::PeerCalls;
-use crate::cluster::topic_config::TopicConfig;
 use crate::cluster::{Node, SharedView};
 pub(crate) use crate::cluster::{
     NodeId, NodeView, PartitionView, ReassignError, ReplicaSet, ReplicaStates, TopicView,
@@ -142,8 +142,7 @@ use crate::net::{ConnectionCounts, KeyedLogThrottle};
 pub(crate) use crate::replica::EpochEnd;
 use crate::traces::Traces;
 
-/// The limit on record bytes in a response. The last batch may exceed it; the response then still
-/// fits within the message size limit.
+/// The limit on record bytes in a response. A larger batch or record is sent alone.
 pub(crate) const FETCH_BYTES_MAX: u64 = 3 << 20;
 
 /// How long a request that any node accepts waits for a leader before it fails.
@@ -324,17 +323,6 @@ async fn wait_for_change(views: &mut watch::Receiver<Arc<SharedView>>) {
     }
 }
 
-/// Returns a topic's limits on batches.
-pub(crate) fn batch_limits(config: &TopicConfig) -> BatchLimits {
-    let defaults = BatchLimits::default();
-    let record_bytes_max = usize::try_from(config.record_bytes_max).unwrap_or(usize::MAX);
-    BatchLimits {
-        record_bytes_max: record_bytes_max.min(defaults.record_bytes_max),
-        keys_required: config.compact,
-        ..defaults
-    }
-}
-
 /// Parses the requested acknowledgement level.
 pub(crate) fn acks(number: i32) -> Result<v1::Acks, BrokerError> {
     match v1::Acks::try_from(number) {
@@ -372,12 +360,5 @@ mod tests {
         assert_eq!(acks(0).unwrap(), v1::Acks::QuorumFsync);
         assert_eq!(acks(3).unwrap(), v1::Acks::Leader);
         assert!(acks(9).is_err());
-    }
-
-    #[test]
-    fn a_topic_can_only_lower_the_record_limit() {
-        let config = TopicConfig::read(&[("max.message.bytes".into(), "100".into())].into());
-        assert_eq!(batch_limits(&config).record_bytes_max, 100);
-        assert_eq!(batch_limits(&TopicConfig::read(&Default::default())), BatchLimits::default());
     }
 }

@@ -7,15 +7,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchBuilder, Compression};
+use highwater_proto::batch::{BATCH_BYTES_MAX, BatchBuilder, Compression};
 use highwater_proto::partitioner::partition_for_key;
 use highwater_proto::v1;
 use prost::Message;
 
 use super::audit::AUDIT_TOPIC;
 use super::error::{CallError, from_leader};
+use super::size_limits::batch_limits;
 use super::throttle::PrepaidQuota;
-use super::{BatchOrigin, Service, batch_limits, reject_internal_topic};
+use super::{BatchOrigin, Service, reject_internal_topic};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
@@ -41,6 +42,12 @@ pub(crate) struct PublishPermit<'a> {
 }
 
 impl PublishPermit<'_> {
+    /// Returns the topic's `max.message.bytes`, or `None` if the topic does not exist yet.
+    pub(crate) fn record_bytes_max(&self) -> Option<usize> {
+        let topic = self.service.node.topic(self.topic, "").ok()?;
+        Some(batch_limits(&TopicConfig::read(&topic.config)).record_bytes_max)
+    }
+
     /// Publishes records, and returns the partition and offset of each.
     pub(crate) async fn publish(
         self,
@@ -254,14 +261,19 @@ impl Service {
         for (partition, record) in record_partitions.iter().zip(&request.records) {
             by_partition.entry(*partition).or_default().push(record);
         }
-        let batches = by_partition.into_iter().map(|(partition, records)| {
+        let mut batches = Vec::with_capacity(by_partition.len());
+        for (partition, records) in by_partition {
             let mut builder = BatchBuilder::new(codec);
-            builder.set_limits(batch_limits(&config));
+            builder.set_topic_limits(batch_limits(&config));
             records.into_iter().try_for_each(|record| record.push_to(&mut builder, now_ms))?;
-            Ok((partition, builder.build()?))
-        });
-        let batches: Result<_, BrokerError> = batches.collect();
-        Ok(PartitionedBatches { batches: batches?, record_partitions })
+            // Compressing a large record would stall the other connections of this thread.
+            let batch = match builder.estimated_bytes() > BATCH_BYTES_MAX {
+                true => self.run_blocking("encoding a batch", move || Ok(builder.build()?)).await?,
+                false => builder.build()?,
+            };
+            batches.push((partition, batch));
+        }
+        Ok(PartitionedBatches { batches, record_partitions })
     }
 }
 

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use highwater_proto::batch::{self, BatchError, BatchHeader, BatchLimits};
 use highwater_proto::v1;
 
-use super::append::KAFKA_RECORD_BYTES_MAX;
 use super::error::{CallError, from_leader};
 use super::{Service, reject_internal_topic};
 use crate::access::Principal;
@@ -60,8 +59,9 @@ impl Service {
         let (_, handle) = self.node.route(&request.name, "", request.partition)?;
         let end = offset("from", request.from)?;
         let to = offset("to", request.to)?;
-        let batches = request.batches.clone();
-        let check = move || validate_batches(batches, end);
+        // The topic's limit does not apply: it may have been lowered since a batch was published.
+        let (batches, limits) = (request.batches.clone(), self.stored_limits());
+        let check = move || validate_batches(batches, end, &limits);
         let (batches, batches_end) =
             handle.decompressor().check_restored(&self.tasks, &request.name, check).await?;
         if to < batches_end {
@@ -128,11 +128,11 @@ type ValidatedBatches = Vec<(Bytes, BatchHeader)>;
 fn validate_batches(
     batches: Vec<Bytes>,
     mut end: u64,
+    limits: &BatchLimits,
 ) -> Result<(ValidatedBatches, u64), BrokerError> {
-    let limits = BatchLimits { record_bytes_max: KAFKA_RECORD_BYTES_MAX, ..BatchLimits::default() };
     let mut validated = Vec::with_capacity(batches.len());
     for batch in batches {
-        let (batch, header) = batch::prepare_restore(batch, &limits)?;
+        let (batch, header) = batch::prepare_restore(batch, limits)?;
         let begin = u64::try_from(header.base_offset).ok().filter(|begin| *begin >= end);
         let batch_end = begin.and_then(|begin| begin.checked_add(u64::from(header.offset_span())));
         end = batch_end.filter(|end| i64::try_from(*end).is_ok()).ok_or(

@@ -340,6 +340,13 @@ impl Service {
                 matched_bytes -= memory_bytes(&oldest);
                 start = oldest.offset + 1;
             }
+            // A large record fills the lane alone, so only the newest one matters. Halving the
+            // range finds it without reading all of them, or holding one during the next read.
+            if matched_bytes > LANE_BYTES_MAX && at < end {
+                (matched, matched_bytes) = (VecDeque::new(), 0);
+                at += (end - at) / 2;
+                start = at;
+            }
         }
         let next = LogPosition { offset: start, epoch: None };
         Ok(Step { matched, scanned, next, lost: None, is_exhausted: start <= log_start })

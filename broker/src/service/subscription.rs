@@ -14,6 +14,7 @@ use std::time::Duration;
 use futures::future::{AbortHandle, Abortable, Aborted, BoxFuture};
 use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
+use highwater_proto::batch::LARGE_BATCHES_LEVEL;
 use highwater_proto::v1;
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior};
@@ -34,6 +35,10 @@ use crate::replica::{PartitionHandle, Source};
 
 /// The approximate size limit of one message.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
+
+/// The largest batch that the Rust client can receive below [`LARGE_BATCHES_LEVEL`]: its limit on
+/// messages, less a margin for their other fields.
+const LEGACY_CLIENT_BYTES_MAX: u64 = (8 << 20) - (1 << 10);
 
 /// Partitions whose positions are resolved concurrently when a stream starts.
 const OPEN_CONCURRENCY: usize = 64;
@@ -147,6 +152,8 @@ pub(crate) struct Subscription {
     replica_checks: Interval,
     format: v1::FetchFormat,
     credits: CreditBalance,
+    /// Whether the client is limited to [`LEGACY_CLIENT_BYTES_MAX`].
+    is_legacy_client: bool,
     cursors: HashMap<CursorId, Cursor>,
     cursor_ids: HashMap<(String, u32), CursorId>,
     next_cursor_id: CursorId,
@@ -208,6 +215,10 @@ impl Subscription {
             replica_checks: delayed_interval(REPLICA_CHECK_INTERVAL),
             format: fetch::format(init.format)?,
             credits,
+            is_legacy_client: init.client.as_ref().is_some_and(|client| {
+                client.feature_level < LARGE_BATCHES_LEVEL
+                    && client.version.starts_with("highwater-client/")
+            }),
             cursors: HashMap::new(),
             cursor_ids: HashMap::new(),
             next_cursor_id: 0,
@@ -462,6 +473,16 @@ impl Subscription {
                 self.reading = Some((cursor_id, AbortOnDropHandle::new(task)));
                 return;
             }
+        }
+        if self.is_legacy_client && chunk.bytes > LEGACY_CLIENT_BYTES_MAX {
+            // The client would drop the stream, with all its other partitions, and retry forever.
+            let error = BrokerError::TooLarge {
+                what: "batch",
+                bytes: chunk.bytes,
+                bytes_max: LEGACY_CLIENT_BYTES_MAX,
+                setting: "a limit of this version of highwater-client; upgrade it",
+            };
+            return self.end(cursor_id, error.into());
         }
         let high_watermark = cursor.handle.high_watermark();
         if chunk.next_offset > cursor.next_offset {

@@ -71,7 +71,7 @@ async fn publish(
     let (head, body) = request.into_parts();
     let parameters = Parameters::read(query(&head.uri), &PUBLISH_PARAMETERS)?;
     let partition = parameters.number("partition")?;
-    let body = web.read_body(body).await?;
+    let body = web.read_events_body(body, &permit).await?;
     let parsed = cloud_events::read(&head.headers, body.bytes.clone(), parameters.text("key"))?;
     let (records, is_single) = match parsed {
         Records::One(record) => (vec![record], true),

@@ -16,7 +16,7 @@ use super::caller::Caller;
 use super::http_error::HttpError;
 use super::json;
 use super::positions::format_cursor;
-use super::views::{RecordView, ResetView};
+use super::views::{JSON_EXPANSION_MAX, RecordView, ResetView};
 use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
 use crate::error::BrokerError;
 use crate::net::wait_until_set;
@@ -24,9 +24,6 @@ use crate::service::{CallError, Cursor, LogPosition, PartitionSlice, Service, Ta
 
 /// The JSON size up to which a record needs no reservation.
 const UNRESERVED_JSON_BYTES_MAX: usize = 2 * UNRESERVED_BYTES_MAX;
-/// The maximum factor by which JSON escaping enlarges a record: a control character takes six
-/// bytes.
-const JSON_EXPANSION_MAX: usize = 6;
 
 impl Web {
     /// Streams a topic from `cursor` until the client disconnects or the broker stops.

@@ -1,25 +1,41 @@
 //! The JSON types of the HTTP API. A record's keys match `broker-cli consume -o json`, and are
 //! equally stable.
 
-use base64::Engine;
+use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use highwater_proto::v1;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
+
+use crate::service::memory_bytes;
+
+/// The largest JSON text of a record's strings. A record that escapes would enlarge beyond this is
+/// rendered as base64, so that it fits into one topic's share of the memory for JSON.
+const ESCAPED_BYTES_MAX: usize = 30 << 20;
+/// The maximum factor by which JSON escaping enlarges text: a control character takes six bytes.
+pub(super) const JSON_EXPANSION_MAX: usize = 6;
 
 /// Bytes as a string if they are UTF-8, otherwise as `{"base64": ...}`.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 enum Text<'a> {
     Utf8(&'a str),
-    Binary { base64: String },
+    Binary {
+        #[serde(serialize_with = "serialize_base64")]
+        base64: &'a [u8],
+    },
+}
+
+/// Encodes while it writes, so that the only copy is the one in the budgeted output.
+fn serialize_base64<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(&Base64Display::new(bytes, &STANDARD))
 }
 
 impl<'a> From<&'a Bytes> for Text<'a> {
     fn from(bytes: &'a Bytes) -> Self {
         match std::str::from_utf8(bytes) {
             Ok(text) => Self::Utf8(text),
-            Err(_) => Self::Binary { base64: STANDARD.encode(bytes) },
+            Err(_) => Self::Binary { base64: bytes },
         }
     }
 }
@@ -44,20 +60,40 @@ struct HeaderView<'a> {
 
 impl<'a> RecordView<'a> {
     pub(super) fn new(topic: &'a str, partition: u32, record: &'a v1::FetchedRecord) -> Self {
-        let headers = record.headers.iter().map(|header| HeaderView {
-            key: &header.key,
-            value: header.value.as_ref().map(Text::from),
-        });
+        let as_base64 = is_too_large_as_text(record);
+        let text = |bytes: &'a Bytes| match as_base64 {
+            true => Text::Binary { base64: bytes },
+            false => Text::from(bytes),
+        };
+        let headers = record
+            .headers
+            .iter()
+            .map(|header| HeaderView { key: &header.key, value: header.value.as_ref().map(text) });
         Self {
             topic,
             partition,
             offset: record.offset,
             timestamp_ms: record.timestamp_ms,
-            key: record.key.as_ref().map(Text::from),
-            value: record.value.as_ref().map(Text::from),
+            key: record.key.as_ref().map(text),
+            value: record.value.as_ref().map(text),
             headers: headers.collect(),
         }
     }
+}
+
+fn is_too_large_as_text(record: &v1::FetchedRecord) -> bool {
+    if memory_bytes(record) * JSON_EXPANSION_MAX <= ESCAPED_BYTES_MAX {
+        return false;
+    }
+    let escaped_bytes = |byte: &u8| match byte {
+        b'"' | b'\\' | b'\n' | b'\r' | b'\t' | 0x08 | 0x0c => 2,
+        ..0x20 => JSON_EXPANSION_MAX,
+        _ => 1,
+    };
+    let headers = record.headers.iter().map(|header| &header.value);
+    let fields = [&record.key, &record.value].into_iter().chain(headers).flatten();
+    let texts = fields.filter(|bytes| std::str::from_utf8(bytes).is_ok());
+    texts.flatten().map(escaped_bytes).sum::<usize>() > ESCAPED_BYTES_MAX
 }
 
 /// The partition and offset of a published record.

@@ -17,6 +17,7 @@ mod full_disk;
 mod group_faults;
 mod groups;
 mod health;
+mod large_events;
 mod logging;
 mod malformed_http2;
 mod membership;

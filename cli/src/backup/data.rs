@@ -4,13 +4,11 @@ use std::fs::File;
 use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 
-use highwater_client::StoredBatch;
+use highwater_client::{LARGE_BATCH_BYTES_MAX, StoredBatch};
 
 use super::manifest::{BatchId, DataFile};
 use super::{Damage, blocking};
 
-/// Larger than any stored batch; bounds the allocation that a corrupt length can cause.
-const BATCH_BYTES_MAX: usize = 16 << 20;
 /// The size of the base offset and length fields that start a batch.
 const BATCH_PREFIX_BYTES: usize = 12;
 const BUFFER_BYTES: usize = 64 << 10;
@@ -119,7 +117,7 @@ impl Batches {
         let mut prefix = [0; BATCH_PREFIX_BYTES];
         self.reader.read_exact(&mut prefix).map_err(|error| Damage::io(&self.path, &error))?;
         let length = StoredBatch::length(&prefix)
-            .filter(|length| *length <= BATCH_BYTES_MAX && *length as u64 <= remaining)
+            .filter(|length| *length <= LARGE_BATCH_BYTES_MAX && *length as u64 <= remaining)
             .ok_or_else(|| self.bad_batch("its length is invalid"))?;
         let mut bytes = vec![0; length];
         let (head, rest) = bytes.split_at_mut(BATCH_PREFIX_BYTES);

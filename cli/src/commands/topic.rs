@@ -221,8 +221,8 @@ fn with_limit_hint(failure: Failure) -> Failure {
     )
 }
 
-/// Reports settings that were not stored as requested: a value capped at its maximum, or a Kafka
-/// setting that has no effect here.
+/// Reports settings that were not stored as requested: a value that an older broker has capped, or
+/// a Kafka setting that has no effect here.
 fn report_adjusted_settings(
     requested: impl IntoIterator<Item = (String, String)>,
     topic: &TopicView,

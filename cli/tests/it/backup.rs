@@ -83,6 +83,19 @@ fn admin(cluster: &Cluster) -> Admin {
 }
 
 #[test]
+fn largest_event_is_restored_even_after_the_limit_was_lowered() {
+    let cluster = Cluster::start();
+    let path = backup_path(&cluster);
+    cluster.run_ok(&["topic", "create", "scans", "-c", "max.message.bytes=20MiB"]);
+    let lines = format!("before\n{}\nafter\n", "x".repeat(20 << 20));
+    publish(&cluster, "scans", &lines);
+    cluster.run_ok(&["topic", "alter", "scans", "-c", "max.message.bytes=1000"]);
+    cluster.run_ok(&["backup", "create", &path]);
+    cluster.run_ok(&["backup", "restore", &path, "--as", "old-{topic}"]);
+    assert!(cluster.run_ok(&["consume", "old-scans", "-f", "%v\\n"]) == lines);
+}
+
+#[test]
 fn backup_restores_topics_and_committed_offsets() {
     let cluster = Cluster::start();
     let dir = tempfile::tempdir().unwrap();

@@ -122,7 +122,7 @@ fn topic_beyond_a_limit_fails_immediately_and_reports_the_limit() {
 }
 
 #[test]
-fn kafka_settings_are_accepted_and_adjustments_are_reported() {
+fn kafka_settings_are_accepted_within_their_bounds() {
     let cluster = Cluster::start();
     let settings =
         ["max.message.bytes=1048588", "cleanup.policy=[delete]", "min.insync.replicas=2"];
@@ -131,7 +131,12 @@ fn kafka_settings_are_accepted_and_adjustments_are_reported() {
     let output = cluster.cli(&create);
     let message = stderr(&output);
     assert!(output.status.success(), "{message}");
-    assert!(message.contains("max.message.bytes was set to its maximum, 1048576"), "{message}");
+    let config = &cluster.json(&["topic", "describe", "orders", "-o", "json"])["config"];
+    assert_eq!(config["max.message.bytes"], "1048588");
+    let too_high = cluster.cli(&["topic", "alter", "orders", "-c", "max.message.bytes=50MiB"]);
+    let message = stderr(&too_high);
+    assert!(!too_high.status.success(), "{message}");
+    assert!(message.contains("max.message.bytes") && message.contains("20971520"), "{message}");
     let output = cluster.cli(&["topic", "alter", "orders", "-c", "retention.ms=2d"]);
     assert!(stdout(&output).contains("172800000 (2d)"), "{}", stdout(&output));
 }

@@ -29,6 +29,7 @@ use self::validation::{Trigger, Validations};
 use crate::alarm::Alarm;
 use crate::client::Client;
 use crate::config::Backoff;
+use crate::connections::MESSAGE_BYTES_MAX;
 use crate::consumer::Settings;
 use crate::consumer::cursor::Cursor;
 use crate::consumer::queue::{ByteBudget, Chunk, Command, Item, ReadState, ReadStates, Seek};
@@ -41,7 +42,7 @@ use crate::types::Start;
 /// A record credit that is never exhausted: subscriptions are limited by bytes only.
 const RECORDS_UNBOUNDED: u64 = 1 << 50;
 /// How far a broker may exceed its credit before its stream is dropped: one message.
-const OVERDRAFT_BYTES_MAX: i64 = 8 << 20;
+const OVERDRAFT_BYTES_MAX: u64 = MESSAGE_BYTES_MAX as u64;
 /// The most stream events handled in one iteration.
 const EVENTS_PER_TICK_MAX: usize = 64;
 /// How long a stream may be silent (more than two broker heartbeats) before metadata is refreshed
@@ -63,6 +64,11 @@ struct BrokerStream {
 }
 
 impl BrokerStream {
+    /// Returns the bytes by which the broker has exceeded its credit.
+    fn overdraft(&self) -> u64 {
+        self.credit.min(0).unsigned_abs()
+    }
+
     /// Asks the broker to stop sending a partition.
     fn stop(&self, topic: &str, partition: u32) {
         let topic = topic.to_owned();
@@ -413,14 +419,14 @@ impl Driver {
         let share = self.credit_share(self.streams.len());
         let mut free = self.free_credit(share);
         for broker in self.streams.values_mut() {
-            let shortfall = i64::try_from(share).unwrap_or(i64::MAX).saturating_sub(broker.credit);
-            // If the broker exceeded its credit, its own counter is negative too. Grant enough to
-            // cover the deficit, as far as the budget allows.
-            let bytes = u64::try_from(shortfall).unwrap_or(0).min(free);
+            let bytes = share.saturating_sub(u64::try_from(broker.credit).unwrap_or(0)).min(free);
             if bytes == 0 || (broker.credit > 0 && bytes < share / 4) {
                 continue;
             }
             free -= bytes;
+            // The broker's counter is negative too. Those bytes were charged when they arrived, so
+            // repaying them takes nothing from the budget, which may be smaller than one batch.
+            let bytes = bytes + broker.overdraft();
             broker.credit = broker.credit.saturating_add(i64::try_from(bytes).unwrap_or(i64::MAX));
             broker.stream.send(Request::Credit(v1::Credit { bytes, records: 0 }));
         }
@@ -519,7 +525,7 @@ impl Driver {
         let buffered = self.budget.charge(bytes);
         let Some(broker) = self.streams.get_mut(&stream) else { return };
         broker.credit = broker.credit.saturating_sub_unsigned(bytes);
-        if broker.credit < -OVERDRAFT_BYTES_MAX {
+        if broker.overdraft() > OVERDRAFT_BYTES_MAX {
             self.drop_stream(
                 stream,
                 &Refusal::connection("the broker exceeded its flow-control credit"),

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::batch::{BatchBuilder, BatchError, BatchLimits, Compression};
+use highwater_proto::batch::{BATCH_BYTES_MAX, BatchBuilder, BatchError, BatchLimits, Compression};
 use tokio::time::Instant;
 
 use crate::producer::completion::{Completion, Ticket};
@@ -107,10 +107,7 @@ impl BatchQueue {
         }
         let fresh_builder = || BatchBuilder::with_capacity(limits.compression, self.capacity_bytes);
         let mut builder = self.spare.take().unwrap_or_else(fresh_builder);
-        builder.set_limits(BatchLimits {
-            record_bytes_max: limits.record_bytes_max,
-            ..BatchLimits::default()
-        });
+        builder.set_topic_limits(BatchLimits::for_records(limits.record_bytes_max));
         if let Err(error) = builder.push(timestamp_ms, key, value, &headers) {
             self.spare = Some(builder);
             return Err(error);
@@ -128,7 +125,9 @@ impl BatchQueue {
     pub(crate) fn seal(&mut self) -> bool {
         let Some(open) = self.open.take() else { return false };
         let bytes = open.builder.estimated_bytes();
-        self.capacity_bytes = bytes + bytes / 8;
+        if bytes <= BATCH_BYTES_MAX {
+            self.capacity_bytes = bytes + bytes / 8;
+        }
         self.sealed.push_back(open);
         true
     }
@@ -182,7 +181,9 @@ impl BatchQueue {
 fn fits_a_new_batch(error: &BatchError) -> bool {
     matches!(
         error,
-        BatchError::BatchTooLarge { .. }
+        // The topic's limit may have been raised since the batch was opened.
+        BatchError::RecordTooLarge { .. }
+            | BatchError::BatchTooLarge { .. }
             | BatchError::TooManyRecords { .. }
             | BatchError::TimestampOutOfRange { .. }
     )

@@ -250,6 +250,9 @@ impl Producer {
         let admitted = async {
             let shared = self.handle.0.current();
             shared.ensure_metadata().await?;
+            if shared.exceeds_size_limit(&record) {
+                Box::pin(shared.refresh_size_limit()).await;
+            }
             let cost = shared.cost_of(&record);
             shared.reserve(cost).await?;
             shared.admit(&record, cost)

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use highwater_proto::batch::BatchBuilder;
 use highwater_proto::partitioner::partition_for_key;
@@ -231,9 +232,7 @@ impl Shared {
         let count = u32::try_from(queues.len()).unwrap_or(u32::MAX);
         if count == 0 {
             self.check_open()?;
-            if !self.is_lookup_requested.swap(true, Ordering::AcqRel) {
-                self.wake.notify_one();
-            }
+            self.request_lookup();
             return Err(SendError::Full);
         }
         let partition = self.partition_of(record, count);
@@ -242,6 +241,8 @@ impl Shared {
         let record_bytes_max = self.record_bytes_max.load(Ordering::Relaxed);
         let bytes = record.payload_bytes();
         if bytes > record_bytes_max {
+            // The limit may have been raised, and an idle producer does not refresh it.
+            self.request_lookup();
             return Err(SendError::TooLarge { bytes, bytes_max: record_bytes_max });
         }
         let env = &self.client.shared.env;
@@ -274,6 +275,26 @@ impl Shared {
     }
 
     /// Returns the error for an event that is sent after closing.
+    fn request_lookup(&self) {
+        if !self.is_lookup_requested.swap(true, Ordering::AcqRel) {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Whether a record exceeds the topic's `max.message.bytes`, as last seen.
+    pub(crate) fn exceeds_size_limit(&self, record: &Record) -> bool {
+        record.payload_bytes() > self.record_bytes_max.load(Ordering::Relaxed)
+    }
+
+    /// Looks up the topic's `max.message.bytes` again. Keeps the known value if that fails.
+    pub(crate) async fn refresh_size_limit(&self) {
+        let deadline = self.client.shared.env.now() + self.settings.request_timeout;
+        let found = topic::find(&self.client, &self.settings.topic, Duration::ZERO, deadline).await;
+        if let Ok(view) = found {
+            self.record_bytes_max.store(view.record_bytes_max, Ordering::Relaxed);
+        }
+    }
+
     fn closed_error(&self) -> SendError {
         self.check_open().err().unwrap_or(SendError::Closed)
     }

@@ -1,6 +1,8 @@
 //! Creates the dead-letter topic and publishes failed events to it, with headers that describe the
 //! failure.
 
+use highwater_proto::batch::{LARGE_RECORD_BYTES_MAX, RECORD_BYTES_MAX};
+
 use crate::client::Client;
 use crate::error::{AdminError, Refusal, SendError, reason};
 use crate::producer::Producer;
@@ -22,6 +24,9 @@ pub const DEAD_LETTER_OFFSET: &str = "dead-letter-offset";
 
 /// The length at which the reason header is truncated.
 const REASON_BYTES_MAX: usize = 4 << 10;
+
+/// The topic setting that limits the size of a record.
+const SIZE_LIMIT: &str = "max.message.bytes";
 
 /// The header sets to try, in order, until the record fits. The last is empty, which leaves the
 /// record no larger than in its original topic.
@@ -58,6 +63,21 @@ pub(super) async fn ensure_topic(client: &Client, topic: &str) -> Result<(), Adm
         Err(error) if error.reason() != reason::TOPIC_EXISTS => Err(error),
         _ => Ok(()),
     }
+}
+
+/// Raises the topic's size limit to the ceiling if it is the default; any other value is an
+/// operator's choice. Returns whether the topic now accepts a record of `bytes`.
+async fn make_room(client: &Client, topic: &str, bytes: usize) -> Result<bool, AdminError> {
+    let admin = client.admin();
+    let config = admin.get_topic(topic).await?.config;
+    let bytes_max = config.get(SIZE_LIMIT).and_then(|value| value.parse().ok());
+    let bytes_max = bytes_max.unwrap_or(RECORD_BYTES_MAX);
+    if bytes <= bytes_max || bytes_max != RECORD_BYTES_MAX {
+        return Ok(bytes <= bytes_max);
+    }
+    let raised = (SIZE_LIMIT.to_owned(), LARGE_RECORD_BYTES_MAX.to_string());
+    admin.update_topic(topic, [raised], []).await?;
+    Ok(bytes <= LARGE_RECORD_BYTES_MAX)
 }
 
 /// Returns whether an event is a dead letter of another group that was republished to its original
@@ -125,7 +145,17 @@ pub(super) async fn send_to_dead_letter(
         let why = created.err().map_or_else(|| error.to_string(), |error| error.to_string());
         return Err(DeadLetterError::Retriable(why));
     }
-    match error.is_retriable() {
+    let is_retriable = match error {
+        SendError::TooLarge { bytes, .. } => {
+            make_room(client, producer.topic(), bytes).await.unwrap_or_else(|error| {
+                let topic = producer.topic();
+                tracing::warn!(topic, %error, "cannot raise the dead-letter topic's {SIZE_LIMIT}");
+                error.is_retriable()
+            })
+        }
+        _ => error.is_retriable(),
+    };
+    match is_retriable {
         true => Err(DeadLetterError::Retriable(error.to_string())),
         false => Err(DeadLetterError::Permanent(error)),
     }

@@ -622,8 +622,8 @@ pub enum WorkerError {
     /// Dead-lettering failed: an event cannot be published to the dead-letter topic, even without
     /// the added headers, and stays uncommitted.
     ///
-    /// Raise that topic's `max.message.bytes` to the source topic's, or make the handler skip the
-    /// event.
+    /// A worker raises that topic's `max.message.bytes` only if it has the default value and the
+    /// worker may change it. Otherwise raise it yourself, or make the handler skip the event.
     #[error("cannot publish the failed event {at} to the dead-letter topic '{topic}': {error}")]
     #[doc(alias = "DeadLetterFailed")]
     NotBuried {

@@ -5,7 +5,8 @@ use bytes::Bytes;
 
 use super::header::{self, BatchHeader, sequence_add};
 use super::{
-    BatchError, BatchLimits, Compression, HEADER_BYTES, MAGIC, RECORD_HEADERS_MAX, codec, varint,
+    BATCH_BYTES_MAX, BatchError, BatchLimits, Compression, HEADER_BYTES, MAGIC, RECORD_HEADERS_MAX,
+    codec, varint,
 };
 
 /// The maximum size of the fields before a record's key: length, attributes, two deltas, key
@@ -58,11 +59,20 @@ impl BatchBuilder {
     /// Sets the limits for later pushes, capped at the defaults. `decompressed_bytes_max` is
     /// ignored.
     pub fn set_limits(&mut self, limits: BatchLimits) {
-        let defaults = BatchLimits::default();
+        self.set_capped_limits(limits, BatchLimits::default());
+    }
+
+    /// Sets the limits of a topic, which may exceed the defaults up to [`BatchLimits::CEILING`].
+    /// `decompressed_bytes_max` is ignored.
+    pub fn set_topic_limits(&mut self, limits: BatchLimits) {
+        self.set_capped_limits(limits, BatchLimits::CEILING);
+    }
+
+    fn set_capped_limits(&mut self, limits: BatchLimits, caps: BatchLimits) {
         self.limits = BatchLimits {
-            record_bytes_max: limits.record_bytes_max.min(defaults.record_bytes_max),
-            batch_bytes_max: limits.batch_bytes_max.min(defaults.batch_bytes_max),
-            records_max: limits.records_max.min(defaults.records_max),
+            record_bytes_max: limits.record_bytes_max.min(caps.record_bytes_max),
+            batch_bytes_max: limits.batch_bytes_max.min(caps.batch_bytes_max),
+            records_max: limits.records_max.min(caps.records_max),
             ..limits
         };
     }
@@ -244,6 +254,10 @@ impl BatchBuilder {
         Ok(match compressed {
             Some(mut batch) => {
                 header::seal(&mut batch, &header);
+                // One large record must not determine the memory of all later batches.
+                if self.buffer.len() > BATCH_BYTES_MAX {
+                    self.buffer = Vec::new();
+                }
                 self.buffer.clear();
                 batch.shrink_to_fit();
                 Bytes::from(batch)
@@ -275,7 +289,9 @@ impl BatchBuilder {
             self.buffer.clear();
             return batch;
         }
-        self.capacity_bytes = self.capacity_bytes.max(self.buffer.len());
+        if self.buffer.len() <= BATCH_BYTES_MAX {
+            self.capacity_bytes = self.capacity_bytes.max(self.buffer.len());
+        }
         Bytes::from(std::mem::take(&mut self.buffer))
     }
 }

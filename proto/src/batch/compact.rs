@@ -9,7 +9,10 @@ use bytes::Bytes;
 use super::header::{self, BatchHeader};
 use super::record::RecordRef;
 use super::varint::{self, Cursor};
-use super::{BATCH_BYTES_MAX, BatchError, BatchView, DECOMPRESSED_BYTES_MAX, HEADER_BYTES, codec};
+use super::{
+    BATCH_BYTES_MAX, BatchError, BatchView, DECOMPRESSED_BYTES_MAX, HEADER_BYTES,
+    LARGE_BATCH_BYTES_MAX, codec,
+};
 
 /// The parts of a record that compaction needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,7 +130,9 @@ impl BatchView {
         }
         let mut batch = vec![0; HEADER_BYTES];
         codec::compress(old.compression()?, &data, &mut batch)?;
-        if batch.len() > BATCH_BYTES_MAX.max(self.bytes().len()) {
+        // A batch within the default limit stays within it, so that older nodes can still read it.
+        let is_large = self.bytes().len() > BATCH_BYTES_MAX;
+        if batch.len() > if is_large { LARGE_BATCH_BYTES_MAX } else { BATCH_BYTES_MAX } {
             return Ok(None);
         }
         if old.is_log_append_time() {

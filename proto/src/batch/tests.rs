@@ -349,3 +349,17 @@ fn reading_does_not_copy_uncompressed_records() {
     let value = view.records().unwrap().next().unwrap().unwrap().value.unwrap();
     assert!(range.contains(&value.as_ptr()));
 }
+
+#[test]
+fn largest_record_fits_into_a_batch_under_every_topic_limit() {
+    let headers = vec![("h", Some(&[0_u8; 127][..])); RECORD_HEADERS_MAX as usize];
+    for bytes_max in [RECORD_BYTES_MAX, BATCH_BYTES_MAX, LARGE_RECORD_BYTES_MAX] {
+        let (limits, value) = (BatchLimits::for_records(bytes_max), vec![0; bytes_max]);
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.set_topic_limits(limits);
+        builder.push(0, None, Some(&value[128 * headers.len()..]), &headers).unwrap();
+        validate(&builder.build().unwrap(), ValidateDepth::Structure, &limits).unwrap();
+        let error = builder.push(0, Some(b"k"), Some(&value), &[]).unwrap_err();
+        assert!(matches!(error, BatchError::RecordTooLarge { .. }), "{error}");
+    }
+}

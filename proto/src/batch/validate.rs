@@ -7,8 +7,8 @@ use super::header::{self, BatchHeader};
 use super::record::RecordRef;
 use super::varint::Cursor;
 use super::{
-    BATCH_BYTES_MAX, BatchError, Compression, DECOMPRESSED_BYTES_MAX, HEADER_BYTES,
-    RECORD_BYTES_MAX, RECORD_HEADERS_MAX, RECORDS_MAX, codec,
+    BATCH_BYTES_MAX, BATCH_OVERHEAD_BYTES_MAX, BatchError, Compression, DECOMPRESSED_BYTES_MAX,
+    HEADER_BYTES, LARGE_RECORD_BYTES_MAX, RECORD_BYTES_MAX, RECORD_HEADERS_MAX, RECORDS_MAX, codec,
 };
 
 /// How much of a batch to validate. Both levels verify the checksum.
@@ -35,15 +35,31 @@ pub struct BatchLimits {
     pub keys_required: bool,
 }
 
-impl Default for BatchLimits {
-    fn default() -> Self {
+impl BatchLimits {
+    /// The highest limits that a topic can have.
+    pub const CEILING: Self = Self::for_records(LARGE_RECORD_BYTES_MAX);
+
+    /// Returns the limits of a topic whose `max.message.bytes` is `record_bytes_max`. The batch
+    /// limit exceeds its default only if one such record would not fit otherwise.
+    pub const fn for_records(record_bytes_max: usize) -> Self {
+        let one_record = record_bytes_max.saturating_add(BATCH_OVERHEAD_BYTES_MAX);
         Self {
-            record_bytes_max: RECORD_BYTES_MAX,
-            batch_bytes_max: BATCH_BYTES_MAX,
+            record_bytes_max,
+            batch_bytes_max: if one_record > BATCH_BYTES_MAX {
+                one_record
+            } else {
+                BATCH_BYTES_MAX
+            },
             decompressed_bytes_max: DECOMPRESSED_BYTES_MAX,
             records_max: RECORDS_MAX,
             keys_required: false,
         }
+    }
+}
+
+impl Default for BatchLimits {
+    fn default() -> Self {
+        Self::for_records(RECORD_BYTES_MAX)
     }
 }
 

@@ -4973,7 +4973,7 @@ pub struct FetchRequest {
     pub position: ::core::option::Option<Position>,
     /// Approximate size limit of the response, capped by the broker; 0 means 1 MiB. At least one batch
     /// is returned. Responses stay below gRPC's default limit of 4 MiB unless a single batch or record
-    /// is larger. If a topic allows that, raise the client's receive limit to 8 MiB.
+    /// is larger. If a topic allows that, raise the client's receive limit to 24 MiB.
     #[prost(uint32, tag = "5")]
     pub bytes_max: u32,
     /// Maximum number of records (in whole batches with FETCH_FORMAT_BATCHES); 0 means no limit.
@@ -7514,7 +7514,8 @@ pub struct ProduceInitialized {
     /// The producer epoch.
     #[prost(uint32, tag = "3")]
     pub producer_epoch: u32,
-    /// Largest encoded batch accepted, in bytes.
+    /// Largest encoded batch that every topic accepts, in bytes. A topic with a higher
+    /// `max.message.bytes` also accepts a batch of that size plus 64 KiB.
     #[prost(uint32, tag = "4")]
     pub batch_bytes_max: u32,
     /// The unacknowledged bytes that the broker buffers per connection before it stops reading.

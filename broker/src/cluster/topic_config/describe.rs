@@ -97,8 +97,8 @@ pub(crate) fn settings(config: &BTreeMap<String, String>, replicas: u32) -> Vec<
 impl Kind {
     fn value_kind(&self) -> ValueKind {
         match *self {
-            Self::Number { max, .. } | Self::Limit { max } if max <= INT_MAX => ValueKind::Int,
-            Self::Number { .. } | Self::Limit { .. } => ValueKind::Long,
+            Self::Number { max, .. } if max <= INT_MAX => ValueKind::Int,
+            Self::Number { .. } => ValueKind::Long,
             Self::Ratio => ValueKind::Double,
             Self::Boolean => ValueKind::Boolean,
             Self::Policies | Self::Replicas => ValueKind::List,

@@ -90,6 +90,8 @@ fn is_released(name: &str, value: &str) -> bool {
     match name {
         CLEANUP_POLICY => !value.is_empty(),
         "retention.ms" | "retention.bytes" => number == -1 || number > 0,
+        // Older nodes apply their default to Kafka's, which has the same effect.
+        "max.message.bytes" => (1..=1_048_588).contains(&number),
         "segment.ms" => number >= 1_000,
         "segment.bytes" => number <= 1 << 30,
         timestamps::TYPE => value != timestamps::LOG_APPEND_TIME,
@@ -126,6 +128,7 @@ mod tests {
             ("cleanup.policy", ""),
             ("retention.ms", "0"),
             ("retention.bytes", "-2"),
+            ("max.message.bytes", "1048589"),
             ("segment.ms", "999"),
             ("segment.bytes", "1073741825"),
             ("max.compaction.lag.ms", "86400000"),

@@ -1,7 +1,7 @@
 //! The kinds of proposals, and the feature level that each requires.
 
 use bytes::Bytes;
-use highwater_proto::batch::BatchHeader;
+use highwater_proto::batch::{BATCH_BYTES_MAX, BatchHeader, LARGE_BATCHES_LEVEL};
 use highwater_proto::internal::MembersChange;
 use highwater_proto::v1::Acks;
 
@@ -70,9 +70,18 @@ impl ProposalBody {
         }
     }
 
+    /// Returns the size of the batch, or 0 for other proposals.
+    pub(super) fn batch_bytes(&self) -> u64 {
+        match self {
+            Self::Batch { batch, .. } => batch.len() as u64,
+            _ => 0,
+        }
+    }
+
     /// Returns the cluster feature level that this proposal requires.
     pub(super) fn required_feature_level(&self) -> u32 {
         match self {
+            Self::Batch { batch, .. } if batch.len() > BATCH_BYTES_MAX => LARGE_BATCHES_LEVEL,
             Self::Batch { header, conditions, .. }
                 if conditions.stamps_append_time || header.is_log_append_time() =>
             {

@@ -42,15 +42,16 @@ impl Core {
             has_batches: false,
         };
         // Each draft must fit in one segment, so that its space can be reserved before raft accepts
-        // it.
+        // it. A batch above this size starts a draft, because it may need a segment of its own.
         let draft_bytes_max = self.log.segment_bytes() / 2;
         let mut proposals = proposals.into_iter();
-        for proposal in proposals.by_ref() {
+        while let Some(proposal) = proposals.next() {
             let token = proposal.token;
             if let Err(error) = self.draft(proposal, &mut draft, effects) {
                 effects.responses.push((token, Err(error)));
             }
-            if draft.bytes >= draft_bytes_max {
+            let next_bytes = proposals.as_slice().first().map_or(0, |next| next.body.batch_bytes());
+            if draft.bytes >= draft_bytes_max || next_bytes >= draft_bytes_max {
                 let full = draft.split();
                 if let Err(rejection) = self.propose_draft(full, effects) {
                     // The remaining proposals may duplicate or follow the rejected ones.

@@ -233,7 +233,7 @@ impl NodeService {
     ) -> Result<Response<v1::FetchResponse>, Status> {
         self.check(&request)?;
         let (response, memory) =
-            respond(self.context.fetch_here(request.get_ref()).await)?.into_inner();
+            respond(self.context.fetch_for_node(request.get_ref()).await)?.into_inner();
         Ok(crate::rpc::response_memory::response(response, memory))
     }
 

@@ -41,7 +41,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
 // A full part plus one maximum-size entry must fit into a gRPC message, with room for overhead.
 const _: () = assert!(
-    MESSAGE_BYTES_TARGET + highwater_proto::batch::BATCH_BYTES_MAX as u64 + (1 << 20)
+    MESSAGE_BYTES_TARGET + highwater_proto::batch::LARGE_BATCH_BYTES_MAX as u64 + (1 << 20)
         <= INTERNAL_MESSAGE_BYTES_MAX as u64
 );
 

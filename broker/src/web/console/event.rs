@@ -276,7 +276,7 @@ pub(super) async fn publish(
     web.check_writable()?;
     let bytes = declared_bytes(request.body());
     let permit = web.service.begin_publish(&caller.principal, &topic, bytes).await?;
-    let body = web.read_body(request.into_body()).await?;
+    let body = web.read_events_body(request.into_body(), &permit).await?;
     let fields = Parameters::read(&body.bytes, &["key", "value", "headers", "partition"])?;
     let mut headers = Vec::new();
     for line in

@@ -20,7 +20,7 @@ use super::{TOPIC, one_broker, recreate};
 
 const DEAD_LETTERS: &str = "billing.dead-letter";
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
-/// The largest record that brokers accept.
+/// The largest record that a topic accepts by default.
 const RECORD_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Clone, Debug, Serialize, Deserialize, Event)]
@@ -285,6 +285,23 @@ async fn worker_fails_if_a_dead_letter_can_never_be_written() {
     assert!(matches!(error, WorkerError::NotBuried { .. }), "{error}");
     assert!(error.to_string().contains("max.message.bytes"), "{error}");
     assert_eq!(committed(&client).await, 0, "the event must not be committed");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_event_raises_the_default_limit_of_the_dead_letter_topic() {
+    let broker = Broker::start().await;
+    broker.create(NewTopic::new(TOPIC).config("max.message.bytes", "11MiB")).await;
+    let client = broker.client().await;
+    for order in ["bad", "good"] {
+        publish(&client, &OrderPlaced { text: "x".repeat(10 << 20), ..placed(order) }).await;
+    }
+    let shop = Shop::new();
+    let _worker = start(builder(&client, &shop).on(handle_order)).await;
+    until("committed offsets", async || committed(&client).await == 2).await;
+    assert_eq!(*shop.done.lock(), ["good"]);
+    let dead = broker.records(DEAD_LETTERS).await;
+    assert_eq!(dead[0].header_str(DEAD_LETTER_OFFSET), Some("0"));
+    assert_eq!(dead[0].decode::<OrderPlaced>().unwrap().text.len(), 10 << 20);
 }
 
 /// An inbox whose first calls panic.

@@ -299,10 +299,23 @@ def deleted_target(move):
 
 
 @case
-def oversized_event(move):
+def large_events(move):
     move.source.create(config={"max.message.bytes": "5000000"})
-    writer = Producer({**move.source.config, "message.max.bytes": 5_000_000})
+    writer = Producer({**move.source.config, "message.max.bytes": 50_000_000})
     move.source.write(["before", random.randbytes(2_000_000).hex(), "after"], producer=writer)
+    move.succeeds()
+    move.source.alter("max.message.bytes", "50000000")
+    move.source.write([random.randbytes(9 << 20).hex() for _ in range(3)], producer=writer)
+    move.succeeds()
+    move.assert_same()
+    assert move.target.settings()["max.message.bytes"] == "20971520"
+
+
+@case
+def oversized_event(move):
+    move.source.create(config={"max.message.bytes": "50000000"})
+    writer = Producer({**move.source.config, "message.max.bytes": 50_000_000})
+    move.source.write(["before", random.randbytes(11 << 20).hex(), "after"], producer=writer)
     for _ in range(5):
         move.fails("cannot write")
     assert b"after" not in [event.value for event in move.target.events()]

@@ -117,6 +117,7 @@ class Mirror:
                     progress.settings = topics.update_retention(
                         self.target, sources[name], copy, progress.settings
                     )
+                    topics.raise_size_limit(self.target, sources[name], copy)
                     if len(copy.leaders) < len(sources[name].leaders):
                         extended[name] = topics.add_partitions(self.target, sources[name])
         self._open(survey, sources, extended)

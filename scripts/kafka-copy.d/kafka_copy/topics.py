@@ -1,4 +1,4 @@
-"""Creates topics at the target, and keeps their retention in step with the source."""
+"""Creates topics at the target, and keeps their retention and size limit in step with the source."""
 
 from __future__ import annotations
 
@@ -27,6 +27,9 @@ RETENTION = (
 # Kafka reports these as defaults even if the broker sets them in another unit, as with
 # log.retention.hours and log.roll.hours.
 ALWAYS_COPIED = (*RETENTION, "segment.ms")
+SIZE_LIMIT = "max.message.bytes"
+# The highest size limit that Highwater accepts.
+SIZE_LIMIT_MAX = 20 << 20
 # The copy keeps the source's timestamps, which these would overwrite or reject. The values are
 # those that do neither.
 TIMESTAMPS = {
@@ -78,6 +81,9 @@ def create(target: Cluster, source: Topic) -> Topic:
             f"{source.name}: without its timestamp settings, to keep the timestamps; "
             f"after the copy, run: broker-cli topic alter {source.name} {options}"
         )
+    if int(settings.get(SIZE_LIMIT, 0)) > SIZE_LIMIT_MAX:
+        log(f"{source.name}: {SIZE_LIMIT}={SIZE_LIMIT_MAX} instead of {settings[SIZE_LIMIT]}")
+        settings[SIZE_LIMIT] = str(SIZE_LIMIT_MAX)
     if rejection(settings, validate_only=False) is not None:
         for key in sorted(settings.keys() - set(RETENTION)):
             reason = rejection({key: settings[key]}, validate_only=True)
@@ -129,12 +135,31 @@ def update_retention(
         elif key not in last_seen:
             log(f"{source.name}: keeping {key}={copy.settings[key]}; the source has {value}")
     if changes:
-        entries = [
-            ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET)
-            for key, value in changes.items()
-        ]
-        resource = ConfigResource(ResourceType.TOPIC, source.name, incremental_configs=entries)
-        only(target.admin.incremental_alter_configs([resource], request_timeout=target.timeout_s))
-        for key, value in changes.items():
-            log(f"{source.name}: set {key}={value}")
+        alter(target, source.name, changes)
     return wanted
+
+
+def raise_size_limit(target: Cluster, source: Topic, copy: Topic) -> None:
+    """Follows the source's limit upwards only, because the source may still hold larger events."""
+    if SIZE_LIMIT not in source.configured:
+        return
+    wanted = min(int(source.settings[SIZE_LIMIT]), SIZE_LIMIT_MAX)
+    if wanted <= int(copy.settings[SIZE_LIMIT]):
+        return
+    try:
+        alter(target, source.name, {SIZE_LIMIT: str(wanted)})
+    except kafka.KafkaException as error:
+        # A target that is not fully upgraded keeps its limit. A larger event is reported later.
+        if error.args[0].code() != kafka.KafkaError.INVALID_CONFIG:
+            raise
+
+
+def alter(target: Cluster, topic: str, changes: Mapping[str, str]) -> None:
+    entries = [
+        ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET)
+        for key, value in changes.items()
+    ]
+    resource = ConfigResource(ResourceType.TOPIC, topic, incremental_configs=entries)
+    only(target.admin.incremental_alter_configs([resource], request_timeout=target.timeout_s))
+    for key, value in changes.items():
+        log(f"{topic}: set {key}={value}")

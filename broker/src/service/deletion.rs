@@ -53,12 +53,17 @@ impl Service {
             && (deletion.starts_compaction
                 || new.delete_retention_ms < old.delete_retention_ms
                 || new.min_compaction_lag_ms < old.min_compaction_lag_ms);
-        deletion.lowers_retention = retention_ms.is_some() || retention_bytes.is_some();
+        // Compacted segments age by their records' timestamps, which can be much older than their
+        // append times. Leaders cannot count the effect of that in advance.
+        let ages_by_timestamp =
+            deletion.starts_compaction && new.delete && new.retention_ms.is_some();
+        deletion.lowers_retention =
+            retention_ms.is_some() || retention_bytes.is_some() || ages_by_timestamp;
         if !deletion.lowers_retention {
             return deletion;
         }
         deletion.unknown_partitions = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
-        if !self.may_see(principal, Resource::Topic(&topic.name)) {
+        if ages_by_timestamp || !self.may_see(principal, Resource::Topic(&topic.name)) {
             return deletion;
         }
 

@@ -71,7 +71,8 @@ impl Service {
         }
     }
 
-    /// Encodes the records from `target.from` up to the end of `last_batch`.
+    /// Encodes the records from `target.from` up to the end of `last_batch`, or the next record if
+    /// compaction has removed all of those.
     async fn read_message_set(
         &self,
         principal: &Principal,
@@ -81,7 +82,7 @@ impl Service {
     ) -> Result<Bytes, BrokerError> {
         self.authorize(principal, Right::Consume, Resource::Topic(&target.topic))?;
         let (topic, handle) = self.node.route(&target.topic, "", target.partition)?;
-        let end = BatchHeader::read(last_batch)?.last_offset().unsigned_abs() + 1;
+        let mut end = BatchHeader::read(last_batch)?.last_offset().unsigned_abs() + 1;
         let budget = &self.read_limits.pages;
         let mut from = target.from.unsigned_abs();
         while from < end {
@@ -99,6 +100,7 @@ impl Service {
                 // Read on after the gap. A message set cannot express a gap, so the client would
                 // fetch the same offset forever.
                 from = chunk.next_offset;
+                end = end.max(from + 1);
                 continue;
             }
             let (count, bytes) = response.fitting(&chunk.records, target.bytes_max);

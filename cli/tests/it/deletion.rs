@@ -99,6 +99,9 @@ fn turning_compaction_on_is_reported_as_destructive() {
     let step = planned_step(&cluster, "cleanup.policy: compact");
     assert!(step["how"].as_str().unwrap().ends_with("the last record of each key"), "{step}");
     assert_eq!(step.get("records_deleted"), Some(&Value::Null), "{step}");
+    // Records with old timestamps would expire once they are compacted.
+    let step = planned_step(&cluster, "cleanup.policy: [compact, delete]");
+    assert!(step["how"].as_str().unwrap().contains("an unknown number of records"), "{step}");
 }
 
 /// Runs a command on a pseudo-terminal, with util-linux's `script`, and types the reply.

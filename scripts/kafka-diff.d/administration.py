@@ -102,6 +102,8 @@ def configurations(side, create, id_of):
     show("with synonyms", 2, "set", "retention.ms", "cleanup.policy", include_synonyms=True)
     for version in range(1, 5):
         show(f"version {version}", 2, "set", "retention.ms", "cleanup.policy", "no.such", version=version)
+    wanted = [{"resource_type": 2, "resource_name": "set", "configuration_keys": []}]
+    side.ask("an empty list of keys", "DescribeConfigs", 2, resources=wanted, include_synonyms=False)
     show("an unknown topic", 2, "unknown")
     show("a topic that cannot be", 2, "a b")
     show("the broker", 4, "1", "message.max.bytes", "log.cleanup.policy")

@@ -21,6 +21,7 @@ import scripts
 OPAQUE = {
     "cluster_id", "controller_id", "node_id", "broker_id", "leader_id", "host", "port", "log_dir", "total_bytes", "usable_bytes",
     "partition_size", "producer_id", "topic_id", "current_leader_epoch", "documentation", "client_host",
+    "log_end_offset", "last_fetch_timestamp", "last_caught_up_timestamp", "replica_directory_id",
 }  # fmt: skip
 # Words for people. The codes are for programs.
 WORDS = {"error_message", "batch_index_error_message"}

@@ -5,6 +5,7 @@ import uuid
 
 import administration
 import groups
+import operations
 from wire import TIME_MS, batch
 
 SCRIPTS = {}
@@ -216,6 +217,7 @@ def fetching(side):
         "forgotten_topics_data": [], "rack_id": "",
     }  # fmt: skip
     side.ask("a session that is not there", "Fetch", 11, session_id=77, session_epoch=1, **nothing)
+    side.ask("no session, as kafka-go writes it", "Fetch", 11, session_id=-1, session_epoch=-1, **nothing)
     side.ask("nothing at all", "Fetch", 11, session_id=0, session_epoch=-1, **nothing)
 
 
@@ -226,5 +228,9 @@ for function in (
     administration.topics,
     administration.configurations,
     administration.clusters,
+    operations.reassignments,
+    operations.partition_pages,
+    operations.quorum,
+    operations.client_quotas,
 ):
     SCRIPTS[function.__name__] = lambda side, function=function: function(side, create, id_of)

@@ -30,7 +30,7 @@ use super::{FaultPoint, Service, wire_offset};
 use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
 use crate::cluster::{GroupId, NodeId, SharedView, TopicView};
-use crate::error::BrokerError;
+use crate::error::{BrokerError, CapacityLimit};
 use crate::replica::{PartitionHandle, Source};
 
 /// The approximate size limit of one message.
@@ -291,8 +291,7 @@ impl Subscription {
         let is_new = !self.cursor_ids.contains_key(&(wanted.topic.clone(), wanted.partition));
         let partitions_max = self.service.config.limits.subscribe_partitions as usize;
         if is_new && self.cursor_ids.len() >= partitions_max {
-            let what = "partitions of one stream";
-            return Err(BrokerError::Overloaded { what, limit: partitions_max.to_string() });
+            return Err(CapacityLimit::StreamPartitions.exceeded(partitions_max.to_string()));
         }
         Ok(())
     }

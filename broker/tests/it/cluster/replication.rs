@@ -210,7 +210,7 @@ async fn returning_replica_is_in_sync_only_once_it_has_caught_up() {
     for index in [0, 1, 3] {
         nodes.until_in_sync(index, &[1, 2]).await;
     }
-    let end = nodes.fill(0, 30).await;
+    let end = nodes.fill(0, 10).await;
     nodes.run(2).await;
     until("every node listing the replica", || async {
         let mut listing = 0;

@@ -16,6 +16,10 @@ impl slog::Drain for ToTracing {
         record: &slog::Record<'_>,
         values: &slog::OwnedKVList,
     ) -> Result<Self::Ok, Self::Err> {
+        // slog does not check this, and raft's debug records contain whole batches.
+        if !slog::Drain::is_enabled(self, record.level()) {
+            return Ok(());
+        }
         let mut text = Text(record.msg().to_string());
         let _ = slog::KV::serialize(&record.kv(), record, &mut text);
         let _ = slog::KV::serialize(values, record, &mut text);

@@ -74,7 +74,7 @@ pub(super) const APIS: &[Api] = &[
     api(29, "Kafka/DescribeAcls", 0, 3, 2),
     api(30, "Kafka/CreateAcls", 0, 3, 2),
     api(31, "Kafka/DeleteAcls", 0, 3, 2),
-    api(32, "Kafka/DescribeConfigs", 1, 4, 4),
+    api(32, "Kafka/DescribeConfigs", 0, 4, 4),
     api(33, "Kafka/AlterConfigs", 0, 2, 2),
     api(35, "Kafka/DescribeLogDirs", 0, 4, 2),
     api(36, "Kafka/SaslAuthenticate", 0, 2, 2),

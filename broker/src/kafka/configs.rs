@@ -121,7 +121,7 @@ impl Kafka {
             let resource = (body.i8()?, body.string()?, body.nullable_list(Reader::string)?);
             body.tags().map(|()| resource)
         })?;
-        let with_synonyms = body.boolean()?;
+        let with_synonyms = version >= 1 && body.boolean()?;
         let include_documentation = version >= 3 && body.boolean()?;
         out.i32(0);
         out.list(resources, |out, (kind, name, keys)| {
@@ -144,6 +144,11 @@ impl Kafka {
                 out.string(&setting.name);
                 out.nullable_string(Some(&setting.value));
                 out.boolean(setting.is_read_only);
+                if version == 0 {
+                    let is_default = setting.source == DEFAULT;
+                    out.boolean(is_default);
+                    return out.boolean(is_sensitive);
+                }
                 out.i8(setting.source);
                 out.boolean(is_sensitive);
                 let synonyms = if with_synonyms { &setting.synonyms[..] } else { &[] };

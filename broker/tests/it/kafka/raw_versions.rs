@@ -147,6 +147,12 @@ impl Fixture {
             (ApiKey::DescribeAcls | ApiKey::CreateAcls | ApiKey::DeleteAcls, 0) => {
                 self.acls().await
             }
+            (ApiKey::DescribeConfigs, 0) => {
+                let (topic, no, yes) = (fields![2_i8, "orders"], 0_i8, 1_i8);
+                let response = self.conn.raw(key, 0, fields![1, topic, 1, "cleanup.policy"]).await;
+                let setting = fields!["cleanup.policy", "delete", no, yes, no];
+                assert_eq!(response, fields![NOT_THROTTLED, 1, OK, NULL, topic, 1, setting]);
+            }
             (ApiKey::DescribeLogDirs, 0) => {
                 // Version 1 differs only in when the client is throttled.
                 let expected = self.conn.raw(key, 1, fields![0]).await;

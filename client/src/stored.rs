@@ -1,7 +1,6 @@
 //! Calls for backup tools: record batches as the brokers store them, and committed offsets with
 //! their metadata.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -240,15 +239,7 @@ impl Admin {
         group: &str,
         offsets: &[CommittedOffset],
     ) -> Result<(), AdminError> {
-        // The broker rejects a whole commit that contains a lower offset.
-        let current = self.committed_offsets(group).await?;
-        let current: BTreeMap<_, _> =
-            current.iter().map(|it| ((&it.topic, it.partition), it.offset)).collect();
-        let offsets = offsets.iter().filter(|restored| {
-            let current = current.get(&(&restored.topic, restored.partition));
-            current.is_none_or(|current| *current <= restored.offset)
-        });
-        let offsets = offsets.cloned().map(|committed| v1::CommittedOffset {
+        let offsets = offsets.iter().cloned().map(|committed| v1::CommittedOffset {
             topic: committed.topic,
             topic_id: committed.topic_id,
             partition: committed.partition,

@@ -20,8 +20,8 @@ const LOOKUP_CONCURRENCY: usize = 16;
 const CURSOR_REWIND_LEVEL: u32 = 6;
 
 impl Service {
-    /// Commits offsets of an empty group that this node coordinates, all or none. An offset below
-    /// the committed one is rejected. Requires `consume` on the group and on every topic.
+    /// Commits offsets of an empty group that this node coordinates, all or none. Offsets only
+    /// move forward. Requires `consume` on the group and on every topic.
     pub(crate) async fn commit_offsets(
         &self,
         principal: &Principal,

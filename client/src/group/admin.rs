@@ -113,7 +113,7 @@ impl Admin {
 
     /// Atomically commits offsets for a consumer group. The group must have no members.
     ///
-    /// Offsets only move forward: one below the committed offset fails with `INVALID_ARGUMENT`. Use
+    /// Offsets only move forward: a partition whose committed offset is higher keeps it. Use
     /// [`Admin::reset_group_offsets`] to rewind.
     pub async fn commit_group_offsets(
         &self,

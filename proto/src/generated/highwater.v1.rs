@@ -6168,7 +6168,7 @@ pub struct OwnedOffset {
     /// The partition and its assignment epoch.
     #[prost(message, optional, tag = "1")]
     pub partition: ::core::option::Option<OwnedPartition>,
-    /// The next offset to read. One below the committed offset is rejected.
+    /// The next offset to read. If the committed offset is higher, it is kept.
     #[prost(int64, tag = "2")]
     pub offset: i64,
     /// Application data to store with the offset; at most 4 KiB.
@@ -6260,7 +6260,7 @@ pub struct MemberCommitted {
     /// Partitions whose offsets were rejected because the member no longer owns them at that epoch.
     #[prost(message, repeated, tag = "2")]
     pub fenced: ::prost::alloc::vec::Vec<OwnedPartition>,
-    /// Set if the commit failed. If an offset was below the committed one, the others were stored.
+    /// Set if the whole commit failed.
     #[prost(message, optional, tag = "3")]
     pub error: ::core::option::Option<ErrorDetail>,
 }
@@ -6756,7 +6756,7 @@ pub mod group_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Commits offsets for an empty group; members commit on their Join stream instead. Offsets only
-        /// move forward: a request with one below the committed offset fails with INVALID_ARGUMENT.
+        /// move forward: a partition whose committed offset is higher keeps it. ResetOffsets rewinds.
         pub async fn commit_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::CommitOffsetsRequest>,
@@ -6885,7 +6885,7 @@ pub mod group_service_server {
             tonic::Status,
         >;
         /// Commits offsets for an empty group; members commit on their Join stream instead. Offsets only
-        /// move forward: a request with one below the committed offset fails with INVALID_ARGUMENT.
+        /// move forward: a partition whose committed offset is higher keeps it. ResetOffsets rewinds.
         async fn commit_offsets(
             &self,
             request: tonic::Request<super::CommitOffsetsRequest>,

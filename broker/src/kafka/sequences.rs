@@ -36,6 +36,9 @@ struct State {
 #[derive(Clone, Copy, Debug)]
 struct ExpectedSequence {
     sequence: i32,
+    /// The sequence number after the last batch received. If it equals `sequence`, all are
+    /// acknowledged.
+    received_end: i32,
     expires_at: Duration,
     /// The ID that the topic had when a batch was last rejected, if it existed.
     rejected_in: Option<Uuid>,
@@ -69,17 +72,18 @@ impl Sequences {
             // A batch for a topic that has since been deleted cannot be overtaken.
             let is_recreated = |old| topic_id().is_some_and(|id| id != old);
             expected.expires_at <= now
+                || expected.received_end == expected.sequence
                 || !is_after(header.base_sequence, expected.sequence)
                 || expected.rejected_in.is_some_and(is_recreated)
         });
         if is_oldest {
             state.expect(key, header.base_sequence, now);
         }
-        Some(ReceivedBatch {
-            key,
-            next_sequence: sequence_add(header.last_sequence(), 1),
-            is_oldest,
-        })
+        let next_sequence = sequence_add(header.last_sequence(), 1);
+        if let Some(expected) = state.expected.get_mut(&key) {
+            expected.received_end = next_sequence;
+        }
+        Some(ReceivedBatch { key, next_sequence, is_oldest })
     }
 
     pub(super) fn reject(&self, batch: ReceivedBatch, topic_id: Option<Uuid>) {
@@ -95,10 +99,11 @@ impl Sequences {
 
 impl State {
     fn expect(&mut self, key: u64, sequence: i32, now: Duration) {
+        let expires_at = now + UNACKNOWLEDGED_MAX;
         let expected =
-            ExpectedSequence { sequence, expires_at: now + UNACKNOWLEDGED_MAX, rejected_in: None };
+            ExpectedSequence { sequence, received_end: sequence, expires_at, rejected_in: None };
         if let Some(known) = self.expected.get_mut(&key) {
-            *known = expected;
+            *known = ExpectedSequence { received_end: known.received_end, ..expected };
             return;
         }
         if self.expected.len() >= TRACKED_MAX && now >= self.prune_at {
@@ -160,6 +165,18 @@ mod tests {
             sequences.reject(receive(&sequences, 0, 1, now), rejected_in);
             assert_eq!(receive(&sequences, 0, 4, now).is_oldest, is_oldest);
         }
+    }
+
+    #[test]
+    fn producer_may_skip_ahead_only_once_all_its_batches_are_acknowledged() {
+        let (sequences, now) = (Sequences::default(), Duration::ZERO);
+        let (first, _rejected) = (receive(&sequences, 0, 0, now), receive(&sequences, 0, 1, now));
+        sequences.acknowledge(first, now);
+        let third = receive(&sequences, 0, 2, now);
+        assert!(!third.is_oldest);
+        sequences.acknowledge(third, now);
+        // The batches in between went through another node.
+        assert!(receive(&sequences, 0, 11, now).is_oldest);
     }
 
     #[test]

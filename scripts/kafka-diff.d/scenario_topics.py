@@ -134,7 +134,8 @@ class Topics:
 
     def create(self, step: CreateTopics) -> Observation:
         topics = [NewTopic(name, step.partitions, step.replicas, config=step.settings) for name in step.topics]
-        error = outcome(lambda: result(self.admin.create_topics(topics)))
+        # A retry after a timeout would find that the topics exist.
+        error = outcome(lambda: result(self.admin.create_topics(topics, request_timeout=300, operation_timeout=300)))
         if error != OK:
             return {"error": error}
         self.await_metadata()

@@ -115,7 +115,7 @@ impl ShaperState {
         let held = self.held_counts.get(&flow).copied().unwrap_or(0);
         let Some(bytes) = payload_bytes(&message) else { return (held == 0).then_some(message) };
         let has_balance = |limit| self.balances.get(limit).is_none_or(|balance| *balance > 0);
-        if held == 0 && (bytes == 0 || limits.iter().all(has_balance)) {
+        if held == 0 && limits.iter().all(has_balance) {
             for limit in limits {
                 self.balances.entry(*limit).and_modify(|it| *it -= bytes as i128 * 1_000);
             }

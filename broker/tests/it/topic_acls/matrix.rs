@@ -152,7 +152,6 @@ const CLUSTER_OPERATIONS: [Op; 6] =
 /// Kafka's resource types in configuration requests.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-const INVALID_REQUEST: i16 = 42;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_on_a_topic_allows_only_its_operation() {
@@ -435,7 +434,7 @@ impl Call {
         let resource = |kind| text(if kind == TOPIC { topic } else { "1" });
         let altered = |kind, code| match kind {
             TOPIC => matches_allowed(code, 0, TOPIC_DENIED),
-            _ => matches_allowed(code, INVALID_REQUEST, CLUSTER_DENIED),
+            _ => matches_allowed(code, 0, CLUSTER_DENIED),
         };
         let code = match self {
             Self::KafkaMetadataByName => {

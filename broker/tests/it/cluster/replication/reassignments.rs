@@ -125,7 +125,9 @@ async fn throttle_holds_a_new_replica_back_until_it_is_removed() {
 
         let (group, new) = (nodes.groups("orders")[0], usize::try_from(to).unwrap() - 1);
         until("the new replica joining", || async {
-            nodes.broker(new).node().replica(group).is_some_and(|replica| replica.has_peers())
+            let leader = nodes.replica(nodes.leader(group).await, group);
+            !leader.members().learners.is_empty()
+                && nodes.broker(new).node().replica(group).is_some()
         })
         .await;
         // Publishing is not throttled.

@@ -36,7 +36,8 @@ impl MetadataRequest {
     fn read(version: i16, body: &mut Reader) -> Result<Self, ProtocolError> {
         let topics = body.nullable_list(|body| {
             let id = if version >= 10 { body.uuid()? } else { Uuid::nil() };
-            let name = body.nullable_string()?;
+            // With an ID, the Java client sends an empty name instead of null.
+            let name = body.nullable_string()?.filter(|name| id.is_nil() || !name.is_empty());
             body.tags().map(|()| (name, id))
         })?;
         Ok(Self {

@@ -87,6 +87,10 @@ pub(crate) fn request(key: ApiKey, version: i16, id: Uuid) -> RequestKind {
         ApiKey::Metadata => {
             let topic = match version {
                 ..12 => MetadataRequestTopic::default().with_name(Some(orders())),
+                // As the Java client sends it.
+                12 => MetadataRequestTopic::default()
+                    .with_name(Some(topic_name("")))
+                    .with_topic_id(id),
                 _ => MetadataRequestTopic::default().with_name(None).with_topic_id(id),
             };
             RequestKind::Metadata(MetadataRequest::default().with_topics(Some(vec![topic])))

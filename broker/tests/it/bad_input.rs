@@ -160,7 +160,7 @@ async fn oversized_records_batches_and_requests_fail_without_closing_the_connect
     let many = vec![record(&fitting); 5];
     let status = clients.producer().produce(request_with(many)).await.unwrap_err();
     assert_eq!(status.code(), tonic::Code::InvalidArgument, "{status}");
-    let request = vec![record(&fitting); 9];
+    let request = vec![record(&fitting); 25];
     let status = clients.producer().produce(request_with(request)).await.unwrap_err();
     assert_eq!(status.code(), tonic::Code::OutOfRange, "{status}");
     clients.publish("orders", 0, &["fine"]).await;

@@ -94,7 +94,7 @@ impl PeerEvents for Node {
     fn hello_answered(&self, response: &PeerHello) -> Result<(), BrokerError> {
         self.validate_hello(response)?;
         // A peer that has just connected does not know the current leaders.
-        self.announce_to(response.node_id);
+        self.schedule_announcement(response.node_id);
         Ok(())
     }
 

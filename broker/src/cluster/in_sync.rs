@@ -35,6 +35,8 @@ struct Announcer {
     connected_since: BTreeMap<NodeId, Duration>,
     /// The led groups with a connected replica that is not in sync.
     catching_up: BTreeSet<GroupId>,
+    /// The nodes that have connected since the last check, and may have missed announcements.
+    uninformed: BTreeSet<NodeId>,
 }
 
 /// The leader's connection to a follower's node.
@@ -138,7 +140,7 @@ impl Node {
         }
     }
 
-    /// Announces the in-sync sets that have changed.
+    /// Announces the in-sync sets that have changed, and everything to newly connected nodes.
     pub(super) fn announce_changes(&self) {
         let mut announcer = self.inner.announcements.announcer.lock();
         let leadership = &self.inner.leadership;
@@ -153,6 +155,10 @@ impl Node {
         if !changed.is_empty() {
             self.broadcast(&self.announcement(changed));
         }
+        for node in std::mem::take(&mut announcer.uninformed) {
+            let (led, offline) = (leadership.led_groups(), Some(self.update_offline()));
+            self.inner.deps.streams.send(node, PeerBatch { offline, ..self.announcement(led) });
+        }
     }
 
     /// Announces all of this node's leaderships, and its replicas that are out of service.
@@ -165,11 +171,10 @@ impl Node {
         self.broadcast(&PeerBatch { offline, ..self.announcement(led) });
     }
 
-    /// Repeats everything for a node that has just connected.
-    pub(super) fn announce_to(&self, node: NodeId) {
-        let _announcer = self.inner.announcements.announcer.lock();
-        let (led, offline) = (self.inner.leadership.led_groups(), Some(self.update_offline()));
-        self.inner.deps.streams.send(node, PeerBatch { offline, ..self.announcement(led) });
+    /// Schedules a full announcement to a node whose handshake is completing. Its stream does not
+    /// accept batches yet.
+    pub(super) fn schedule_announcement(&self, node: NodeId) {
+        self.inner.announcements.announcer.lock().uninformed.insert(node);
     }
 
     /// Builds an announcement. It omits groups that have no in-sync set yet, which are announced as

@@ -1,5 +1,5 @@
 //! Announces this node's leaderships with their in-sync replicas, so that every node can report
-//! them without a request to the leader (ADR 36).
+//! them without a request to the leader (ADR 34).
 //!
 //! All led partitions are checked at each periodic announcement, and when a node connects or
 //! disconnects. In between, only those with a replica that is catching up are checked.

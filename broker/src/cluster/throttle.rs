@@ -1,4 +1,4 @@
-//! Limits the rate at which reassignments copy data, with Kafka's settings (KIP-73, ADR 36).
+//! Limits the rate at which reassignments copy data, with Kafka's settings (KIP-73, ADR 34).
 //!
 //! Nodes have the rates, and topics list the replicas that they apply to. Only new replicas that do
 //! not vote yet are throttled, so a throttle never delays a commit.

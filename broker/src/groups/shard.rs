@@ -31,7 +31,7 @@ use super::rejected_joins::RejectedJoins;
 use super::state::{GroupState, Message, PendingOutput};
 use crate::cluster::{Node, SharedView};
 use crate::env::Clock;
-use crate::error::{Argument, BrokerError};
+use crate::error::{Argument, BrokerError, CapacityLimit};
 use crate::metrics::{GroupGauges, Metrics};
 use crate::replica::{PartitionHandle, Source};
 
@@ -438,11 +438,7 @@ impl Shard {
         }
         let groups_max = self.deps.options.groups_max;
         if self.groups.len() >= groups_max {
-            let limit = groups_max.to_string();
-            return Err(BrokerError::Overloaded {
-                what: "groups of one coordinator (groups.groups)",
-                limit,
-            });
+            return Err(CapacityLimit::Groups.exceeded(groups_max.to_string()));
         }
         // Each record raises a group's epoch by at most one, so no earlier group of this name
         // reached an epoch above the log position.

@@ -90,14 +90,17 @@ fn read_creatable_topic(body: &mut Reader) -> Result<CreatableTopic, ProtocolErr
     Ok(CreatableTopic { name, partitions, replicas, assignments, config })
 }
 
+/// The nodes of each partition.
+type Assignment = Vec<Vec<NodeId>>;
+
 impl Kafka {
     /// Validates a manual assignment. Returns it with its number of replicas per partition.
     fn check_assignment<'a>(
         &self,
         assignment: impl IntoIterator<Item = &'a Vec<i32>>,
-    ) -> Result<(Vec<Vec<NodeId>>, u32), (i16, String)> {
+    ) -> Result<(Assignment, u32), (i16, String)> {
         let cluster = self.service.visible_cluster(&self.caller);
-        let assignment: Vec<Vec<NodeId>> =
+        let assignment: Assignment =
             assignment.into_iter().map(|ids| ids.iter().copied().map(node_id).collect()).collect();
         let replicas = assignment.first().map_or(0, Vec::len);
         for nodes in &assignment {

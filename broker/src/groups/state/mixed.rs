@@ -12,7 +12,7 @@ use super::super::engine::{JoinSpec, MemberProtocol, TopicPartition};
 use super::super::options::{GROUP_BYTES_MAX, GroupOptions};
 use super::super::records;
 use super::{GroupState, PendingOutput};
-use crate::error::BrokerError;
+use crate::error::{BrokerError, CapacityLimit};
 
 const UPGRADE_PENDING: &str = "has members that use Kafka's classic protocol, which can share a group with others only once all nodes are upgraded";
 const CUSTOM_ASSIGNOR: &str = "has classic members that are not consumers or use a custom assignor; stop them first, or use another group";
@@ -82,7 +82,7 @@ impl GroupState {
             || (is_new && grown.unassigned_over_limit() > 0)
         {
             let limit = format!("{GROUP_BYTES_MAX} bytes of members and partitions");
-            return Err(BrokerError::Overloaded { what: "the group", limit });
+            return Err(CapacityLimit::GroupBytes.exceeded(limit));
         }
         Ok(())
     }

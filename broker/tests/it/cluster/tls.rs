@@ -272,7 +272,7 @@ async fn invalid_node_certificate_is_reported_at_startup() {
     let cases = [
         (start_error(&nameless, &unchanged).await, "URI:highwater://node/ID"),
         (start_error(&foreign.node(1), &unchanged).await, "would be rejected by other nodes"),
-        (start_error(&issued, &|config| config.node.id = Some(2)).await, "is node 1's"),
+        (start_error(&issued, &|config| config.node.id = Some(2)).await, "belongs to node 1"),
         (
             start_error(&issued, &|config| config.internal_tls.ca_file = None).await,
             "internal_tls.ca_file",

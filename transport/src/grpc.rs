@@ -365,18 +365,18 @@ fn unknown_encoding(encoding: &HeaderValue) -> Status {
 
 /// Opens a bidirectional stream to `path` (`/package.Service/Method`). Each response message is
 /// limited to `bytes_max`.
-pub async fn open<T, Req, Resp>(
+pub async fn open<T, Q, A>(
     mut channel: T,
     path: &'static str,
-    requests: impl Stream<Item = Req> + Send + Unpin + 'static,
+    requests: impl Stream<Item = Q> + Send + Unpin + 'static,
     bytes_max: usize,
-) -> Result<Streaming<Resp>, Status>
+) -> Result<Streaming<A>, Status>
 where
     T: GrpcService<Body>,
     T::ResponseBody: http_body::Body + Send + Unpin + 'static,
     <T::ResponseBody as http_body::Body>::Error: Into<StdError>,
-    Req: Message + Send + Sync + 'static,
-    Resp: Message + Default + Send + Sync + 'static,
+    Q: Message + Send + Sync + 'static,
+    A: Message + Default + Send + Sync + 'static,
 {
     let status = |error: T::Error| Status::from_error(error.into());
     poll_fn(|context| channel.poll_ready(context)).await.map_err(status)?;
@@ -432,15 +432,15 @@ where
 
 /// Former name of [`serve`].
 #[deprecated(note = "renamed to `serve`")]
-pub async fn answer<Req, Resp, S, F>(
+pub async fn answer<Q, A, S, F>(
     request: http::Request<Body>,
     bytes_max: usize,
-    method: impl FnOnce(Request<Streaming<Req>>) -> F,
+    method: impl FnOnce(Request<Streaming<Q>>) -> F,
 ) -> Result<http::Response<Body>, Infallible>
 where
-    Req: Message + Default + Send + Sync + 'static,
-    Resp: Message + Send + Sync + 'static,
-    S: Stream<Item = Result<Resp, Status>> + Send + Unpin + 'static,
+    Q: Message + Default + Send + Sync + 'static,
+    A: Message + Send + Sync + 'static,
+    S: Stream<Item = Result<A, Status>> + Send + Unpin + 'static,
     F: Future<Output = Result<Response<S>, Status>>,
 {
     serve(request, bytes_max, method).await

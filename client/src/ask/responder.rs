@@ -75,13 +75,13 @@ impl Responder {
 impl Service {
     /// Registers this process as an instance of the service, and serves JSON requests with
     /// `handler`. Returns once the cluster has registered the instance.
-    pub async fn answer<Req, Resp, E, F, Fut>(&self, handler: F) -> Result<Responder, AdminError>
+    pub async fn answer<Q, A, E, F, Fut>(&self, handler: F) -> Result<Responder, AdminError>
     where
-        Req: DeserializeOwned + Send + 'static,
-        Resp: Serialize + Send + 'static,
+        Q: DeserializeOwned + Send + 'static,
+        A: Serialize + Send + 'static,
         E: Into<ServiceError>,
-        F: Fn(Req) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<Resp, E>> + Send + 'static,
+        F: Fn(Q) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<A, E>> + Send + 'static,
     {
         let handler = Arc::new(handler);
         self.answer_raw(move |request| {

@@ -14,8 +14,9 @@ const FREE_BYTES_MIN: u64 = 8 << 20;
 
 /// Tracks whether space has become available since a write last failed on a full disk.
 ///
-/// The state of the disk reserve does not show this: moments after a release, the reserve takes its
-/// own space back and looks intact, although the next write would fail again.
+/// The state of the disk reserve does not show this: moments after the reserve is released, it
+/// reallocates the space that it just freed and looks intact, although the next write would fail
+/// again.
 #[derive(Default)]
 pub(super) struct FullDisk(Mutex<FullDiskState>);
 

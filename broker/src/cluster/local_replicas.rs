@@ -155,8 +155,8 @@ impl LocalReplicas {
         self.clean_index.store(index, Ordering::Release);
     }
 
-    /// Counts the replicas assigned to this node. Returns how many are open or marked out of
-    /// service, and the total.
+    /// Counts the replicas assigned to this node. Returns `(known, total)`, where a known replica
+    /// is either open or marked out of service.
     pub(super) fn count_assigned(
         &self,
         metadata: &Metadata,

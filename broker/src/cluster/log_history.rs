@@ -42,7 +42,8 @@ impl LogHistory {
             || self.floors.get(topic).is_some_and(|floor| producer_id < *floor)
     }
 
-    /// Returns the lowest producer id from which no producer has lost its state in any topic.
+    /// Returns the highest floor of any topic. No producer with this id or a higher one has lost
+    /// its state.
     pub(super) fn highest_floor(&self) -> i64 {
         self.floors.values().copied().fold(self.global_floor, i64::max)
     }

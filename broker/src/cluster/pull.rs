@@ -1,7 +1,8 @@
 //! Transfers the compacted segments that a snapshot refers to, from the node that sent it.
 //!
-//! A few groups transfer concurrently, each with one chunk in flight. The replica installs the
-//! result. A failed transfer is not retried, because the leader sends a newer snapshot.
+//! Transfers for a few Raft groups run concurrently, each with one chunk in flight. The replica
+//! installs the result. A failed transfer is not retried, because the leader sends a newer
+//! snapshot.
 
 use std::sync::Arc;
 

@@ -112,8 +112,8 @@ impl Node {
         })
     }
 
-    /// Lists the copies on all nodes that respond, because a replica may have been set aside on any
-    /// of them.
+    /// Lists the copies on all nodes that respond. It asks every node, not only the group's
+    /// holders, because any node may have a replica that was set aside.
     async fn find_copies(&self, lost: &LostGroup) -> v1::RecoverResponse {
         let request = GetCopiesRequest { group_id: lost.group };
         let nodes = self.other_nodes();

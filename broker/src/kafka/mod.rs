@@ -136,7 +136,8 @@ fn write_node_ids(nodes: &[NodeId], out: &mut wire::Writer) {
 }
 
 impl Kafka {
-    /// Returns a node's address on this listener, or else on its default Kafka listener.
+    /// Returns a node's address on this listener, falling back to the node's default Kafka
+    /// listener.
     fn address_of(&self, node: &NodeView) -> Option<(String, i32)> {
         let default = || node.listeners.get(&format!("{KAFKA_PREFIX}{DEFAULT_LISTENER}"));
         let address = node.listeners.get(&self.listener).or_else(default)?;

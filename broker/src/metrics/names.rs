@@ -1,5 +1,5 @@
-//! Per-topic and per-group series, with bounded cardinality and escaped labels. Callers keep their
-//! counters, so the hot path takes no lock.
+//! Per-topic and per-group series, with bounded cardinality and escaped labels. Callers cache their
+//! counter handles, so the hot path takes no lock.
 
 use std::fmt::{self, Write};
 use std::sync::Arc;
@@ -15,7 +15,8 @@ use prometheus_client::registry::Registry;
 
 use super::{Metrics, gauge_value};
 
-/// The default limit on topics, and on group and topic pairs, with their own series.
+/// The default maximum number of topics that get their own series. The same limit applies to
+/// (group, topic) pairs.
 pub const SERIES_MAX: u32 = 10_000;
 
 /// The label that aggregates everything over the limit, and any topic or group with this name.
@@ -88,7 +89,7 @@ pub(super) struct TopicSeries {
     /// counters, because the jump in the values would look like traffic.
     overflow: Arc<TopicTraffic>,
     series_max: usize,
-    /// Not part of [`GroupLag`], which is released and cannot gain a field.
+    /// Kept outside [`GroupLag`], because adding a field would break that public type.
     partitions_without_offset: Mutex<Vec<(GroupLabels, u64)>>,
 }
 

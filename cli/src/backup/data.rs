@@ -51,7 +51,8 @@ pub(crate) struct Scan {
     pub(crate) last_batch: Option<BatchId>,
     /// Whether a format 1 file has bytes that its manifest does not count.
     pub(crate) has_trailing_bytes: bool,
-    /// This field and those below cover only batches that extend past the start offset.
+    /// The number of records from the `start` offset passed to [`scan`]. This field and those below
+    /// skip batches that end before that offset.
     pub(crate) records: u64,
     pub(crate) bytes: u64,
     pub(crate) first_offset: Option<i64>,
@@ -95,7 +96,8 @@ impl Batches {
         let file = File::open(&path).map_err(|error| Damage::io(&path, &error))?;
         let bytes = file.metadata().map_err(|error| Damage::io(&path, &error))?.len();
         let has_trailing_bytes = bytes > expected.bytes;
-        // An interrupted format 1 run leaves trailing bytes, which are ignored.
+        // An interrupted backup run in format 1 (which has no `crc32`) leaves trailing bytes, which
+        // are ignored.
         if bytes < expected.bytes || (has_trailing_bytes && expected.crc32.is_some()) {
             let problem = format!("it has {bytes} bytes instead of {}", expected.bytes);
             return Err(Damage::new(&path, problem));
@@ -152,7 +154,7 @@ impl Batches {
     }
 }
 
-/// The batches of a partition's files that extend past an offset.
+/// Reads a partition's files in order, and skips batches that end before `from`.
 pub(crate) struct PartitionBatches<'a> {
     backup_dir: &'a Path,
     files: std::slice::Iter<'a, DataFile>,

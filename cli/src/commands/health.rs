@@ -98,8 +98,9 @@ async fn current_health(session: &Session) -> Result<HealthView, Failure> {
     Ok(health)
 }
 
-/// Waits for the cluster to be healthy, and reports the result of the last attempt. Checking once
-/// more could hit a transient problem, and fail the command before its timeout.
+/// Waits for the cluster to be healthy, and reports the result of the last attempt. It does not
+/// check again afterwards, because a transient problem could then fail the command before its
+/// timeout.
 async fn wait_for_health(session: &Session) -> Result<HealthView, Failure> {
     let last = wait_until_check_passes(session, None).await?;
     let (healthy, problems) = (last.passed(), last.problems());

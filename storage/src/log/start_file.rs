@@ -1,6 +1,7 @@
 //! The `start` file, which records the log's first segment once older ones were dropped.
 //!
-//! Segments with a lower sequence are ignored from then on, even if they reappear after a crash.
+//! Segments with a lower sequence number are ignored from then on, even if they reappear after a
+//! crash.
 
 use std::path::Path;
 

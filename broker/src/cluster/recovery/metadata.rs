@@ -1,6 +1,6 @@
 //! The recovery steps that are specific to the metadata group.
 //!
-//! The source, the node whose copy was chosen, raises the fence, becomes the only member, and
+//! The source (the node whose copy was chosen) raises the fence, becomes the only member, and
 //! commits `RecoverMetadata` before any other command. After a crash, it repeats that commit. Every
 //! other node then replaces its replica with the one that `RecoverMetadata` assigned to it.
 
@@ -35,8 +35,8 @@ impl Node {
         )))
     }
 
-    /// Returns the floor of all ids after a recovery, which is also this node's new metadata
-    /// replica id.
+    /// Returns the lower bound for ids issued after a recovery. That value is also this node's new
+    /// metadata replica id.
     pub(super) fn next_id_floor(&self) -> ReplicaId {
         let earlier = self.inner.fences.get(METADATA_GROUP).first_replica_id;
         self.metadata().next_id_floor(earlier, self.inner.deps.clock.wall_ms())

@@ -29,9 +29,8 @@ impl Core {
                 why: "another membership change of the partition is not applied yet".into(),
             });
         }
-        // The change may have been planned before an intervening change removed one of its
-        // replicas. That replica has no known node, so as a voter it would never receive a vote
-        // request.
+        // Another change may have removed one of these replicas since this change was planned. That
+        // replica has no known node, so as a voter it would never receive a vote request.
         let is_known =
             |id: &u64| self.state.nodes.contains_key(id) || change.nodes.contains_key(id);
         let mut remaining = change.changes.iter().filter(|member| !members::removes(member));

@@ -1,4 +1,4 @@
-//! Tests of the limits on proposals: uncommitted bytes with weak acks, and feature levels.
+//! Tests of the limits on proposals: uncommitted bytes with `Acks::Leader`, and feature levels.
 
 use highwater_proto::v1::Acks;
 

@@ -38,7 +38,7 @@ impl Service {
 
     /// Lists this node's groups for Kafka's ListGroups, where DESCRIBE on the cluster makes all
     /// groups visible. The other listings omit groups that the caller may not describe, because
-    /// their callers go on to describe each listed group.
+    /// their callers then describe each listed group.
     pub(crate) async fn list_kafka_groups(
         &self,
         principal: &Principal,

@@ -44,6 +44,13 @@ pub(crate) struct HeartbeatRequest {
     pub(crate) owned: Option<BTreeSet<TopicPartition>>,
 }
 
+impl HeartbeatRequest {
+    /// Whether the heartbeat carries topics or a pattern.
+    pub(super) fn has_subscription(&self) -> bool {
+        self.topics.is_some() || self.pattern.is_some()
+    }
+}
+
 /// The response to a heartbeat.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct HeartbeatResponse {
@@ -163,7 +170,7 @@ impl Session {
             self.held = received.map(|(partition, _)| partition).collect();
         }
         self.received_epoch = request.epoch;
-        if request.topics.is_some() || request.pattern.is_some() {
+        if request.has_subscription() {
             // Clients send their subscription again after an error.
             self.sent = None;
         }

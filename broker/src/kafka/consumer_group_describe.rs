@@ -3,7 +3,8 @@
 use litemap::LiteMap;
 use uuid::Uuid;
 
-use super::group_admin::{OPERATIONS_OMITTED, client_host, consumer_state};
+use super::group_admin::{client_host, consumer_state};
+use super::metadata::OPERATIONS_OMITTED;
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::groups::{

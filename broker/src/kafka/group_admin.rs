@@ -3,15 +3,13 @@
 
 use std::collections::HashSet;
 
+use super::metadata::OPERATIONS_OMITTED;
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::error::BrokerError;
 use crate::groups::classic::consumer::{self, CONSUMER};
 use crate::groups::classic::{ClassicDescription, ClassicMember, Phase};
 use crate::groups::{DescribedGroup, GroupStatus, GroupSummary, GroupType};
-
-/// The authorized-operations value if the client did not request it, or the group has an error.
-pub(super) const OPERATIONS_OMITTED: i32 = i32::MIN;
 
 /// Returns Kafka's name for a group state.
 fn state(phase: Phase) -> &'static str {

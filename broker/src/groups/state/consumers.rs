@@ -60,7 +60,7 @@ impl GroupState {
         if current.as_ref() != Some(&spec) {
             match self.add_member(context, spec, options.members_max) {
                 // The error would be fatal to a member that has changed nothing.
-                Err(error) if request.topics.is_none() && request.pattern.is_none() => {
+                Err(error) if !request.has_subscription() => {
                     tracing::warn!(
                         group = context.name,
                         %error,
@@ -91,7 +91,7 @@ impl GroupState {
                 if rival.is_some() { MemberError::Replaced } else { MemberError::Unknown };
             return self.consumer_spec(&request.member_id).map(Some).ok_or(missing);
         }
-        if request.topics.is_none() && request.pattern.is_none() {
+        if !request.has_subscription() {
             return Err(MemberError::NoSubscription);
         }
         match rival.and_then(JoinSpec::consumer).is_some_and(|it| !it.is_suspended) {
@@ -159,8 +159,7 @@ fn updated_spec(
     spec.progress_timeout = rebalance_timeout.min(PROGRESS_TIMEOUT_MAX).max(spec.session_timeout);
     spec.assignor = request.assignor.or(spec.assignor);
     consumer.rack = request.rack.clone().unwrap_or(consumer.rack);
-    let is_changed = request.topics.is_some() || request.pattern.is_some();
-    if is_changed || (!is_matched && !consumer.pattern.is_empty()) {
+    if request.has_subscription() || (!is_matched && !consumer.pattern.is_empty()) {
         spec.topics = request.topics.as_ref().unwrap_or(spec.named_topics()).clone();
         consumer.pattern = request.pattern.clone().unwrap_or(consumer.pattern);
         consumer.named_topics = BTreeSet::new();

@@ -64,6 +64,13 @@ mod tests {
     }
 
     #[test]
+    fn unknown_storage_case_group_is_rejected() {
+        let parse = |only| Cli::try_parse_from(["bench", "storage", "--only", only]);
+        assert!(parse("append,read").is_ok());
+        assert!(parse("append,raed").unwrap_err().to_string().contains("'raed'"));
+    }
+
+    #[test]
     fn load_requires_either_records_or_duration() {
         let parse = |more: &[&str]| {
             Cli::try_parse_from([&["bench", "produce", "--topic", "t"], more].concat())

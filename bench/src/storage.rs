@@ -10,8 +10,8 @@ pub(crate) mod sides;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::Context;
-use clap::Args;
+use anyhow::{Context, ensure};
+use clap::{Args, ValueEnum};
 
 use crate::load::Output;
 use compare::Report;
@@ -34,16 +34,28 @@ pub(crate) struct StorageArgs {
     /// Also compare opening a log of this many GiB with one of 1 GiB; both are written first.
     #[arg(long, value_parser = clap::value_parser!(u32).range(2..))]
     large_gib: Option<u32>,
-    /// Run only these groups of cases: append, read, partitions, empty, large. Default: all.
-    #[arg(long, value_delimiter = ',')]
-    only: Vec<String>,
+    /// Run only these groups of cases; large needs --large-gib. Default: all.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    only: Vec<CaseGroup>,
     /// Output format.
     #[arg(short, long, value_enum, default_value_t = Output::Text)]
     output: Output,
 }
 
+/// A group of cases that `--only` selects.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
+enum CaseGroup {
+    Append,
+    Read,
+    Partitions,
+    Empty,
+    Large,
+}
+
 /// Runs the cases and prints the table.
 pub(crate) fn run(args: &StorageArgs) -> anyhow::Result<()> {
+    let lacks_size = args.only.contains(&CaseGroup::Large) && args.large_gib.is_none();
+    ensure!(!lacks_size, "--only large needs --large-gib");
     let dir = args.dir.join(format!("bench-storage-{}", std::process::id()));
     fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let measured = measure(args, &dir);
@@ -57,22 +69,21 @@ pub(crate) fn run(args: &StorageArgs) -> anyhow::Result<()> {
 }
 
 fn measure(args: &StorageArgs, dir: &Path) -> anyhow::Result<Report> {
-    let is_selected =
-        |group: &str| args.only.is_empty() || args.only.iter().any(|only| only == group);
+    let is_selected = |group| args.only.is_empty() || args.only.contains(&group);
     let mut report = Report::new(args.rounds);
-    if is_selected("append") {
+    if is_selected(CaseGroup::Append) {
         one_partition::appends(&mut report, dir)?;
     }
-    if is_selected("read") {
+    if is_selected(CaseGroup::Read) {
         one_partition::reads(&mut report, dir)?;
     }
-    if is_selected("partitions") {
+    if is_selected(CaseGroup::Partitions) {
         many_partitions::group_sync(&mut report, dir, args.partitions)?;
     }
-    if is_selected("empty") {
+    if is_selected(CaseGroup::Empty) {
         many_partitions::empty(&mut report, dir, args.empty_partitions)?;
     }
-    if let Some(gib) = args.large_gib.filter(|_| is_selected("large")) {
+    if let Some(gib) = args.large_gib.filter(|_| is_selected(CaseGroup::Large)) {
         large::open(&mut report, dir, gib)?;
     }
     Ok(report)

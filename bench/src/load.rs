@@ -62,7 +62,7 @@ pub(crate) struct Load {
     /// Random seed for the payloads.
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
-    /// Process IDs of the brokers, comma-separated. Default: the local processes that listen on
+    /// Process IDs of the brokers, comma-separated. Default: the local brokers that listen on
     /// their ports.
     #[arg(long = "broker-pid", value_delimiter = ',')]
     pub(crate) broker_pids: Vec<u32>,

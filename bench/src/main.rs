@@ -95,7 +95,10 @@ async fn measure(
         .connect()
         .await?;
     prepare_topic(&client, load).await?;
-    let processes = Processes::find(&client, &load.broker_pids).await;
+    let processes = Processes::find(&client, &load.broker_pids).await.unwrap_or_else(|error| {
+        eprintln!("omitting the brokers' CPU and memory: {error:#}");
+        Processes::default()
+    });
     let before = processes.sample();
     let own_before = processes::own_cpu_seconds();
     let mut measured = match kind {

@@ -4,11 +4,15 @@
 use std::collections::{BTreeSet, HashSet};
 use std::fs;
 
+use anyhow::{Context, ensure};
 use highwater_client::Client;
 use serde::Serialize;
 
+/// The name of the broker's executable.
+const BROKER_PROGRAM: &str = "broker";
+
 /// The brokers' processes on this machine.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Processes {
     pids: Vec<u32>,
 }
@@ -26,21 +30,18 @@ pub(crate) struct Sample {
 }
 
 impl Processes {
-    /// Uses the `given` process IDs, or finds the local processes that listen on the cluster's
-    /// ports.
-    pub(crate) async fn find(client: &Client, given: &[u32]) -> Self {
+    /// Uses the `given` process IDs, or finds the brokers that listen on the cluster's ports. Fails
+    /// unless every node is found, because a partial sum would be misleading.
+    pub(crate) async fn find(client: &Client, given: &[u32]) -> anyhow::Result<Self> {
         if !given.is_empty() {
-            return Self { pids: given.to_vec() };
+            return Ok(Self::from_pids(given));
         }
-        let nodes = client.admin().metadata(&[]).await.map(|metadata| metadata.nodes);
-        let ports: HashSet<u16> =
-            nodes.unwrap_or_default().iter().filter_map(|node| local_port(&node.address)).collect();
-        let inodes = listening_inodes(&ports);
-        let pids: BTreeSet<u32> = if inodes.is_empty() { BTreeSet::new() } else { owners(&inodes) };
-        Self { pids: pids.into_iter().collect() }
+        let nodes = client.admin().metadata(&[]).await.context("cannot list the nodes")?.nodes;
+        let pids = nodes.iter().map(|node| broker_at(&node.address));
+        let pids = pids.collect::<anyhow::Result<BTreeSet<u32>>>()?;
+        Ok(Self { pids: pids.into_iter().collect() })
     }
 
-    #[cfg(feature = "compare")]
     pub(crate) fn from_pids(pids: &[u32]) -> Self {
         Self { pids: pids.to_vec() }
     }
@@ -56,25 +57,37 @@ pub(crate) fn own_cpu_seconds() -> f64 {
     sample(std::process::id()).map_or(0.0, |sample| sample.cpu_seconds)
 }
 
+/// Returns the broker process that listens on `address`. The listener may instead be a proxy, such
+/// as `docker-proxy` or `ssh -L`.
+fn broker_at(address: &str) -> anyhow::Result<u32> {
+    let port = local_port(address).with_context(|| format!("{address} is not a local address"))?;
+    let owner = owners(&listening_inodes(port)).pop_first();
+    let pid = owner.with_context(|| format!("no visible process listens on {address}"))?;
+    let name = fs::read_to_string(format!("/proc/{pid}/comm"))?;
+    let name = name.trim_end();
+    ensure!(name.starts_with(BROKER_PROGRAM), "{address} belongs to '{name}', not to a broker");
+    Ok(pid)
+}
+
 fn local_port(address: &str) -> Option<u16> {
     let (host, port) = address.rsplit_once(':')?;
     let local = host == "localhost" || host == "[::1]" || host.starts_with("127.");
     port.parse().ok().filter(|_| local)
 }
 
-/// Returns the inodes of the sockets that listen on these ports.
-fn listening_inodes(ports: &HashSet<u16>) -> HashSet<u64> {
+/// Returns the inodes of the sockets that listen on this port.
+fn listening_inodes(port: u16) -> HashSet<u64> {
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"];
     let text: String = tables.iter().filter_map(|table| fs::read_to_string(table).ok()).collect();
-    text.lines().filter_map(|line| listening_inode(line, ports)).collect()
+    text.lines().filter_map(|line| listening_inode(line, port)).collect()
 }
 
-fn listening_inode(line: &str, ports: &HashSet<u16>) -> Option<u64> {
+fn listening_inode(line: &str, wanted_port: u16) -> Option<u64> {
     const LISTEN: &str = "0A";
     let fields: Vec<&str> = line.split_whitespace().collect();
     let (_, port) = fields.get(1)?.rsplit_once(':')?;
     let port = u16::from_str_radix(port, 16).ok()?;
-    (ports.contains(&port) && *fields.get(3)? == LISTEN).then(|| fields.get(9)?.parse().ok())?
+    (port == wanted_port && *fields.get(3)? == LISTEN).then(|| fields.get(9)?.parse().ok())?
 }
 
 /// Returns the processes that hold one of these sockets.
@@ -124,12 +137,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_is_found_by_a_port_it_listens_on() {
+    fn listener_that_is_not_a_broker_is_named_and_rejected() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
-        let inodes = listening_inodes(&HashSet::from([port]));
-        assert!(!inodes.is_empty());
-        assert!(owners(&inodes).contains(&std::process::id()));
+        let address = listener.local_addr().unwrap().to_string();
+        let name = fs::read_to_string("/proc/self/comm").unwrap();
+        let expected = format!("{address} belongs to '{}', not to a broker", name.trim_end());
+        assert_eq!(broker_at(&address).unwrap_err().to_string(), expected);
     }
 
     #[test]

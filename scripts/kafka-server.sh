@@ -3,6 +3,8 @@
 
 kafka_folder=${CARGO_TARGET_DIR:-$root/target}/kafka-server
 kafka_java_options=()
+# In tests, a cluster's three JVMs share the machine and restart often.
+kafka_node_java_options=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC)
 # A cluster's broker listens this far above the first port of the Highwater node with the same ID,
 # and its controller on the next port.
 kafka_port_offset=5
@@ -72,8 +74,7 @@ stop_kafka() {
 # $work/kafka$1, with the settings that follow.
 start_kafka_node() {
     local node=$1 settings=$work/kafka$1.properties log=$work/kafka$1.log port other voters=()
-    # Three JVMs share the machine, and restart often.
-    local kafka_java_options=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC)
+    local kafka_java_options=(${kafka_node_java_options[@]+"${kafka_node_java_options[@]}"})
     shift
     if [ ! -e "$settings" ]; then
         install_kafka

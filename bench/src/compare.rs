@@ -8,15 +8,21 @@ mod kafka;
 mod limits;
 mod nats;
 mod peer;
+mod plan;
 mod plots;
 mod rabbitmq;
 mod rabbitmq_stream;
 mod redis;
+mod stock;
+mod syncs;
 mod table;
+mod targets;
 mod tonic_limit;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
@@ -26,23 +32,36 @@ use futures::future::BoxFuture;
 use crate::env::Clock;
 use crate::processes::Processes;
 use crate::report::RunResult;
-use table::{Measurement, Table};
+use plan::Workload;
+use stock::{StockClient, StockProducers};
+use syncs::SyncCounters;
+use table::{Measurement, ServerUsage, Table};
 pub(crate) use tonic_limit::serve as serve_baseline;
 
 /// The servers count as idle when together they use less than this fraction of a core.
 const IDLE_CORES: f64 = 0.3;
-const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(300);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(150);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
+const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The settings of `bench compare`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct CompareArgs {
-    /// A running server, as SETTING=ADDRESS[,ADDRESS...]@PID[,PID...]; repeatable. Settings:
-    /// highwater-1, highwater-3, highwater-1-kafka (its Kafka listener), kafka, nats-r1,
-    /// nats-r1-always, nats-r3, nats-r3-always, redis-everysec, redis-always, rabbitmq (AMQP
-    /// address, then streams address).
+    /// A running server, as SETTING=ADDRESS[,ADDRESS...]@PID[,PID...][/METRICS_ADDRESS]; repeatable.
+    /// Settings for gRPC: highwater-1, highwater-3, highwater-3-ram, baseline (another build),
+    /// candidate (this build, for the baseline's workloads). For Kafka's protocol:
+    /// highwater-1-kafka, highwater-3-kafka, highwater-1-kafka-slow, baseline-kafka-slow, kafka,
+    /// kafka-3. Others: nats-r1, nats-r1-always, nats-r3, nats-r3-always, redis-everysec,
+    /// redis-always, rabbitmq (AMQP address, then streams address). The metrics address of a
+    /// Highwater node adds its syncs per request; the slow settings require it.
     #[arg(long = "server", value_parser = parse_server)]
     servers: Vec<Server>,
+    /// The program for the java workloads; see scripts/compare.d.
+    #[arg(long)]
+    java_producer: Option<PathBuf>,
+    /// The program for the librdkafka workloads; see scripts/compare.d.
+    #[arg(long)]
+    librdkafka_producer: Option<PathBuf>,
     /// Directory for the raw disk baseline; must be on the servers' file system.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
@@ -52,8 +71,8 @@ pub(crate) struct CompareArgs {
     /// How long each measurement publishes, in seconds.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: u64,
-    /// Run only these workloads, comma-separated. A partial name selects every workload that
-    /// contains it.
+    /// Run these workloads, comma-separated, on every side that supports them. A partial name
+    /// selects every workload that contains it. Default: the main workloads, each on selected sides.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Output directory for results.json, results.md and the plots.
@@ -76,52 +95,30 @@ struct Server {
     setting: String,
     addresses: Vec<String>,
     pids: Vec<u32>,
+    metrics_address: Option<String>,
+}
+
+impl Server {
+    fn has_slow_syncs(&self) -> bool {
+        self.setting.ends_with("-slow")
+    }
 }
 
 fn parse_server(text: &str) -> Result<Server, String> {
-    let form = "expected SETTING=ADDRESS[,ADDRESS...]@PID[,PID...]";
+    let form = "expected SETTING=ADDRESS[,ADDRESS...]@PID[,PID...][/METRICS_ADDRESS]";
     let (setting, rest) = text.split_once('=').ok_or(form)?;
     let (addresses, pids) = rest.rsplit_once('@').ok_or(form)?;
+    let (pids, metrics_address) = match pids.split_once('/') {
+        Some((pids, address)) => (pids, Some(address.to_owned())),
+        None => (pids, None),
+    };
     let pids = pids.split(',').map(|pid| pid.parse().map_err(|_| format!("pid '{pid}': {form}")));
     Ok(Server {
         setting: setting.to_owned(),
         addresses: addresses.split(',').map(str::to_owned).collect(),
         pids: pids.collect::<Result<_, _>>()?,
+        metrics_address,
     })
-}
-
-/// The load applied to every side.
-#[derive(Clone, Debug)]
-struct Workload {
-    name: &'static str,
-    record_bytes: u32,
-    producers: u32,
-    partitions: u32,
-    /// Records per second; `None` means full speed.
-    rate: Option<u64>,
-    /// Whether to measure reading the records back from the start instead of publishing them.
-    read: bool,
-}
-
-const WORKLOADS: &[Workload] = &[
-    publish("publish-1k-1p", 1024, 1, 1),
-    publish("publish-1k-4p", 1024, 4, 1),
-    publish("publish-100b-1p", 100, 1, 1),
-    publish("publish-100b-4p", 100, 4, 1),
-    Workload { read: true, ..publish("read-1k", 1024, 4, 1) },
-    Workload { rate: Some(2_000), ..publish("latency-2000", 1024, 1, 1) },
-    Workload { rate: Some(20_000), ..publish("latency-20000", 1024, 1, 1) },
-    publish("partitions-100", 1024, 4, 100),
-    publish("partitions-1000", 1024, 4, 1000),
-];
-
-const fn publish(
-    name: &'static str,
-    record_bytes: u32,
-    producers: u32,
-    partitions: u32,
-) -> Workload {
-    Workload { name, record_bytes, producers, partitions, rate: None, read: false }
 }
 
 /// A participant: a broker in one configuration, or a raw baseline.
@@ -133,31 +130,44 @@ trait Side: Send + Sync {
     fn pids(&self) -> &[u32] {
         &[]
     }
-    /// Runs a workload. Returns `None` if it does not apply to this side.
+    fn supports(&self, workload: &Workload) -> bool;
+    /// Runs a workload that this side supports.
     fn run<'a>(
         &'a self,
         workload: &'a Workload,
         time: Duration,
-    ) -> BoxFuture<'a, anyhow::Result<Option<RunResult>>>;
+    ) -> BoxFuture<'a, anyhow::Result<RunResult>>;
 }
+
+/// A side, and the server behind it unless it is a raw baseline.
+type ServedSide<'a> = (Box<dyn Side>, Option<&'a Server>);
 
 /// Runs the selected workloads and writes the results.
 pub(crate) async fn run(args: &CompareArgs) -> anyhow::Result<()> {
     if args.redraw {
         return write(&read(&args.out)?, &args.out);
     }
-    let sides = connect(args).await?;
-    let workloads: Vec<&Workload> =
-        WORKLOADS.iter().filter(|workload| is_selected(workload.name, &args.only)).collect();
-    if workloads.is_empty() {
-        let names: Vec<&str> = WORKLOADS.iter().map(|workload| workload.name).collect();
-        bail!("--only matches no workload; choose from {}", names.join(", "));
-    }
+    let workloads = plan::select(&args.only)?;
+    let programs = [
+        (StockClient::Java, &args.java_producer),
+        (StockClient::Librdkafka, &args.librdkafka_producer),
+    ];
+    let programs = programs.into_iter().filter_map(|(client, path)| Some((client, path.clone()?)));
+    let producers = Arc::new(StockProducers::new(programs.collect()));
+    let sides = connect(args, &producers).await?;
+    let runs = |workload: &Workload, side: &dyn Side| {
+        side.supports(workload)
+            && (!args.only.is_empty() || workload.runs_by_default_on(side.name()))
+    };
+    ensure!(
+        workloads.iter().any(|workload| sides.iter().any(|(side, _)| runs(workload, &**side))),
+        "no side supports the selected workloads"
+    );
     fs::create_dir_all(&args.out)
         .with_context(|| format!("cannot create {}", args.out.display()))?;
-    let all = Processes::from_pids(
-        &sides.iter().flat_map(|side| side.pids().to_vec()).collect::<Vec<_>>(),
-    );
+    // Sides may share a process, which must count once.
+    let pids: BTreeSet<u32> = sides.iter().flat_map(|(side, _)| side.pids()).copied().collect();
+    let all = Processes::from_pids(&Vec::from_iter(pids));
     let mut table = Table::new();
     if args.keep {
         table.merge_earlier(read(&args.out)?, &workloads);
@@ -165,18 +175,20 @@ pub(crate) async fn run(args: &CompareArgs) -> anyhow::Result<()> {
     let mut failed = 0;
     for round in 0..=args.rounds {
         for workload in &workloads {
-            for index in 0..sides.len() {
-                // Rotate the starting side each round, to spread ordering effects.
-                let side = &sides[(index + round as usize) % sides.len()];
+            let mut turns: Vec<_> =
+                sides.iter().filter(|(side, _)| runs(workload, &**side)).collect();
+            // Rotate the starting side each round, to spread ordering effects.
+            let first = round as usize % turns.len().max(1);
+            turns.rotate_left(first);
+            for served @ (side, _) in turns {
                 wait_until_idle(&all).await;
-                let begin = format!("round {round} {:<16} {:<28}", workload.name, side.name());
-                match measure_once(side.as_ref(), workload, args, round).await {
-                    Ok(Some(measurement)) => {
+                let begin = format!("round {round} {:<22} {:<44}", workload.name, side.name());
+                match measure_once(served, workload, &producers, args.seconds, round).await {
+                    Ok(measurement) => {
                         eprintln!("{begin} {measurement}");
                         table.add(measurement, &args.note);
                     }
-                    Ok(None) => {}
-                    // One server's failure must not waste a run of half an hour.
+                    // One server's failure must not waste a long run.
                     Err(error) => {
                         eprintln!("{begin} FAILED, omitted from the results: {error:#}");
                         failed += 1;
@@ -192,15 +204,6 @@ pub(crate) async fn run(args: &CompareArgs) -> anyhow::Result<()> {
     print!("{table}");
     ensure!(failed == 0, "{failed} measurements failed and were omitted; see the errors above");
     Ok(())
-}
-
-/// Applies `--only`. A full name matches exactly, so "latency-2000" excludes "latency-20000".
-fn is_selected(name: &str, only: &[String]) -> bool {
-    let matches = |part: &String| {
-        let is_full_name = WORKLOADS.iter().any(|workload| workload.name == part);
-        if is_full_name { name == part } else { name.contains(part.as_str()) }
-    };
-    only.is_empty() || only.iter().any(matches)
 }
 
 fn write(table: &Table, out: &Path) -> anyhow::Result<()> {
@@ -235,44 +238,87 @@ async fn wait_until_idle(servers: &Processes) {
     }
 }
 
-/// Runs a workload once on one side. Returns `None` if it does not apply to that side.
+/// Runs a workload once on one side.
 async fn measure_once(
-    side: &dyn Side,
+    (side, server): &ServedSide<'_>,
     workload: &Workload,
-    args: &CompareArgs,
+    producers: &StockProducers,
+    seconds: u64,
     round: u32,
-) -> anyhow::Result<Option<Measurement>> {
-    let processes = Processes::from_pids(side.pids());
-    let before = processes.sample();
-    let measured = side.run(workload, Duration::from_secs(args.seconds)).await;
-    let measured = measured
-        .with_context(|| format!("{} failed on workload {}", side.name(), workload.name))?;
-    let Some(measured) = measured else { return Ok(None) };
-    if measured.errors > 0 {
-        let error = &measured.first_error;
-        bail!(
-            "{} on workload {}: {} records failed: {error}",
-            side.name(),
-            workload.name,
-            measured.errors
-        );
+) -> anyhow::Result<Measurement> {
+    let time = Duration::from_secs(seconds);
+    let time = if round == 0 { workload.cold_round_time(time) } else { time };
+    let scrape = async || match server.and_then(|server| server.metrics_address.as_ref()) {
+        Some(address) => SyncCounters::scrape(address).await.map(Some),
+        None => Ok(None),
+    };
+    let counters_before = scrape().await?;
+    let (measured, mut usage) = observe(side.pids(), side.run(workload, time)).await;
+    let measured = measured?;
+    if let Some((after, before)) = scrape().await?.zip(counters_before) {
+        let counters = after.since(before);
+        if server.is_some_and(Server::has_slow_syncs) {
+            counters.ensure_slow()?;
+        }
+        usage.syncs_per_request = counters.syncs_per_request();
     }
-    Ok(Some(Measurement::new(
-        side,
-        workload,
-        (round, args.seconds),
-        &measured,
-        &before,
-        &processes.sample(),
-    )))
+    let mut measurement =
+        Measurement::new(&**side, workload, (round, time.as_secs()), &measured, &usage);
+    if let Some(client) = workload.client {
+        measurement.client = producers.version(client).await;
+    }
+    Ok(measurement)
 }
 
-async fn connect(args: &CompareArgs) -> anyhow::Result<Vec<Box<dyn Side>>> {
-    let mut sides: Vec<Box<dyn Side>> = Vec::new();
+/// Awaits `work`, and returns the CPU time and peak memory of the processes during it.
+async fn observe<T>(pids: &[u32], work: impl Future<Output = T>) -> (T, ServerUsage) {
+    let processes = Processes::from_pids(pids);
+    // `None` if there are no processes, or if one has exited.
+    let totals = || {
+        let samples = processes.sample();
+        let cpu_seconds: f64 = samples.iter().map(|sample| sample.cpu_seconds).sum();
+        let memory_bytes: u64 = samples.iter().map(|sample| sample.rss_anonymous_bytes).sum();
+        (!pids.is_empty() && samples.len() == pids.len()).then_some((cpu_seconds, memory_bytes))
+    };
+    let before = totals();
+    let mut peak_memory_bytes = None;
+    let mut work = std::pin::pin!(work);
+    loop {
+        let outcome = tokio::time::timeout(MEMORY_POLL_INTERVAL, &mut work).await;
+        let now = totals();
+        peak_memory_bytes = peak_memory_bytes.max(now.map(|(_, memory_bytes)| memory_bytes));
+        if let Ok(outcome) = outcome {
+            let cpu_seconds = now.zip(before).map(|((now, _), (before, _))| now - before);
+            return (
+                outcome,
+                ServerUsage { cpu_seconds, peak_memory_bytes, syncs_per_request: None },
+            );
+        }
+    }
+}
+
+async fn connect<'a>(
+    args: &'a CompareArgs,
+    producers: &Arc<StockProducers>,
+) -> anyhow::Result<Vec<ServedSide<'a>>> {
+    let mut all = Vec::new();
     for server in &args.servers {
-        let connected = match server.setting.as_str() {
-            "highwater-1" | "highwater-3" => highwater::connect(server, &mut sides).await,
-            "highwater-1-kafka" | "kafka" => kafka::connect(server, &mut sides).await,
+        let setting = server.setting.as_str();
+        ensure!(
+            server.metrics_address.is_some() || !server.has_slow_syncs(),
+            "{setting} needs a metrics address, to check that its syncs are slow"
+        );
+        let mut sides = Vec::new();
+        let connected = match setting {
+            "highwater-1" | "highwater-3" | "highwater-3-ram" | "baseline" | "candidate" => {
+                highwater::connect(server, &mut sides).await
+            }
+            "highwater-1-kafka"
+            | "highwater-3-kafka"
+            | "highwater-1-kafka-slow"
+            | "baseline-kafka-slow"
+            | "kafka"
+            | "kafka-3" => kafka::connect(server, producers, &mut sides).await,
             "nats-r1" | "nats-r1-always" | "nats-r3" | "nats-r3-always" => {
                 nats::connect(server, &mut sides).await
             }
@@ -280,12 +326,18 @@ async fn connect(args: &CompareArgs) -> anyhow::Result<Vec<Box<dyn Side>>> {
             "rabbitmq" => rabbitmq::connect(server, &mut sides).await,
             other => bail!("unknown setting '{other}'; see --server in the help"),
         };
-        connected.with_context(|| format!("cannot connect to {}", server.setting))?;
+        connected.with_context(|| format!("cannot connect to {setting}"))?;
+        all.extend(sides.into_iter().map(|side| (side, Some(server))));
     }
-    sides.push(Box::new(limits::Disk::new(&args.dir)?));
-    sides.push(Box::new(limits::Tcp));
-    sides.push(Box::new(tonic_limit::BareTonic::start()?));
-    Ok(sides)
+    ensure!(args.dir.is_dir(), "{} is not a directory; see --dir", args.dir.display());
+    let limits: [Box<dyn Side>; 4] = [
+        Box::new(limits::Disk { dir: args.dir.clone() }),
+        Box::new(limits::SharedDisk { dir: args.dir.clone() }),
+        Box::new(limits::Tcp),
+        Box::new(tonic_limit::BareTonic::start()?),
+    ];
+    all.extend(limits.map(|side| (side, None)));
+    Ok(all)
 }
 
 #[cfg(test)]
@@ -293,20 +345,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partial_name_selects_many_workloads_and_full_name_one() {
-        let count = |only: &str| {
-            let only = [only.to_owned()];
-            WORKLOADS.iter().filter(|workload| is_selected(workload.name, &only)).count()
-        };
-        assert_eq!((count("latency"), count("latency-2000"), count("nothing")), (2, 1, 0));
-    }
-
-    #[test]
     fn server_argument_parses_into_setting_addresses_and_processes() {
         let server = parse_server("nats-r3=a:1,b:2@7,8").unwrap();
         assert_eq!(server.setting, "nats-r3");
         assert_eq!(server.addresses, ["a:1", "b:2"]);
         assert_eq!(server.pids, [7, 8]);
+        assert_eq!(server.metrics_address, None);
+        let server = parse_server("highwater-1=a:1@7/a:3").unwrap();
+        assert_eq!((server.pids, server.metrics_address), (vec![7], Some("a:3".to_owned())));
         for bad in ["nats-r3", "nats-r3=a:1", "nats-r3=a:1@x"] {
             assert!(parse_server(bad).unwrap_err().contains("SETTING="));
         }

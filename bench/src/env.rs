@@ -3,6 +3,7 @@
 
 use std::future::Future;
 use std::num::NonZeroU64;
+use std::panic::resume_unwind;
 use std::time::{Duration, Instant};
 
 /// The clock of one measurement.
@@ -55,15 +56,29 @@ pub(crate) fn spawn_with_precise_timers<T: Send + 'static>(
     })
 }
 
-/// Runs `work` on each item in its own thread, waits for all, and returns the first error.
-pub(crate) fn in_parallel<T: Send, E: Send>(
+/// Runs `work` on each item in its own thread, waits for all, and returns the results or the first
+/// error. A thread's panic propagates to the caller.
+pub(crate) fn in_parallel<T: Send, R: Send, E: Send>(
     items: impl Iterator<Item = T>,
-    work: impl Fn(T) -> Result<(), E> + Sync,
-) -> Result<(), E> {
+    work: impl Fn(T) -> Result<R, E> + Sync,
+) -> Result<Vec<R>, E> {
     std::thread::scope(|scope| {
         let threads: Vec<_> = items.map(|item| scope.spawn(|| work(item))).collect();
-        let outcomes: Vec<_> =
-            threads.into_iter().filter_map(|thread| thread.join().ok()).collect();
-        outcomes.into_iter().collect()
+        let outcomes = threads.into_iter().map(|thread| thread.join());
+        outcomes.map(|outcome| outcome.unwrap_or_else(|panic| resume_unwind(panic))).collect()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "item 1 failed")]
+    fn panic_in_a_parallel_thread_reaches_the_caller() {
+        _ = in_parallel(0..3, |item| {
+            assert_ne!(item, 1, "item 1 failed");
+            Ok::<_, ()>(())
+        });
+    }
 }

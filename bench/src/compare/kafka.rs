@@ -2,9 +2,8 @@
 //!
 //! It implements only what the benchmark needs, so both servers get the same low-overhead client.
 
-use std::collections::VecDeque;
+use std::collections::hash_map::{Entry, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
@@ -12,23 +11,24 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use highwater_proto::batch::{BatchBuilder, BatchHeader, BatchView, Compression, HEADER_BYTES};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-use super::highwater::long_lived_settings;
-use super::peer::{Ack, Driver, Peer, Publisher, StreamReuse, Values};
-use super::{Server, Side};
+use super::peer::{
+    Ack, BATCH_BYTES_MAX, Driver, LongLivedStream, Peer, Publisher, RECORD_OVERHEAD_BYTES, Values,
+    long_lived_settings,
+};
+use super::plan::side;
+use super::stock::StockProducers;
+use super::{Server, Side, Workload};
 use crate::env::{Clock, spawn, unix_ms};
+use crate::report::RunResult;
 
-/// Records per batch, and batches in flight, at full speed.
-const WINDOW: (usize, usize) = (900, 4);
 /// Requests in flight per connection, as in Kafka's clients. Records that arrive meanwhile go into
 /// the next request.
 const IN_FLIGHT: usize = 5;
-/// Kafka's default batch limit, minus a margin for overhead.
-const BATCH_BYTES_MAX: usize = 1_000_000;
 /// Kafka's `TOPIC_ALREADY_EXISTS` error code.
 const TOPIC_EXISTS: i16 = 36;
 /// Maximum bytes per fetch.
@@ -36,7 +36,7 @@ const READ_BYTES: i32 = 4 << 20;
 const READ_WAIT_MS: i32 = 500;
 const TIMEOUT_MS: i32 = 30_000;
 /// How long a new topic may take to elect a leader.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A larger length prefix indicates a protocol error.
 const RESPONSE_BYTES_MAX: u32 = 64 << 20;
@@ -48,34 +48,89 @@ struct Api(i16, i16);
 const PRODUCE: Api = Api(0, 7);
 const FETCH: Api = Api(1, 11);
 const LIST_OFFSETS: Api = Api(2, 1);
+const METADATA: Api = Api(3, 4);
 const CREATE_TOPICS: Api = Api(19, 2);
 const DELETE_TOPICS: Api = Api(20, 1);
 
+/// The settings that a side adds to its topics.
+type TopicSettings = &'static [(&'static str, &'static str)];
+
 struct Kafka {
-    address: String,
-    /// The configuration of the topics that this side creates.
-    settings: &'static [(&'static str, &'static str)],
-    partitions: AtomicU64,
+    /// The cluster's brokers. Topics have a replica on each.
+    addresses: Vec<String>,
+    settings: TopicSettings,
 }
 
 /// Adds a side for each durability setting that is compared.
-pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> anyhow::Result<()> {
-    type Settings = &'static [(&'static str, &'static str)];
-    let variants: &[(&str, &str, Settings)] = match server.setting.as_str() {
+pub(super) async fn connect(
+    server: &Server,
+    producers: &Arc<StockProducers>,
+    sides: &mut Vec<Box<dyn Side>>,
+) -> anyhow::Result<()> {
+    let variants: &[(&str, &str, TopicSettings)] = match server.setting.as_str() {
         "kafka" => &[
-            ("kafka", "in the server's memory; synced by the kernel", &[]),
-            ("kafka flush.messages=1", "synced", &[("flush.messages", "1")]),
+            (side::KAFKA, "in the server's memory; synced by the kernel", &[]),
+            (side::KAFKA_FLUSH, "synced", &[("flush.messages", "1")]),
         ],
-        _ => &[("highwater-1 over Kafka's protocol", "synced", &[])],
+        "kafka-3" => {
+            &[(side::KAFKA_CLUSTER, "in the in-sync replicas' memory; synced by the kernel", &[])]
+        }
+        "highwater-3-kafka" => &[(side::CLUSTER_LISTENER, "synced on a majority", &[])],
+        "highwater-1-kafka-slow" => &[(side::LISTENER_SLOW, "synced, 2 ms added", &[])],
+        "baseline-kafka-slow" => &[(side::BASELINE_SLOW, "synced, 2 ms added", &[])],
+        _ => &[(side::LISTENER, "synced", &[])],
     };
-    let address = server.addresses.first().context("the server has no address")?;
-    Connection::open(address).await?;
     for (name, durability, settings) in variants {
-        let partitions = AtomicU64::new(1);
-        let driver = Kafka { address: address.clone(), settings, partitions };
-        sides.push(Box::new(Peer::new(name, durability, &server.pids, driver)));
+        let driver = Kafka { addresses: server.addresses.clone(), settings };
+        driver.connect_to_any().await?;
+        let peer = Peer::new(name, durability, &server.pids, driver);
+        sides.push(Box::new(KafkaSide { peer, producers: Arc::clone(producers) }));
     }
     Ok(())
+}
+
+/// A side that runs the stock clients' workloads as well as this client's.
+struct KafkaSide {
+    peer: Peer<Kafka>,
+    producers: Arc<StockProducers>,
+}
+
+impl Side for KafkaSide {
+    fn name(&self) -> &str {
+        self.peer.name()
+    }
+
+    fn durability(&self) -> &'static str {
+        self.peer.durability()
+    }
+
+    fn pids(&self) -> &[u32] {
+        self.peer.pids()
+    }
+
+    fn supports(&self, workload: &Workload) -> bool {
+        match workload.client {
+            Some(client) => self.producers.has(client),
+            None => self.peer.supports(workload),
+        }
+    }
+
+    fn run<'a>(
+        &'a self,
+        workload: &'a Workload,
+        time: Duration,
+    ) -> BoxFuture<'a, anyhow::Result<RunResult>> {
+        let Some(client) = workload.client else { return self.peer.run(workload, time) };
+        async move {
+            let kafka = &self.peer.driver;
+            let topic = kafka.long_lived_topic(workload.partitions).await;
+            let topic = topic.context("cannot create the topic")?.name;
+            self.producers
+                .publish(client, &kafka.addresses, &topic, workload.record_bytes, time)
+                .await
+        }
+        .boxed()
+    }
 }
 
 fn put_string(body: &mut BytesMut, text: &str) {
@@ -94,16 +149,13 @@ fn request(Api(key, version): Api, correlation: i32) -> BytesMut {
 }
 
 async fn send(write: &mut OwnedWriteHalf, head: &[u8], payload: &[u8]) -> anyhow::Result<()> {
-    let length = u32::try_from(head.len() + payload.len())?;
-    let mut begin = BytesMut::with_capacity(4 + head.len());
-    begin.put_u32(length);
-    begin.put_slice(head);
-    write.write_all(&begin).await?;
-    Ok(write.write_all(payload).await?)
+    let length = u32::try_from(head.len() + payload.len())?.to_be_bytes();
+    // One vectored write, so that a small request is one TCP segment.
+    Ok(write.write_all_buf(&mut Buf::chain(&length[..], head).chain(payload)).await?)
 }
 
 /// Reads the next response and skips its correlation ID, since responses arrive in order.
-async fn read_response(read: &mut OwnedReadHalf) -> anyhow::Result<Bytes> {
+async fn read_response(read: &mut BufReader<OwnedReadHalf>) -> anyhow::Result<Bytes> {
     let size = read.read_u32().await?;
     ensure!((4..=RESPONSE_BYTES_MAX).contains(&size), "invalid response size: {size} bytes");
     let mut body = BytesMut::with_capacity(size as usize);
@@ -137,9 +189,16 @@ impl ResponseReader {
         Ok(self.take(8)?.get_i64())
     }
 
-    fn skip_string(&mut self) -> anyhow::Result<()> {
+    /// Reads a string; null becomes empty.
+    fn string(&mut self) -> anyhow::Result<Bytes> {
         let length = usize::try_from(self.i16()?).unwrap_or(0);
-        self.take(length).map(drop)
+        self.take(length)
+    }
+
+    /// Skips an array whose entries have a fixed size.
+    fn skip_array(&mut self, entry_bytes: usize) -> anyhow::Result<()> {
+        let count = usize::try_from(self.i32()?).unwrap_or(0);
+        self.take(count * entry_bytes).map(drop)
     }
 
     /// Reads an array length, which must be 1.
@@ -155,7 +214,7 @@ fn parse_topic_error(body: Bytes) -> anyhow::Result<i16> {
     let mut fields = ResponseReader(body);
     fields.i32()?;
     fields.expect_one_entry()?;
-    fields.skip_string()?;
+    fields.string()?;
     fields.i16()
 }
 
@@ -163,7 +222,7 @@ fn parse_topic_error(body: Bytes) -> anyhow::Result<i16> {
 fn parse_end_offset(body: Bytes) -> anyhow::Result<i64> {
     let mut fields = ResponseReader(body);
     fields.expect_one_entry()?;
-    fields.skip_string()?;
+    fields.string()?;
     fields.expect_one_entry()?;
     fields.i32()?;
     let code = fields.i16()?;
@@ -172,11 +231,44 @@ fn parse_end_offset(body: Bytes) -> anyhow::Result<i64> {
     fields.i64()
 }
 
+/// Parses each partition's leader address from a Metadata response for one topic.
+fn parse_leaders(body: Bytes) -> anyhow::Result<HashMap<i32, String>> {
+    let mut fields = ResponseReader(body);
+    fields.i32()?;
+    let mut brokers = HashMap::new();
+    for _ in 0..fields.i32()? {
+        let (id, host, port) = (fields.i32()?, fields.string()?, fields.i32()?);
+        brokers.insert(id, format!("{}:{port}", str::from_utf8(&host)?));
+        // Skip the rack.
+        fields.string()?;
+    }
+    // Skip the cluster ID and the controller.
+    fields.string()?;
+    fields.i32()?;
+    fields.expect_one_entry()?;
+    let code = fields.i16()?;
+    ensure!(code == 0, "describing the topic failed with error code {code}");
+    // Skip the name and the internal flag.
+    fields.string()?;
+    fields.take(1)?;
+    let mut leaders = HashMap::new();
+    for _ in 0..fields.i32()? {
+        let (_code, partition, leader) = (fields.i16()?, fields.i32()?, fields.i32()?);
+        let address = brokers.get(&leader);
+        let address = address.with_context(|| format!("partition {partition} has no leader"))?;
+        leaders.insert(partition, address.clone());
+        // Skip the replicas and the in-sync replicas.
+        fields.skip_array(4)?;
+        fields.skip_array(4)?;
+    }
+    Ok(leaders)
+}
+
 /// Checks the error code of a Produce response.
 fn parse_produce(body: Bytes) -> anyhow::Result<()> {
     let mut fields = ResponseReader(body);
     fields.expect_one_entry()?;
-    fields.skip_string()?;
+    fields.string()?;
     fields.expect_one_entry()?;
     fields.i32()?;
     let code = fields.i16()?;
@@ -192,15 +284,15 @@ fn parse_fetch(body: Bytes) -> anyhow::Result<Bytes> {
     ensure!(code == 0, "reading failed with error code {code}");
     fields.i32()?;
     fields.expect_one_entry()?;
-    fields.skip_string()?;
+    fields.string()?;
     fields.expect_one_entry()?;
     fields.i32()?;
     let code = fields.i16()?;
     ensure!(code == 0, "reading the partition failed with error code {code}");
     // Skip the high watermark, the last stable offset and the log start offset.
     fields.take(3 * 8)?;
-    let aborted = fields.i32()?.max(0);
-    fields.take(usize::try_from(aborted)? * 16)?;
+    // Skip the aborted transactions.
+    fields.skip_array(16)?;
     // Skip the preferred read replica.
     fields.i32()?;
     let bytes = usize::try_from(fields.i32()?).unwrap_or(0);
@@ -257,7 +349,7 @@ fn fetch(topic: &str, partition: i32, offset: i64, bytes_min: i32) -> BytesMut {
 
 /// An open connection.
 struct Connection {
-    read: OwnedReadHalf,
+    read: BufReader<OwnedReadHalf>,
     write: OwnedWriteHalf,
 }
 
@@ -266,7 +358,7 @@ impl Connection {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let (read, write) = stream.into_split();
-        Ok(Self { read, write })
+        Ok(Self { read: BufReader::new(read), write })
     }
 
     async fn call(&mut self, request: &[u8]) -> anyhow::Result<Bytes> {
@@ -276,18 +368,64 @@ impl Connection {
 }
 
 impl Kafka {
+    async fn connect_to_any(&self) -> anyhow::Result<Connection> {
+        Connection::open(self.addresses.first().context("the server has no address")?).await
+    }
+
+    async fn leaders(&self, topic: &str) -> anyhow::Result<HashMap<i32, String>> {
+        let mut body = request(METADATA, 0);
+        body.put_i32(1);
+        put_string(&mut body, topic);
+        // Do not create the topic.
+        body.put_i8(0);
+        parse_leaders(self.connect_to_any().await?.call(&body).await?)
+    }
+
+    /// Connects to the leader of partition 0, and returns the topic's partition count too.
+    async fn connect_to_leader(&self, topic: &str) -> anyhow::Result<(Connection, usize)> {
+        let leaders = self.leaders(topic).await?;
+        let address = leaders.get(&0).context("the topic has no partitions")?;
+        Ok((Connection::open(address).await?, leaders.len()))
+    }
+
+    /// Fails unless every partition has a leader that serves it.
+    async fn probe_leaders(&self, topic: &str) -> anyhow::Result<()> {
+        let mut connections = HashMap::new();
+        for (partition, address) in self.leaders(topic).await? {
+            let connection = match connections.entry(address) {
+                Entry::Occupied(entry) => entry.into_mut(),
+                Entry::Vacant(entry) => {
+                    let connection = Connection::open(entry.key()).await?;
+                    entry.insert(connection)
+                }
+            };
+            parse_fetch(connection.call(&fetch(topic, partition, 0, 0)).await?)?;
+        }
+        Ok(())
+    }
+
+    async fn long_lived_topic(&self, partitions: u32) -> anyhow::Result<LongLivedStream> {
+        // Sides that share a server share its topics, unless their settings differ.
+        let settings: String = self.settings.iter().map(|(name, _)| format!("-{name}")).collect();
+        let name = format!("bench-{partitions}{settings}");
+        let is_new =
+            self.create_with(&name, partitions, &long_lived_settings(partitions).1).await?;
+        Ok(LongLivedStream { name, is_new })
+    }
+
     /// Creates a topic with the side's settings plus `extra_settings`, and waits for its leaders.
+    /// Returns false if the topic already exists.
     async fn create_with(
         &self,
         stream: &str,
+        partitions: u32,
         extra_settings: &[(&str, String)],
-    ) -> anyhow::Result<StreamReuse> {
-        let mut connection = Connection::open(&self.address).await?;
+    ) -> anyhow::Result<bool> {
         let mut create = request(CREATE_TOPICS, 0);
         create.put_i32(1);
         put_string(&mut create, stream);
-        create.put_i32(i32::try_from(self.partitions.load(Ordering::Relaxed))?);
-        create.put_i16(1);
+        create.put_i32(i32::try_from(partitions)?);
+        create.put_i16(i16::try_from(self.addresses.len())?);
         create.put_i32(0);
         let own = self.settings.iter().map(|(name, value)| (*name, *value));
         let settings: Vec<(&str, &str)> =
@@ -299,23 +437,17 @@ impl Kafka {
         }
         create.put_i32(TIMEOUT_MS);
         create.put_i8(0);
-        match parse_topic_error(connection.call(&create).await?)? {
+        match parse_topic_error(self.connect_to_any().await?.call(&create).await?)? {
             0 => {}
-            TOPIC_EXISTS => return Ok(StreamReuse::Existing),
+            TOPIC_EXISTS => return Ok(false),
             code => bail!("creating a topic failed with error code {code}"),
         }
         let clock = Clock::start();
-        for partition in 0..i32::try_from(self.partitions.load(Ordering::Relaxed))? {
-            while let Err(error) =
-                parse_fetch(connection.call(&fetch(stream, partition, 0, 0)).await?)
-            {
-                if clock.now() > LEADER_TIMEOUT {
-                    bail!("partition {partition} did not elect a leader in time: {error}");
-                }
-                tokio::time::sleep(LEADER_POLL_INTERVAL).await;
-            }
+        while let Err(error) = self.probe_leaders(stream).await {
+            ensure!(clock.now() < LEADER_TIMEOUT, "timed out waiting for leaders: {error}");
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         }
-        Ok(StreamReuse::Created)
+        Ok(true)
     }
 
     /// Streams the values of partition 0, starting at `offset`.
@@ -341,22 +473,18 @@ impl Kafka {
 
 #[tonic::async_trait]
 impl Driver for Kafka {
-    fn set_partitions(&self, partitions: u32) -> bool {
-        self.partitions.store(partitions.into(), Ordering::Relaxed);
-        true
+    /// A publisher has one connection, so it needs all partitions on one broker.
+    fn supports_partitions(&self) -> bool {
+        self.addresses.len() == 1
     }
 
     async fn create(&self, stream: &str) -> anyhow::Result<()> {
-        ensure!(
-            self.create_with(stream, &[]).await? == StreamReuse::Created,
-            "the topic already exists"
-        );
+        ensure!(self.create_with(stream, 1, &[]).await?, "the topic already exists");
         Ok(())
     }
 
-    async fn create_long_lived(&self, stream: &str) -> anyhow::Result<StreamReuse> {
-        let partitions = u32::try_from(self.partitions.load(Ordering::Relaxed))?;
-        self.create_with(stream, &long_lived_settings(partitions).1).await
+    async fn create_long_lived(&self, partitions: u32) -> anyhow::Result<Option<LongLivedStream>> {
+        self.long_lived_topic(partitions).await.map(Some)
     }
 
     async fn remove(&self, stream: &str) -> anyhow::Result<()> {
@@ -364,18 +492,18 @@ impl Driver for Kafka {
         delete.put_i32(1);
         put_string(&mut delete, stream);
         delete.put_i32(TIMEOUT_MS);
-        let code = parse_topic_error(Connection::open(&self.address).await?.call(&delete).await?)?;
+        let code = parse_topic_error(self.connect_to_any().await?.call(&delete).await?)?;
         ensure!(code == 0, "deleting a topic failed with error code {code}");
         Ok(())
     }
 
     async fn publisher(&self, stream: &str) -> anyhow::Result<Arc<dyn Publisher>> {
-        let connection = Connection::open(&self.address).await?;
+        let (connection, partitions) = self.connect_to_leader(stream).await?;
         let (submit, submitted) = mpsc::unbounded_channel();
         let (sent, in_flight) = mpsc::unbounded_channel();
         let sender = Sender {
             topic: stream.to_owned(),
-            partitions: self.partitions.load(Ordering::Relaxed),
+            partitions,
             write: connection.write,
             submitted,
             sent,
@@ -386,11 +514,11 @@ impl Driver for Kafka {
     }
 
     async fn read(&self, stream: &str) -> anyhow::Result<Values> {
-        Kafka::read_from(Connection::open(&self.address).await?, stream, 0).await
+        Kafka::read_from(self.connect_to_leader(stream).await?.0, stream, 0).await
     }
 
     async fn read_new(&self, stream: &str) -> anyhow::Result<Values> {
-        let mut connection = Connection::open(&self.address).await?;
+        let (mut connection, _) = self.connect_to_leader(stream).await?;
         let mut body = request(LIST_OFFSETS, 0);
         body.put_i32(-1);
         body.put_i32(1);
@@ -401,10 +529,6 @@ impl Driver for Kafka {
         body.put_i64(-1);
         let end = parse_end_offset(connection.call(&body).await?)?;
         Kafka::read_from(connection, stream, end).await
-    }
-
-    fn window(&self) -> (usize, usize) {
-        WINDOW
     }
 }
 
@@ -432,7 +556,7 @@ impl Publisher for KafkaPublisher {
 /// Sends records immediately if a permit is free, and otherwise batches them until one is.
 struct Sender {
     topic: String,
-    partitions: u64,
+    partitions: usize,
     write: OwnedWriteHalf,
     submitted: mpsc::UnboundedReceiver<Submission>,
     sent: mpsc::UnboundedSender<InFlightRequest>,
@@ -450,7 +574,7 @@ impl Sender {
                 None => self.submitted.recv().await,
             };
             let Some((mut all, ack_tx)) = first else { return };
-            let mut waiting = VecDeque::from([ack_tx]);
+            let mut waiting = vec![ack_tx];
             let mut bytes = size(&all);
             while let Ok((values, ack_tx)) = self.submitted.try_recv() {
                 bytes += size(&values);
@@ -459,12 +583,12 @@ impl Sender {
                     break;
                 }
                 all.extend(values);
-                waiting.push_back(ack_tx);
+                waiting.push(ack_tx);
             }
-            let partition = i32::try_from(request_count % self.partitions.max(1)).unwrap_or(0);
+            let partition = i32::try_from(request_count % self.partitions).unwrap_or(0);
             request_count += 1;
             if self.write(partition, &all).await.is_err()
-                || self.sent.send((waiting.into(), permit)).is_err()
+                || self.sent.send((waiting, permit)).is_err()
             {
                 return;
             }
@@ -494,13 +618,12 @@ impl Sender {
 
 /// Returns an upper bound on the encoded size of `values`.
 fn size(values: &[Bytes]) -> usize {
-    const RECORD_OVERHEAD: usize = 20;
-    values.iter().map(|value| value.len() + RECORD_OVERHEAD).sum()
+    values.iter().map(|value| value.len() + RECORD_OVERHEAD_BYTES).sum()
 }
 
 /// Matches responses to requests, in order, and notifies their waiters.
 async fn receive_responses(
-    mut read: OwnedReadHalf,
+    mut read: BufReader<OwnedReadHalf>,
     mut sent: mpsc::UnboundedReceiver<InFlightRequest>,
 ) {
     while let Some((waiting, _permit)) = sent.recv().await {
@@ -549,6 +672,32 @@ mod tests {
         let whole = batches(parse_fetch(response).unwrap()).unwrap();
         assert_eq!(whole, [batch]);
         assert_eq!(values(whole).unwrap(), [Bytes::from_static(b"a"), Bytes::from_static(b"b")]);
+    }
+
+    /// Builds a Metadata response with broker 7 and one partition.
+    fn metadata_response(leader: i32) -> Bytes {
+        let mut body = BytesMut::new();
+        [0, 1, 7].into_iter().for_each(|field| body.put_i32(field));
+        put_string(&mut body, "host");
+        body.put_i32(9092);
+        body.put_i16(-1);
+        put_string(&mut body, "cluster");
+        [7, 1].into_iter().for_each(|field| body.put_i32(field));
+        body.put_i16(0);
+        put_string(&mut body, "t");
+        body.put_i8(0);
+        body.put_i32(1);
+        body.put_i16(0);
+        [0, leader, 1, 7, 1, 7].into_iter().for_each(|field| body.put_i32(field));
+        body.freeze()
+    }
+
+    #[test]
+    fn leader_resolves_to_its_address_and_a_missing_leader_is_an_error() {
+        let leaders = parse_leaders(metadata_response(7)).unwrap();
+        assert_eq!(leaders, HashMap::from([(0, "host:9092".to_owned())]));
+        let error = parse_leaders(metadata_response(-1)).unwrap_err();
+        assert_eq!(error.to_string(), "partition 0 has no leader");
     }
 
     #[test]

@@ -8,7 +8,9 @@ use std::time::Duration;
 use anyhow::Context;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use tokio::task::block_in_place;
 
+use super::plan::side;
 use super::{Side, Workload};
 use crate::env::{Clock, in_parallel};
 use crate::latency::Latencies;
@@ -16,56 +18,117 @@ use crate::report::RunResult;
 use crate::storage::compare::Side as _;
 use crate::storage::sides::{AfterWrite, BareAppend, KIB, MIB};
 
+/// The rate of the one latency workload that includes the baselines. Most of them time one
+/// operation at a time regardless of the rate, so one workload is enough.
+const BASELINE_RATE: u64 = 2_000;
+const BASELINE_INTERVAL: Duration = Duration::from_nanos(1_000_000_000 / BASELINE_RATE);
+const CLUSTER_NODES: u32 = 3;
+
+/// Returns whether raw baselines are comparable with this workload.
+pub(super) fn has_baselines(workload: &Workload) -> bool {
+    workload.client.is_none()
+        && workload.partitions == 1
+        && workload.rate.is_none_or(|rate| rate == BASELINE_RATE)
+}
+
+/// Creates a file whose blocks already hold data, for synced writes of `bytes`. The file has no
+/// name, so it disappears when it is closed.
+fn synced_file(dir: &Path, bytes: usize) -> anyhow::Result<BareAppend> {
+    let path = dir.join(format!("bench-compare-{}", std::process::id()));
+    let file = BareAppend::new(&path, true, bytes, AfterWrite::Sync);
+    let removed = std::fs::remove_file(&path).context("cannot remove the baseline file");
+    file.and_then(|file| removed.map(|()| file))
+}
+
 /// Overwrites existing blocks and calls `fdatasync`: 1 MiB at a time for throughput, 4 KiB for
 /// latency.
 pub(super) struct Disk {
-    path: PathBuf,
-}
-
-impl Disk {
-    pub(super) fn new(dir: &Path) -> anyhow::Result<Self> {
-        anyhow::ensure!(dir.is_dir(), "{} is not a directory; see --dir", dir.display());
-        Ok(Self { path: dir.join(format!("bench-compare-{}", std::process::id())) })
-    }
-
-    fn write(&self, bytes: usize, time: Duration) -> anyhow::Result<RunResult> {
-        let mut file = BareAppend::new(&self.path, true, bytes, AfterWrite::Sync)?;
-        repeat(time, bytes, || file.operation())
-    }
+    pub(super) dir: PathBuf,
 }
 
 impl Side for Disk {
     fn name(&self) -> &str {
-        "limit: write + fdatasync"
+        side::DISK
     }
 
     fn durability(&self) -> &'static str {
         "synced"
     }
 
+    fn supports(&self, workload: &Workload) -> bool {
+        has_baselines(workload) && !workload.read
+    }
+
     fn run<'a>(
         &'a self,
         workload: &'a Workload,
         time: Duration,
-    ) -> BoxFuture<'a, anyhow::Result<Option<RunResult>>> {
-        let bytes = match workload {
-            Workload { read: true, .. } | Workload { partitions: 2.., .. } => None,
-            Workload { rate: None, .. } => Some(MIB),
-            Workload { rate: Some(rate), .. } => (*rate == BASELINE_RATE).then_some(4 * KIB),
+    ) -> BoxFuture<'a, anyhow::Result<RunResult>> {
+        let bytes = if workload.rate.is_some() { 4 * KIB } else { MIB };
+        let write = move || {
+            let mut file = synced_file(&self.dir, bytes)?;
+            Ok(in_records(repeat(time, bytes, || file.operation())?, workload))
         };
-        let measured = bytes.map(|bytes| {
-            let measured = tokio::task::block_in_place(|| self.write(bytes, time));
-            let removed =
-                std::fs::remove_file(&self.path).context("cannot remove the baseline file");
-            measured.and_then(|measured| removed.map(|()| in_records(measured, workload)))
-        });
-        async move { measured.transpose() }.boxed()
+        async move { block_in_place(write) }.boxed()
     }
 }
 
-/// The rate of the one latency workload that includes the baselines. They time one operation at a
-/// time regardless of the rate, so one workload is enough.
-pub(super) const BASELINE_RATE: u64 = 2_000;
+/// The disk under a cluster's load: one writer per node overwrites 4 KiB and calls `fdatasync` at
+/// the workload's rate. The writers start each write together, as the replicas of a record do.
+pub(super) struct SharedDisk {
+    pub(super) dir: PathBuf,
+}
+
+impl SharedDisk {
+    fn write(&self, time: Duration) -> anyhow::Result<RunResult> {
+        let files = (0..CLUSTER_NODES).map(|_| synced_file(&self.dir, 4 * KIB));
+        let files = files.collect::<anyhow::Result<Vec<_>>>()?;
+        let clock = Clock::start();
+        let writers = in_parallel(files.into_iter(), |mut file| {
+            let mut latencies = Latencies::new();
+            let mut due = Duration::ZERO;
+            while due < time {
+                std::thread::sleep(due.saturating_sub(clock.now()));
+                let start = clock.now();
+                file.operation()?;
+                latencies.record(clock.now() - start);
+                // A late write covers every record that was due, as a group commit does.
+                while due <= start {
+                    due += BASELINE_INTERVAL;
+                }
+            }
+            anyhow::Ok(latencies)
+        })?;
+        let mut latencies = Latencies::new();
+        writers.iter().for_each(|writer| latencies.add(writer));
+        let latency = latencies.percentiles();
+        let records = latency.as_ref().map_or(0, |all| all.count) / u64::from(CLUSTER_NODES);
+        let (bytes, seconds) = (records * 4 * KIB as u64, clock.now().as_secs_f64());
+        Ok(RunResult { records, bytes, seconds, latency, ..RunResult::default() })
+    }
+}
+
+impl Side for SharedDisk {
+    fn name(&self) -> &str {
+        side::SHARED_DISK
+    }
+
+    fn durability(&self) -> &'static str {
+        "synced"
+    }
+
+    fn supports(&self, workload: &Workload) -> bool {
+        workload.rate == Some(BASELINE_RATE)
+    }
+
+    fn run<'a>(
+        &'a self,
+        _workload: &'a Workload,
+        time: Duration,
+    ) -> BoxFuture<'a, anyhow::Result<RunResult>> {
+        async move { block_in_place(|| self.write(time)) }.boxed()
+    }
+}
 
 /// Converts a throughput result from bytes to the workload's records. Latency results are
 /// unchanged.
@@ -110,8 +173,7 @@ impl Tcp {
     fn transfer(bytes: usize, expects_reply: bool, time: Duration) -> anyhow::Result<RunResult> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let address = listener.local_addr()?;
-        let measured = std::sync::Mutex::new(None);
-        in_parallel([true, false].into_iter(), |is_server| -> anyhow::Result<()> {
+        let results = in_parallel([true, false].into_iter(), |is_server| {
             let mut body = vec![7; bytes];
             if is_server {
                 let (mut stream, _) = listener.accept()?;
@@ -121,22 +183,20 @@ impl Tcp {
                         stream.write_all(&body[..1])?;
                     }
                 }
-                return Ok(());
+                return Ok(None);
             }
             let mut stream = TcpStream::connect(address)?;
             stream.set_nodelay(true)?;
-            let result = repeat(time, bytes, || {
+            repeat(time, bytes, || {
                 stream.write_all(&body)?;
                 if expects_reply {
                     stream.read_exact(&mut [0])?;
                 }
                 Ok(())
-            })?;
-            *measured.lock().map_err(|_| anyhow::anyhow!("a thread panicked"))? = Some(result);
-            Ok(())
+            })
+            .map(Some)
         })?;
-        let measured = measured.into_inner().map_err(|_| anyhow::anyhow!("a thread panicked"))?;
-        measured.context("the client thread exited without a result")
+        results.into_iter().flatten().next().context("the client thread exited without a result")
     }
 }
 
@@ -149,21 +209,19 @@ impl Side for Tcp {
         "none"
     }
 
+    fn supports(&self, workload: &Workload) -> bool {
+        has_baselines(workload)
+    }
+
     fn run<'a>(
         &'a self,
         workload: &'a Workload,
         time: Duration,
-    ) -> BoxFuture<'a, anyhow::Result<Option<RunResult>>> {
-        let bytes = match workload {
-            Workload { partitions: 2.., .. } => None,
-            Workload { rate: None, .. } => Some((MIB, false)),
-            Workload { rate: Some(rate), .. } => (*rate == BASELINE_RATE).then_some((KIB, true)),
-        };
-        let measured = bytes.map(|(bytes, expects_reply)| {
-            let measured =
-                tokio::task::block_in_place(|| Self::transfer(bytes, expects_reply, time));
-            measured.map(|measured| in_records(measured, workload))
-        });
-        async move { measured.transpose() }.boxed()
+    ) -> BoxFuture<'a, anyhow::Result<RunResult>> {
+        let (bytes, expects_reply) =
+            if workload.rate.is_some() { (KIB, true) } else { (MIB, false) };
+        let transfer =
+            move || Ok(in_records(Self::transfer(bytes, expects_reply, time)?, workload));
+        async move { block_in_place(transfer) }.boxed()
     }
 }

@@ -109,7 +109,7 @@ impl Driver for Nats {
         Ok(chunks.boxed())
     }
 
-    fn window(&self) -> (usize, usize) {
+    fn window(&self, _record_bytes: usize) -> (usize, usize) {
         (1, WINDOW)
     }
 }

@@ -1,7 +1,7 @@
-//! The driver interface for other brokers, and the measurements that run on it, which mirror
-//! Highwater's.
+//! The driver interface for brokers, and the one load generator that runs on every driver.
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -22,35 +22,54 @@ use crate::report::RunResult;
 
 /// Timeout for acknowledgements and for the delivery of acknowledged records.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Long enough at full speed for every broker to reach its retention limit.
-const FILL_TIME: Duration = Duration::from_secs(3);
-/// The payload seed, the same as on Highwater's side.
 const SEED: u64 = 1;
+/// Kafka's default batch limit, minus a margin for overhead.
+pub(super) const BATCH_BYTES_MAX: usize = 1_000_000;
+/// An upper bound on the bytes that a record adds to its value in a batch.
+pub(super) const RECORD_OVERHEAD_BYTES: usize = 20;
+/// Unacknowledged batches per publisher. This many fit in the Rust client's default buffer.
+const BATCHES_UNACKED: usize = 8;
+/// The number of segments that a long-lived topic retains. Highwater recycles the files of older
+/// segments, as it does in steady state.
+const RETAINED_SEGMENTS: u64 = 4;
+/// Segment size, which shrinks as partitions increase. Active segments are preallocated in MiB
+/// steps, so a thousand of the default size would fill the disk.
+const SEGMENT_BYTES: RangeInclusive<u64> = 1 << 20..=64 << 20;
+/// Total size of a topic's active segments on one node.
+const ACTIVE_BYTES: u64 = 256 << 20;
+
+/// Returns the bytes needed to fill a partition of a long-lived topic past its retention limit, and
+/// the topic's settings.
+pub(super) fn long_lived_settings(partitions: u32) -> (u64, [(&'static str, String); 2]) {
+    let segment_bytes =
+        (ACTIVE_BYTES / u64::from(partitions)).clamp(*SEGMENT_BYTES.start(), *SEGMENT_BYTES.end());
+    let retained_bytes = RETAINED_SEGMENTS * segment_bytes;
+    let settings = [("segment.bytes", segment_bytes), ("retention.bytes", retained_bytes)];
+    (retained_bytes + segment_bytes, settings.map(|(name, value)| (name, value.to_string())))
+}
 
 /// Resolves when all submitted records are acknowledged.
 pub(super) type Ack = BoxFuture<'static, anyhow::Result<()>>;
 /// The values read from a stream, in chunks.
 pub(super) type Values = BoxStream<'static, anyhow::Result<Vec<Bytes>>>;
 
-/// Whether a stream is reused across measurements, and if so, whether it already existed.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum StreamReuse {
-    /// Each measurement gets its own stream.
-    Unsupported,
-    Created,
-    Existing,
+/// A stream with a retention limit. To bound disk use, all workloads with its partition count share
+/// it.
+pub(super) struct LongLivedStream {
+    pub(super) name: String,
+    pub(super) is_new: bool,
 }
 
 /// A client for one broker's protocol.
 #[tonic::async_trait]
 pub(super) trait Driver: Send + Sync {
-    /// Creates an empty stream.
+    /// Creates an empty stream with one partition.
     async fn create(&self, stream: &str) -> anyhow::Result<()>;
     async fn remove(&self, stream: &str) -> anyhow::Result<()>;
-    /// Creates a long-lived stream with a retention limit, unless it exists. Only drivers of
-    /// brokers that are faster in steady state override this.
-    async fn create_long_lived(&self, _stream: &str) -> anyhow::Result<StreamReuse> {
-        Ok(StreamReuse::Unsupported)
+    /// Creates the long-lived stream, unless it exists. Only drivers of brokers that are faster in
+    /// steady state override this; the others get a new stream for each measurement.
+    async fn create_long_lived(&self, _partitions: u32) -> anyhow::Result<Option<LongLivedStream>> {
+        Ok(None)
     }
     /// Returns a publisher with its own connection.
     async fn publisher(&self, stream: &str) -> anyhow::Result<Arc<dyn Publisher>>;
@@ -60,17 +79,26 @@ pub(super) trait Driver: Send + Sync {
     async fn read_new(&self, stream: &str) -> anyhow::Result<Values> {
         self.read(stream).await
     }
-    /// Returns whether this partition count is supported, and uses it for new streams.
-    fn set_partitions(&self, partitions: u32) -> bool {
-        partitions == 1
+    /// Returns whether publishers can use a long-lived stream with several partitions.
+    fn supports_partitions(&self) -> bool {
+        false
     }
-    /// Returns the records per batch, and the batches in flight, at full speed.
-    fn window(&self) -> (usize, usize);
+    /// Returns the records per batch, and the unacknowledged batches, at full speed.
+    fn window(&self, record_bytes: usize) -> (usize, usize) {
+        (BATCH_BYTES_MAX / (record_bytes + RECORD_OVERHEAD_BYTES), BATCHES_UNACKED)
+    }
 }
 
 /// Publishes records to one stream.
 pub(super) trait Publisher: Send + Sync {
     fn submit(&self, values: Vec<Bytes>) -> BoxFuture<'_, anyhow::Result<Ack>>;
+}
+
+/// How much a measurement publishes.
+#[derive(Clone, Copy)]
+enum Extent {
+    Time(Duration),
+    Records(u64),
 }
 
 /// A broker in one configuration.
@@ -80,18 +108,30 @@ pub(super) struct Peer<D> {
     pub(super) pids: Vec<u32>,
     pub(super) driver: D,
     streams: AtomicU64,
+    supports_full_speed: bool,
 }
 
 impl<D: Driver> Peer<D> {
     pub(super) fn new(name: &str, durability: &'static str, pids: &[u32], driver: D) -> Self {
         let streams = AtomicU64::new(0);
-        Self { name: name.to_owned(), durability, pids: pids.to_vec(), driver, streams }
+        Self {
+            name: name.to_owned(),
+            durability,
+            pids: pids.to_vec(),
+            driver,
+            streams,
+            supports_full_speed: true,
+        }
+    }
+
+    pub(super) fn only_at_fixed_rates(self) -> Self {
+        Self { supports_full_speed: false, ..self }
     }
 
     async fn measure(
         &self,
         workload: &Workload,
-        time: Duration,
+        extent: Extent,
         stream: &str,
     ) -> anyhow::Result<RunResult> {
         let clock = Clock::start();
@@ -104,24 +144,28 @@ impl<D: Driver> Peer<D> {
             None
         };
         let payloads = Payloads::new(SEED, workload.record_bytes as usize);
+        let (records, duration) = match extent {
+            Extent::Time(time) => (None, Some(time)),
+            Extent::Records(records) => (Some(records), None),
+        };
         let mut senders = Vec::new();
         for index in 0..u64::from(workload.producers) {
             let publisher = self.driver.publisher(stream).await?;
             let producer_index = usize::try_from(index)?;
             let mut payloads = payloads.for_producer(producer_index, workload.producers as usize);
-            // As for Highwater, an untimed first record sets up connections and buffers.
+            // An untimed first record sets up connections and buffers.
             publisher.submit(vec![payloads.next_stamped(0)]).await?.await?;
             let share = LoadShare {
                 index,
                 producers: u64::from(workload.producers),
                 rate: workload.rate,
-                records: None,
-                duration: Some(time),
+                records,
+                duration,
             };
             senders.push((publisher, payloads, share));
         }
         let begin = clock.now();
-        let (batch, window) = self.driver.window();
+        let (batch, window) = self.driver.window(workload.record_bytes as usize);
         let tasks: Vec<_> = senders
             .into_iter()
             .map(|(publisher, payloads, share)| {
@@ -152,27 +196,21 @@ impl<D: Driver> Peer<D> {
         Ok(all)
     }
 
-    /// Measures on a long-lived stream, if the driver supports one.
     async fn measure_long_lived(
         &self,
         workload: &Workload,
         time: Duration,
-    ) -> anyhow::Result<Option<RunResult>> {
-        // Include the side in the stream name, because sides may share a server.
-        let side = self.name.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
-        let stream = format!("{side}.{}", workload.name);
-        let reuse = self.driver.create_long_lived(&stream).await;
-        let reuse = reuse.context("cannot create the stream")?;
-        if reuse == StreamReuse::Unsupported {
-            return Ok(None);
-        }
-        let measured = self.measure(workload, time, &stream).await?;
-        if reuse == StreamReuse::Created && workload.rate.is_some() {
+        stream: &LongLivedStream,
+    ) -> anyhow::Result<RunResult> {
+        let measured = self.measure(workload, Extent::Time(time), &stream.name).await?;
+        if stream.is_new && workload.rate.is_some() {
             // Fill at full speed: at the fixed rate, reaching retention would take minutes.
-            let full_speed = Workload { rate: None, ..workload.clone() };
-            self.measure(&full_speed, FILL_TIME, &stream).await?;
+            let mut full_speed = workload.clone();
+            full_speed.rate = None;
+            let records = long_lived_settings(1).0 / u64::from(workload.record_bytes);
+            self.measure(&full_speed, Extent::Records(records), &stream.name).await?;
         }
-        Ok(Some(measured))
+        Ok(measured)
     }
 
     async fn read_back(&self, stream: &str, written: &RunResult) -> anyhow::Result<RunResult> {
@@ -204,29 +242,33 @@ impl<D: Driver> Side for Peer<D> {
         &self.pids
     }
 
+    fn supports(&self, workload: &Workload) -> bool {
+        workload.client.is_none()
+            && (workload.partitions == 1 || self.driver.supports_partitions())
+            && (workload.rate.is_some() || self.supports_full_speed)
+    }
+
     fn run<'a>(
         &'a self,
         workload: &'a Workload,
         time: Duration,
-    ) -> BoxFuture<'a, anyhow::Result<Option<RunResult>>> {
+    ) -> BoxFuture<'a, anyhow::Result<RunResult>> {
         async move {
-            if !self.driver.set_partitions(workload.partitions) {
-                return Ok(None);
-            }
-            if !workload.read
-                && let Some(measured) = self.measure_long_lived(workload, time).await?
-            {
-                return Ok(Some(measured));
+            if !workload.read {
+                let stream = self.driver.create_long_lived(workload.partitions).await;
+                if let Some(stream) = stream.context("cannot create the stream")? {
+                    return self.measure_long_lived(workload, time, &stream).await;
+                }
             }
             let number = self.streams.fetch_add(1, Ordering::Relaxed);
             let stream = format!("bench{number}");
             self.driver.create(&stream).await.context("cannot create the stream")?;
-            let mut measured = self.measure(workload, time, &stream).await;
+            let mut measured = self.measure(workload, Extent::Time(time), &stream).await;
             if let (true, Ok(written)) = (workload.read, &measured) {
                 measured = self.read_back(&stream, written).await;
             }
             self.driver.remove(&stream).await.context("cannot remove the stream")?;
-            measured.map(Some)
+            measured
         }
         .boxed()
     }

@@ -9,20 +9,22 @@ use plotters::prelude::*;
 use plotters::style::text_anchor::{HPos, Pos, VPos};
 use plotters::style::{FontStyle, register_font};
 
+use super::plan::side;
 use super::table::{Bar, Curve, Spread, Table};
 
 /// Layout width in points, and PNG pixels per point.
-const WIDTH: i32 = 960;
+const WIDTH: i32 = 1040;
 const PNG_SCALE: i32 = 2;
 /// Margins left and right of the bars, for names and values.
-const NAME_MARGIN: i32 = 230;
+const NAME_MARGIN: i32 = 290;
 const VALUE_MARGIN: i32 = 190;
 const ROW_HEIGHT: i32 = 26;
 const HEADER_HEIGHT: i32 = 64;
 const FOOTER_HEIGHT: i32 = 26;
 const CURVES_HEIGHT: i32 = 480;
+const LEGEND_ROW_HEIGHT: i32 = 21;
 /// Width of the legend, right of the curves.
-const LEGEND_WIDTH: i32 = 250;
+const LEGEND_WIDTH: i32 = 320;
 
 const TEXT_COLOUR: RGBColor = RGBColor(40, 40, 40);
 const MUTED_COLOUR: RGBColor = RGBColor(110, 110, 110);
@@ -41,26 +43,29 @@ pub(super) fn draw(table: &Table, out: &Path) -> anyhow::Result<()> {
     font.map_err(|_| anyhow::anyhow!("cannot load the plot font"))?;
     for workload in table.workloads() {
         let bars = |unit, digits, bars| Plot::Bars { unit, digits, bars };
-        let plots = if table.is_latency(&workload) {
-            [
-                (
-                    "ack",
-                    "latency from scheduled send to acknowledgement",
-                    Plot::Curves(table.ack_curves(&workload)),
-                ),
-                (
-                    "end-to-end",
-                    "latency from scheduled send to delivery",
-                    Plot::Curves(table.read_curves(&workload)),
-                ),
-            ]
+        let mut plots = Vec::new();
+        if table.is_latency(&workload) {
+            let latencies = [
+                ("ack", "acknowledgement", table.ack_curves(&workload)),
+                ("end-to-end", "delivery", table.read_curves(&workload)),
+            ];
+            for (name, event, curves) in latencies {
+                // Clusters get their own plot, because twenty curves are unreadable.
+                let (clusters, single) =
+                    curves.into_iter().partition(|curve| is_cluster(&curve.side));
+                let title = format!("latency from scheduled send to {event}");
+                plots.push((name.to_owned(), format!("{title}, one node"), Plot::Curves(single)));
+                let (name, title) = (format!("{name}-3-nodes"), format!("{title}, three nodes"));
+                plots.push((name, title, Plot::Curves(clusters)));
+            }
         } else {
             let (rates, cpu) = (table.rates(&workload), table.cpu(&workload));
-            [
+            let both = [
                 ("throughput", "throughput", bars("MB/s", 0, rates)),
                 ("cpu", "server CPU seconds per million records", bars("s", 2, cpu)),
-            ]
-        };
+            ];
+            plots.extend(both.map(|(name, title, plot)| (name.to_owned(), title.to_owned(), plot)));
+        }
         for (name, title, plot) in plots {
             if !plot.is_empty() {
                 let path = out.join(format!("{workload}-{name}"));
@@ -69,6 +74,11 @@ pub(super) fn draw(table: &Table, out: &Path) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+fn is_cluster(side: &str) -> bool {
+    let families = ["highwater-3", side::KAFKA_CLUSTER, "nats-r3", side::SHARED_DISK];
+    families.iter().any(|family| side.starts_with(family))
 }
 
 impl Plot {
@@ -181,7 +191,7 @@ where
             let (top, bottom) = (middle - ROW_HEIGHT / 3, middle + ROW_HEIGHT / 3);
             let Spread { median, minimum, maximum } = bar.spread;
             let corners = [self.at((NAME_MARGIN, top)), self.at((x_of(median), bottom))];
-            self.area.draw(&Rectangle::new(corners, colour(&bar.side, bar.synced).filled()))?;
+            self.area.draw(&Rectangle::new(corners, colour(&bar.side, !bar.synced).filled()))?;
             // Draw a whisker from the minimum to the maximum.
             self.line((x_of(minimum), middle), (x_of(maximum), middle), TEXT_COLOUR, 1)?;
             for end in [minimum, maximum] {
@@ -260,7 +270,7 @@ where
         for (row, curve) in (0..).zip(order) {
             let points: Vec<(i32, i32)> =
                 curve.points.iter().map(|point| self.at((x(nines(point.0)), y(point.1)))).collect();
-            let middle = top + 10 + ROW_HEIGHT * row;
+            let middle = top + 10 + LEGEND_ROW_HEIGHT * row;
             self.path(points, curve)?;
             self.path(vec![self.at((right + 14, middle)), self.at((right + 44, middle))], curve)?;
             self.text(&curve.side, (right + 52, middle), 13, TEXT_COLOUR, HPos::Left)?;
@@ -270,7 +280,8 @@ where
 
     fn path(&self, points: Vec<(i32, i32)>, curve: &Curve) -> anyhow::Result<()> {
         let width = u32::try_from(2 * self.scale).unwrap_or(1);
-        let style = colour(&curve.side, true).stroke_width(width);
+        // Both `quorum` and `leader` are dashed, so one of them is also pale.
+        let style = colour(&curve.side, curve.side.ends_with(" leader")).stroke_width(width);
         if curve.synced {
             self.area.draw(&PathElement::new(points, style))?;
         } else {
@@ -299,23 +310,30 @@ fn round_to_i32(points: f64) -> i32 {
     points.round() as i32
 }
 
-/// Returns the colour of a side's family; pale if it acknowledges before syncing.
-fn colour(side: &str, synced: bool) -> RGBColor {
+/// Returns the colour of a side's family, which is the first prefix that matches.
+fn colour(side: &str, is_pale: bool) -> RGBColor {
     let families = [
+        (side::LISTENER, RGBColor(0, 175, 190)),
         ("highwater-1", RGBColor(20, 120, 200)),
+        (side::CANDIDATE, RGBColor(20, 120, 200)),
+        (side::CLUSTER_LISTENER, RGBColor(0, 135, 145)),
+        ("highwater-3-ram", RGBColor(110, 90, 230)),
         ("highwater-3", RGBColor(10, 60, 120)),
+        ("baseline", RGBColor(135, 105, 75)),
+        (side::KAFKA_CLUSTER, RGBColor(160, 20, 110)),
+        (side::KAFKA, RGBColor(225, 70, 170)),
         ("nats-r1", RGBColor(245, 150, 30)),
         ("nats-r3", RGBColor(190, 90, 0)),
         ("redis", RGBColor(200, 40, 50)),
         ("rabbitmq-stream", RGBColor(120, 70, 160)),
         ("rabbitmq", RGBColor(60, 150, 80)),
-        ("limit: bare tonic", RGBColor(165, 165, 165)),
+        (side::TONIC, RGBColor(165, 165, 165)),
         ("limit: loopback", RGBColor(190, 190, 190)),
         ("limit", RGBColor(120, 120, 120)),
     ];
     let found = families.iter().find(|(family, _)| side.starts_with(family));
     let full = found.map_or(TEXT_COLOUR, |(_, colour)| *colour);
-    if synced || side.starts_with("limit") {
+    if !is_pale || side.starts_with("limit") {
         return full;
     }
     let pale = |part: u8| part / 2 + 127;
@@ -352,6 +370,13 @@ mod tests {
             ]
         );
         assert!(svg.contains("highwater-1 quorum-fsync") && svg.contains("MB/s"));
+    }
+
+    #[test]
+    fn kafka_and_highwater_over_its_protocol_have_distinct_colours() {
+        let sides = [side::GRPC, side::LISTENER, side::KAFKA, side::KAFKA_CLUSTER, "unknown"];
+        let colours = std::collections::HashSet::from(sides.map(|side| colour(side, false).rgb()));
+        assert_eq!(colours.len(), sides.len());
     }
 
     #[test]

@@ -92,7 +92,7 @@ impl Driver for Queues {
         Ok(chunks.boxed())
     }
 
-    fn window(&self) -> (usize, usize) {
+    fn window(&self, _record_bytes: usize) -> (usize, usize) {
         (1, WINDOW)
     }
 }

@@ -194,7 +194,7 @@ impl Driver for Streams {
         .boxed())
     }
 
-    fn window(&self) -> (usize, usize) {
+    fn window(&self, _record_bytes: usize) -> (usize, usize) {
         WINDOW
     }
 }

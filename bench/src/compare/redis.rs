@@ -81,7 +81,7 @@ impl Driver for Redis {
         .boxed())
     }
 
-    fn window(&self) -> (usize, usize) {
+    fn window(&self, _record_bytes: usize) -> (usize, usize) {
         WINDOW
     }
 }

@@ -4,13 +4,20 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Side, Workload};
+use super::plan::side;
+use super::{Side, Workload, targets};
 use crate::latency::Percentiles;
-use crate::processes::Sample;
 use crate::report::{Machine, RunResult};
 
 /// The Highwater sides that all others are compared with.
-const HIGHWATER_SIDES: [&str; 2] = ["highwater-1 quorum-fsync", "highwater-3 quorum-fsync"];
+const HIGHWATER_SIDES: [&str; 2] = [side::GRPC, side::CLUSTER];
+
+/// What a side's processes used during a measurement.
+pub(super) struct ServerUsage {
+    pub(super) cpu_seconds: Option<f64>,
+    pub(super) peak_memory_bytes: Option<u64>,
+    pub(super) syncs_per_request: Option<f64>,
+}
 
 /// One measurement.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -25,13 +32,18 @@ pub(super) struct Measurement {
     /// The run's `--note`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     note: String,
-    records_per_second: f64,
+    pub(super) records_per_second: f64,
     megabytes_per_second: f64,
-    ack_latency_us: Option<Percentiles>,
+    pub(super) ack_latency_us: Option<Percentiles>,
     end_to_end_latency_us: Option<Percentiles>,
-    server_cpu_seconds_per_million_records: Option<f64>,
-    /// Anonymous resident memory of all the side's processes after the measurement.
-    server_memory_bytes: Option<u64>,
+    pub(super) server_cpu_seconds_per_million_records: Option<f64>,
+    /// Peak anonymous resident memory of all the side's processes.
+    pub(super) server_memory_bytes: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) syncs_per_request: Option<f64>,
+    /// The name and version of the stock client that published.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) client: Option<String>,
 }
 
 impl Measurement {
@@ -40,16 +52,12 @@ impl Measurement {
         workload: &Workload,
         (round, requested_seconds): (u32, u64),
         measured: &RunResult,
-        before: &[Sample],
-        after: &[Sample],
+        usage: &ServerUsage,
     ) -> Self {
-        let cpu = |samples: &[Sample]| samples.iter().map(|sample| sample.cpu_seconds).sum::<f64>();
         let seconds = measured.seconds.max(f64::MIN_POSITIVE);
-        // Omit CPU time if a process was not sampled, or for a read workload, where it includes
-        // publishing.
-        let is_sampled = !after.is_empty() && before.len() == after.len();
-        let has_cpu_time = is_sampled && !workload.read;
-        let per_million = (cpu(after) - cpu(before)) * 1e6 / measured.records.max(1) as f64;
+        // The CPU time of a read workload includes publishing.
+        let cpu_seconds = usage.cpu_seconds.filter(|_| !workload.read);
+        let per_million = |seconds: f64| seconds * 1e6 / measured.records.max(1) as f64;
         Self {
             workload: workload.name.to_owned(),
             side: side.name().to_owned(),
@@ -62,9 +70,10 @@ impl Measurement {
             // At full speed, latency only reflects the queue length.
             ack_latency_us: workload.rate.and(measured.latency.clone()),
             end_to_end_latency_us: measured.end_to_end.clone(),
-            server_cpu_seconds_per_million_records: has_cpu_time.then_some(per_million),
-            server_memory_bytes: is_sampled
-                .then(|| after.iter().map(|sample| sample.rss_anonymous_bytes).sum()),
+            server_cpu_seconds_per_million_records: cpu_seconds.map(per_million),
+            server_memory_bytes: usage.peak_memory_bytes,
+            syncs_per_request: usage.syncs_per_request,
+            client: None,
         }
     }
 }
@@ -75,6 +84,11 @@ impl fmt::Display for Measurement {
         write!(f, "{rate:>10.0} records/s {:>7.1} MB/s", self.megabytes_per_second)?;
         if let Some(latency) = &self.ack_latency_us {
             write!(f, "  ack p50 {} p99 {} us", latency.p50, latency.p99)?;
+        } else if let Some(cpu) = self.server_cpu_seconds_per_million_records {
+            write!(f, " {cpu:>6.2} CPU-s/million")?;
+        }
+        if let Some(syncs) = self.syncs_per_request {
+            write!(f, "  {syncs:.2} syncs/request")?;
         }
         Ok(())
     }
@@ -114,7 +128,7 @@ pub(super) struct Curve {
 }
 
 impl Spread {
-    fn from_values(values: impl Iterator<Item = f64>) -> Option<Self> {
+    pub(super) fn from_values(values: impl Iterator<Item = f64>) -> Option<Self> {
         let mut values: Vec<f64> = values.collect();
         values.sort_by(f64::total_cmp);
         let (minimum, maximum) = (*values.first()?, *values.last()?);
@@ -127,7 +141,7 @@ impl Spread {
     }
 
     /// Formats the median and range with `digits` decimals.
-    fn text(spread: Option<Self>, digits: usize) -> String {
+    pub(super) fn text(spread: Option<Self>, digits: usize) -> String {
         spread.map_or_else(String::new, |Self { median, minimum, maximum }| {
             format!("{median:.digits$} ({minimum:.digits$} to {maximum:.digits$})")
         })
@@ -158,18 +172,40 @@ impl Table {
         );
     }
 
-    /// Describes a workload's rounds, machine, note and build.
+    pub(super) fn measurement(
+        &self,
+        workload: &str,
+        side: &str,
+        round: u32,
+    ) -> Option<&Measurement> {
+        self.measurements.iter().find(|measurement| {
+            measurement.round == round
+                && measurement.workload == workload
+                && measurement.side == side
+        })
+    }
+
+    /// Returns the number of a workload's last round.
+    pub(super) fn rounds(&self, workload: &str) -> u32 {
+        let rows = self.measurements.iter().filter(|measurement| measurement.workload == workload);
+        rows.map(|measurement| measurement.round).max().unwrap_or(0)
+    }
+
+    /// Describes a workload's rounds, client, machine, note and build.
     pub(super) fn conditions(&self, workload: &str) -> String {
         let rows =
             || self.measurements.iter().filter(|measurement| measurement.workload == workload);
-        let rounds = rows().map(|measurement| measurement.round).max().unwrap_or(0);
-        let seconds = rows().map(|measurement| measurement.seconds).max().unwrap_or(0);
+        let rounds = self.rounds(workload);
+        // The cold round may be longer.
+        let seconds = rows().next_back().map_or(0, |measurement| measurement.seconds);
+        let client = rows().find_map(|measurement| measurement.client.as_ref());
+        let client = client.map_or_else(String::new, |client| format!(" {client}."));
         let note =
             rows().map(|measurement| measurement.note.as_str()).find(|note| !note.is_empty());
         let note = note.map_or_else(String::new, |note| format!(" {note}."));
         let slow = if self.optimized { "" } else { " NOT an optimised build." };
         format!(
-            "Medians of {rounds} rounds of {seconds} s, alternating between systems. {}.{note}{slow}",
+            "Medians of {rounds} rounds of {seconds} s, alternating between systems.{client} {}.{note}{slow}",
             self.machine
         )
     }
@@ -268,7 +304,28 @@ impl Table {
         Spread::from_values(self.warm_rounds(workload, side).filter_map(metric))
     }
 
-    /// Formats the ratio of each Highwater configuration's median to this side's.
+    /// Returns the Highwater sides that ran this workload and get a column of ratios.
+    fn reference_sides(&self, workload: &str) -> impl Iterator<Item = &'static str> {
+        let has_run = move |side: &&str| self.warm_rounds(workload, side).next().is_some();
+        HIGHWATER_SIDES.into_iter().filter(has_run)
+    }
+
+    /// Writes a table's header: the system, `columns`, and the ratios of `ratio_metric`.
+    fn header(
+        &self,
+        f: &mut fmt::Formatter<'_>,
+        workload: &str,
+        columns: &[&str],
+        ratio_metric: &str,
+    ) -> fmt::Result {
+        let ratio = |side| format!("{ratio_metric}, {side} / this row");
+        let own = columns.iter().map(ToString::to_string);
+        let columns: Vec<String> = own.chain(self.reference_sides(workload).map(ratio)).collect();
+        writeln!(f, "| system | durability at acknowledgement | {} |", columns.join(" | "))?;
+        writeln!(f, "| --- | --- |{}", " ---: |".repeat(columns.len()))
+    }
+
+    /// Formats a cell for each reference side: the ratio of its median to this side's.
     fn ratios(
         &self,
         workload: &str,
@@ -276,30 +333,29 @@ impl Table {
         metric: fn(&Measurement) -> Option<f64>,
     ) -> String {
         let median = |name: &str| Some(self.spread(workload, name, metric)?.median);
-        let ratio = |ours: &str| {
-            let ratio = median(ours)? / median(side)?;
-            Some(format!("{ratio:.2} x"))
+        let cell = |ours| match median(ours).zip(median(side)) {
+            Some((ours, theirs)) => format!(" {:.2} x |", ours / theirs),
+            None => "  |".to_owned(),
         };
-        HIGHWATER_SIDES.map(|ours| ratio(ours).unwrap_or_default()).join(" | ")
+        self.reference_sides(workload).map(cell).collect()
     }
 
     fn throughput(&self, f: &mut fmt::Formatter<'_>, workload: &str) -> fmt::Result {
-        writeln!(
-            f,
-            "| system | durability at acknowledgement | records/s | MB/s | cold round, MB/s | server CPU-s per million records | server memory, MiB | speedup of Highwater, 1 node | speedup of Highwater, 3 nodes |"
-        )?;
-        writeln!(f, "| --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: |")?;
+        let columns = [
+            "records/s",
+            "MB/s",
+            "cold round, MB/s",
+            "server CPU-s per million records",
+            "peak server memory, MiB",
+        ];
+        self.header(f, workload, &columns, "rate")?;
         for Measurement { side, durability, .. } in self.sides(workload) {
             let all = |metric: fn(&Measurement) -> Option<f64>| self.spread(workload, side, metric);
             let rate = all(|measurement| Some(measurement.records_per_second));
-            let cold = self.measurements.iter().find(|measurement| {
-                measurement.round == 0
-                    && measurement.workload == workload
-                    && measurement.side == *side
-            });
+            let cold = self.measurement(workload, side, 0);
             writeln!(
                 f,
-                "| {side} | {durability} | {} | {} | {} | {} | {} | {} |",
+                "| {side} | {durability} | {} | {} | {} | {} | {} |{}",
                 Spread::text(rate, 0),
                 all(|measurement| Some(measurement.megabytes_per_second))
                     .map_or_else(String::new, |spread| format!("{:.0}", spread.median)),
@@ -319,18 +375,22 @@ impl Table {
     }
 
     fn latency(&self, f: &mut fmt::Formatter<'_>, workload: &str) -> fmt::Result {
-        writeln!(
-            f,
-            "| system | durability at acknowledgement | records/s | ack p50, us | ack p99 | ack p99.9 | end to end p50 | end to end p99 | ack p99 ratio, 1-node Highwater / this row | ack p99 ratio, 3-node Highwater / this row |"
-        )?;
-        writeln!(f, "| --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | ---: |")?;
+        let columns = [
+            "records/s",
+            "ack p50, us",
+            "ack p99",
+            "ack p99.9",
+            "end to end p50",
+            "end to end p99",
+        ];
+        self.header(f, workload, &columns, "ack p99")?;
         for Measurement { side, durability, .. } in self.sides(workload) {
             let text = |metric: fn(&Measurement) -> Option<f64>| {
                 Spread::text(self.spread(workload, side, metric), 0)
             };
             writeln!(
                 f,
-                "| {side} | {durability} | {} | {} | {} | {} | {} | {} | {} |",
+                "| {side} | {durability} | {} | {} | {} | {} | {} | {} |{}",
                 text(|measurement| Some(measurement.records_per_second)),
                 text(|measurement| Some(measurement.ack_latency_us.as_ref()?.p50 as f64)),
                 text(|measurement| Some(measurement.ack_latency_us.as_ref()?.p99 as f64)),
@@ -353,6 +413,7 @@ fn is_synced(measurement: &Measurement) -> bool {
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        targets::write(f, self)?;
         for (number, workload) in self.workloads().iter().enumerate() {
             let gap = if number == 0 { "" } else { "\n" };
             writeln!(f, "{gap}### {workload}\n\n{}\n", self.conditions(workload))?;
@@ -373,21 +434,29 @@ mod tests {
     use super::*;
     use crate::latency::Latencies;
 
-    fn measurement(side: &str, round: u32, records_per_second: f64) -> Measurement {
-        Measurement {
-            workload: "publish-1k-1p".to_owned(),
-            side: side.to_owned(),
-            durability: "synced".to_owned(),
-            round,
-            seconds: 1,
-            note: String::new(),
-            records_per_second,
-            megabytes_per_second: records_per_second / 1000.0,
-            ack_latency_us: None,
-            end_to_end_latency_us: None,
-            server_cpu_seconds_per_million_records: None,
-            server_memory_bytes: None,
+    impl Measurement {
+        pub(in super::super) fn example(workload: &str, side: &str, round: u32, rate: f64) -> Self {
+            Self {
+                workload: workload.to_owned(),
+                side: side.to_owned(),
+                durability: "synced".to_owned(),
+                round,
+                seconds: 1,
+                note: String::new(),
+                records_per_second: rate,
+                megabytes_per_second: rate / 1000.0,
+                ack_latency_us: None,
+                end_to_end_latency_us: None,
+                server_cpu_seconds_per_million_records: None,
+                server_memory_bytes: None,
+                syncs_per_request: None,
+                client: None,
+            }
         }
+    }
+
+    fn measurement(side: &str, round: u32, records_per_second: f64) -> Measurement {
+        Measurement::example("publish-1k-1p", side, round, records_per_second)
     }
 
     impl Table {
@@ -418,7 +487,7 @@ mod tests {
     fn partial_run_keeps_earlier_results_of_other_workloads() {
         let (mut now, mut earlier) = (Table::new(), Table::example());
         earlier.measurements.retain(|measurement| measurement.round == 1);
-        let again = [&super::super::WORKLOADS[0]];
+        let again = [&super::super::plan::WORKLOADS[0]];
         assert_eq!(again[0].name, "publish-1k-1p");
         now.add(measurement(HIGHWATER_SIDES[0], 1, 7.0), "");
         now.merge_earlier(earlier, &again);
@@ -454,7 +523,7 @@ mod tests {
             table.add(measurement("other", round, other), "");
         }
         let text = table.to_string();
-        let row = "| other | synced | 1500 (1000 to 2000) | 2 | 1 |  |  | 3.33 x |  |";
+        let row = "| other | synced | 1500 (1000 to 2000) | 2 | 1 |  |  | 3.33 x |\n";
         assert!(text.contains(row), "{text}");
     }
 

@@ -21,7 +21,8 @@ use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::limits::{BASELINE_RATE, in_records};
+use super::limits::{has_baselines, in_records};
+use super::plan::side;
 use super::{Side, Workload};
 use crate::env::Clock;
 use crate::latency::Latencies;
@@ -244,7 +245,7 @@ impl BareTonic {
 
 impl Side for BareTonic {
     fn name(&self) -> &str {
-        "limit: bare tonic"
+        side::TONIC
     }
 
     fn durability(&self) -> &'static str {
@@ -255,20 +256,22 @@ impl Side for BareTonic {
         &self.pids
     }
 
+    fn supports(&self, workload: &Workload) -> bool {
+        has_baselines(workload)
+    }
+
     fn run<'a>(
         &'a self,
         workload: &'a Workload,
         time: Duration,
-    ) -> BoxFuture<'a, anyhow::Result<Option<RunResult>>> {
+    ) -> BoxFuture<'a, anyhow::Result<RunResult>> {
         async move {
             let measured = match workload {
-                Workload { partitions: 2.., .. } => return Ok(None),
-                Workload { rate: Some(rate), .. } if *rate != BASELINE_RATE => return Ok(None),
                 Workload { rate: Some(_), .. } => self.round_trips(time).await?,
                 Workload { read: true, .. } => self.read(time).await?,
                 _ => self.publish(time).await?,
             };
-            Ok(Some(in_records(measured, workload)))
+            Ok(in_records(measured, workload))
         }
         .boxed()
     }

@@ -145,6 +145,11 @@ impl Node {
         quorum_shortfall(&report, is_removed).map_or(Ok(()), Err)
     }
 
+    /// Whether the group has a leader that a majority of its voters confirms.
+    pub(super) async fn has_confirmed_leader(&self, group: GroupId) -> bool {
+        self.fetch_members(group).await.is_ok()
+    }
+
     /// Waits until this node has applied all metadata committed before the call. Returns a
     /// description of any metadata voters that are not in sync. Fails if the leader is unavailable
     /// or this node cannot catch up.

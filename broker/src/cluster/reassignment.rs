@@ -195,7 +195,7 @@ impl Node {
 
     /// Retries the quorum check briefly, because follower progress is unknown during an election
     /// and just after a group is created.
-    async fn check_quorum_with_retries(
+    pub(super) async fn check_quorum_with_retries(
         &self,
         group: GroupId,
         replace: &[NodeId],

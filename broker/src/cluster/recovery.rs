@@ -43,6 +43,11 @@ impl Node {
         from: NodeId,
     ) -> Result<v1::RecoverResponse, BrokerError> {
         let lost = self.resolve_lost_group(topic, partition)?;
+        if from != 0 && self.has_confirmed_leader(lost.group).await {
+            // For its first ticks, a leader reports no follower as complete, so a healthy group
+            // would look lost. Wait before listing the copies, which must be current.
+            let _ = self.check_quorum_with_retries(lost.group, &[]).await;
+        }
         let found = self.find_copies(&lost).await;
         if from == 0 {
             return Ok(found);
@@ -198,7 +203,7 @@ impl Node {
         let usable: Vec<NodeId> = voters.iter().copied().filter(is_usable).collect();
         if usable.len() > voters.len() / 2 {
             return Err(recovery_error(format!(
-                "a majority of the group's replicas is available (on node {}) and will elect a leader; 'cluster health' shows what it is waiting for",
+                "the group has a majority of its replicas (on node {}) and will elect a leader; 'cluster health' shows what it is waiting for",
                 format_list(&usable)
             )));
         }

@@ -27,6 +27,7 @@ mod ops_integration;
 mod permissions;
 mod process_faults;
 pub(crate) mod processes;
+mod publisher;
 mod quiesce;
 mod quorum;
 mod reassignment;

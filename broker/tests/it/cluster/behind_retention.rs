@@ -3,44 +3,31 @@
 use highwater_proto::v1;
 
 use super::nodes::*;
+use super::publisher::{Publisher, send_to_leader};
 use crate::harness::*;
 
 /// Four values of this size exceed one segment.
 const VALUE_BYTES: usize = 300 << 10;
 
-struct Publisher {
-    stamp: ProducerSequence,
-    stream: ProduceStream,
+/// Returns a value that identifies its sequence number.
+fn value(sequence: i32) -> String {
+    format!("{sequence:08}").repeat(VALUE_BYTES / 8)
 }
 
-impl Publisher {
-    async fn new(nodes: &Nodes, leader: usize) -> Self {
-        let init = v1::ProduceInit { idempotent: true, ..Default::default() };
-        let mut stream = nodes.clients(leader).produce_stream(init).await;
-        let id = stream.initialized().await.producer_id;
-        Self { stamp: ProducerSequence { id, epoch: 0, sequence: 0 }, stream }
-    }
-
-    async fn send(&mut self, batches: i32) {
-        for _ in 0..batches {
-            let message = batch_message(self.stamp);
-            self.stream.send_batch(message).await;
-            let ack = self.stream.outcome().await.unwrap();
-            assert_eq!(ack.base_offset, i64::from(self.stamp.sequence));
-            self.stamp.sequence += 1;
-        }
+async fn publish(nodes: &Nodes, publisher: &mut Publisher, batches: i32) {
+    for _ in 0..batches {
+        let sequence = publisher.next.sequence;
+        assert_eq!(publisher.send(nodes, None, &value(sequence)).await, i64::from(sequence));
     }
 }
 
-/// Builds a batch whose content identifies its sequence number.
-fn batch_message(stamp: ProducerSequence) -> v1::ProduceBatch {
-    let value = format!("{:08}", stamp.sequence).repeat(VALUE_BYTES / 8);
-    v1::ProduceBatch {
-        request_id: 1,
-        topic: "orders".into(),
-        batch: idempotent_batch(stamp, value.as_bytes()),
-        ..Default::default()
-    }
+/// Sends the publisher's batch with this sequence number. Returns its offset and whether it is a
+/// duplicate, or the error's reason.
+async fn send(nodes: &Nodes, publisher: &Publisher, sequence: i32) -> Result<(i64, bool), String> {
+    let stamp = ProducerSequence { sequence, ..publisher.next };
+    let batch = idempotent_batch(stamp, value(sequence).as_bytes());
+    let outcome = send_to_leader(nodes, "orders", stamp.id, publisher.acks, &batch).await;
+    outcome.map(|ack| (ack.base_offset, ack.duplicate)).map_err(|error| error.reason)
 }
 
 /// Returns a replica's first log index, from the file name of its first segment.
@@ -56,23 +43,16 @@ fn first_index_on_disk(nodes: &Nodes, index: usize, group: u64) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn follower_behind_retention_catches_up_by_snapshot() {
     let mut nodes = Nodes::start(|config| config.topics.retention_check_ms = 50).await;
-    let create = v1::TopicServiceCreateRequest {
-        name: "orders".into(),
-        partitions: 1,
-        config: [("segment.bytes".into(), "1048576".into())].into(),
-        ..Default::default()
-    };
-    nodes.clients(0).topics().create(create).await.unwrap();
-    let group = nodes.groups("orders")[0];
+    let group = create_in_small_segments(&nodes, 3).await;
     let leader = nodes.leader(group).await;
     let behind = (leader + 1) % 3;
-    let mut publisher = Publisher::new(&nodes, leader).await;
-    publisher.send(3).await;
+    let mut publisher = Publisher::new(&nodes, "orders").await;
+    publish(&nodes, &mut publisher, 3).await;
     until("the follower catching up", || async { nodes.status(behind, group).log_end_offset == 3 })
         .await;
     nodes.stop(behind).await;
     let first_index_before = first_index_on_disk(&nodes, behind, group);
-    publisher.send(12).await;
+    publish(&nodes, &mut publisher, 12).await;
     // Three segments are sealed by now; retention keeps about the last one.
     let update = v1::TopicServiceUpdateRequest {
         name: "orders".into(),
@@ -115,29 +95,15 @@ async fn follower_behind_retention_catches_up_by_snapshot() {
     nodes.transfer("orders", 0, behind).await;
     assert_eq!(fetch(behind).await, before, "it serves the same records at the same offsets");
     // The follower never received most of these batches, yet recognises retries of the last ones.
-    let id = publisher.stamp.id;
-    let init = v1::ProduceInit { producer_id: id, idempotent: true, ..Default::default() };
-    let mut stream = nodes.clients(behind).produce_stream(init).await;
-    stream.initialized().await;
     for sequence in [14, 11, 13] {
-        stream.send_batch(batch_message(ProducerSequence { sequence, ..publisher.stamp })).await;
-        let ack = stream.outcome().await.unwrap();
-        assert_eq!((ack.base_offset, ack.duplicate), (i64::from(sequence), true));
+        assert_eq!(send(&nodes, &publisher, sequence).await, Ok((i64::from(sequence), true)));
     }
-    stream.send_batch(batch_message(ProducerSequence { sequence: 16, ..publisher.stamp })).await;
-    assert_eq!(stream.outcome().await.unwrap_err().reason, "OUT_OF_ORDER_SEQUENCE");
-    stream.send_batch(batch_message(publisher.stamp)).await;
-    let ack = stream.outcome().await.unwrap();
-    assert_eq!((ack.base_offset, ack.duplicate), (15, false));
+    assert_eq!(send(&nodes, &publisher, 16).await.unwrap_err(), "OUT_OF_ORDER_SEQUENCE");
+    assert_eq!(send(&nodes, &publisher, 15).await, Ok((15, false)));
     // The producer state also survives reopening the rebuilt replica.
     nodes.stop_all().await;
     nodes.run_all().await;
     nodes.transfer("orders", 0, behind).await;
-    let init = v1::ProduceInit { producer_id: id, idempotent: true, ..Default::default() };
-    let mut stream = nodes.clients(behind).produce_stream(init).await;
-    stream.initialized().await;
-    stream.send_batch(batch_message(publisher.stamp)).await;
-    let ack = stream.outcome().await.unwrap();
-    assert_eq!((ack.base_offset, ack.duplicate), (15, true));
+    assert_eq!(send(&nodes, &publisher, 15).await, Ok((15, true)));
     nodes.stop_all().await;
 }

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::batch::{BatchBuilder, Compression};
 use highwater_proto::v1;
 
 use super::nodes::*;
+use super::publisher::Publisher;
 use crate::harness::*;
 
 const TOPIC: &str = "profiles";
@@ -29,37 +29,22 @@ async fn start_with(config: &[(&str, &str)]) -> Nodes {
         ..Default::default()
     };
     nodes.clients(0).topics().create(create).await.unwrap();
+    nodes.wait_for_replicas(TOPIC).await;
     nodes
 }
 
 /// Publishes one batch per number, cycling through 30 keys.
-async fn publish(nodes: &Nodes, leader: usize, live: &mut Live, numbers: std::ops::Range<u32>) {
-    publish_keys(nodes, leader, live, 30, numbers).await;
+async fn publish(nodes: &Nodes, live: &mut Live, numbers: std::ops::Range<u32>) {
+    publish_keys(nodes, live, 30, numbers).await;
 }
 
-async fn publish_keys(
-    nodes: &Nodes,
-    leader: usize,
-    live: &mut Live,
-    keys: u32,
-    numbers: std::ops::Range<u32>,
-) {
-    let mut stream = nodes.clients(leader).produce_stream(v1::ProduceInit::default()).await;
-    stream.initialized().await;
+async fn publish_keys(nodes: &Nodes, live: &mut Live, keys: u32, numbers: std::ops::Range<u32>) {
+    let mut publisher = Publisher::new(nodes, TOPIC).await;
     for number in numbers {
         let key = format!("key-{}", number % keys);
-        let value = format!("{number:08}").repeat(VALUE_BYTES / 8).into_bytes();
-        let mut builder = BatchBuilder::new(Compression::None);
-        builder.push(1_000, Some(key.as_bytes()), Some(&value), &[]).unwrap();
-        let batch = v1::ProduceBatch {
-            request_id: 1,
-            topic: TOPIC.into(),
-            batch: builder.build().unwrap(),
-            ..Default::default()
-        };
-        stream.send_batch(batch).await;
-        let ack = stream.outcome().await.unwrap();
-        live.insert(key, (ack.base_offset, value));
+        let value = format!("{number:08}").repeat(VALUE_BYTES / 8);
+        let offset = publisher.send(nodes, Some(&key), &value).await;
+        live.insert(key, (offset, value.into_bytes()));
     }
 }
 
@@ -105,11 +90,11 @@ async fn follower_that_missed_a_compaction_gets_the_same_live_records() {
     let behind = (leader + 1) % 3;
     let third = 3 - leader - behind;
     let mut live = Live::new();
-    publish(&nodes, leader, &mut live, 0..5).await;
+    publish(&nodes, &mut live, 0..5).await;
     until_caught_up(&nodes, behind, leader, group).await;
     nodes.stop(behind).await;
     // About nine segments, with each key written five times.
-    publish(&nodes, leader, &mut live, 5..155).await;
+    publish(&nodes, &mut live, 5..155).await;
     until("compaction passing the follower's end", || async {
         [leader, third].iter().all(|index| first_index(&nodes, *index, group) > 100)
     })
@@ -118,7 +103,7 @@ async fn follower_that_missed_a_compaction_gets_the_same_live_records() {
     until_caught_up(&nodes, behind, leader, group).await;
     assert!(first_index(&nodes, behind, group) > 100, "the replica caught up from a snapshot");
     assert!(nodes.group_dir(behind, group).join("compacted").join("manifest").exists());
-    publish(&nodes, leader, &mut live, 155..160).await;
+    publish(&nodes, &mut live, 155..160).await;
     for index in [behind, third, leader] {
         until_caught_up(&nodes, index, leader, group).await;
         assert_live_records(&nodes, index, &live, 160).await;
@@ -137,9 +122,9 @@ async fn interrupted_segment_transfer_restarts_and_leaves_no_partial_log() {
     let behind = (leader + 1) % 3;
     let third = 3 - leader - behind;
     let mut live = Live::new();
-    publish(&nodes, leader, &mut live, 0..5).await;
+    publish(&nodes, &mut live, 0..5).await;
     nodes.stop(behind).await;
-    publish(&nodes, leader, &mut live, 5..155).await;
+    publish(&nodes, &mut live, 5..155).await;
     until("the others compacting", || async {
         [leader, third].iter().all(|index| first_index(&nodes, *index, group) > 100)
     })
@@ -169,7 +154,7 @@ async fn wiped_replica_that_is_replaced_gets_the_compacted_segments() {
     let leader = nodes.leader(group).await;
     let wiped = (leader + 1) % 3;
     let mut live = Live::new();
-    publish(&nodes, leader, &mut live, 0..155).await;
+    publish(&nodes, &mut live, 0..155).await;
     until("all replicas compacting", || async {
         (0..3).all(|index| first_index(&nodes, index, group) > 100)
     })
@@ -192,7 +177,7 @@ async fn wiped_replica_that_is_replaced_gets_the_compacted_segments() {
     soon("the reassignment", reassigning).await.unwrap();
     until("the new replica", || async { nodes.broker(wiped).node().replica(group).is_some() })
         .await;
-    publish(&nodes, leader, &mut live, 155..160).await;
+    publish(&nodes, &mut live, 155..160).await;
     until_caught_up(&nodes, wiped, leader, group).await;
     assert!(first_index(&nodes, wiped, group) > 100, "the replica caught up from a snapshot");
     assert_live_records(&nodes, wiped, &live, 160).await;
@@ -212,9 +197,8 @@ async fn compact_and_delete_policy_bounds_the_size_and_survives_a_restart() {
     ];
     let mut nodes = start_with(&settings).await;
     let group = nodes.groups(TOPIC)[0];
-    let leader = nodes.leader(group).await;
     let mut live = Live::new();
-    publish_keys(&nodes, leader, &mut live, 80, 0..160).await;
+    publish_keys(&nodes, &mut live, 80, 0..160).await;
     until("the deletion of old records and their segments", || async {
         (0..3).all(|index| {
             let status = nodes.status(index, group);

@@ -4,6 +4,7 @@
 use highwater_proto::v1;
 
 use super::nodes::*;
+use super::publisher::send_to_leader;
 use crate::harness::*;
 
 /// Sends a batch to the partition's leader on a new stream, reusing the producer id.
@@ -12,18 +13,8 @@ async fn send(
     stamp: ProducerSequence,
     value: &str,
 ) -> Result<v1::ProduceAck, v1::ErrorDetail> {
-    let leader = nodes.leader(nodes.groups("orders")[0]).await;
-    let init = v1::ProduceInit { producer_id: stamp.id, idempotent: true, ..Default::default() };
-    let mut stream = nodes.clients(leader).produce_stream(init).await;
-    stream.initialized().await;
-    let message = v1::ProduceBatch {
-        request_id: 1,
-        topic: "orders".into(),
-        batch: idempotent_batch(stamp, value.as_bytes()),
-        ..Default::default()
-    };
-    stream.send_batch(message).await;
-    stream.outcome().await
+    let batch = idempotent_batch(stamp, value.as_bytes());
+    send_to_leader(nodes, "orders", stamp.id, v1::Acks::QuorumFsync, &batch).await
 }
 
 async fn new_producer(nodes: &Nodes) -> i64 {

@@ -8,7 +8,7 @@ use crate::harness::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_acks_level_succeeds_with_one_node_down() {
-    let mut nodes = Nodes::start(|_| {}).await;
+    let mut nodes = Nodes::start(stable_leaders).await;
     nodes.clients(0).create_topic("orders", 1).await;
     let group = nodes.groups("orders")[0];
     let leader = nodes.leader(group).await;

@@ -9,6 +9,7 @@ use highwater_storage::{Disk, SimDisk};
 
 use super::nodes::{Nodes, create_in_small_segments};
 use super::processes::Processes;
+use super::publisher::Publisher;
 use crate::harness::*;
 
 async fn check(clients: &Clients, without_node_id: u64) -> v1::CheckHealthResponse {
@@ -80,9 +81,10 @@ async fn restarted_node_is_ready_only_once_it_has_caught_up() {
     until_safe(&nodes.clients(0)).await;
     nodes.stop(2).await;
     let value = "x".repeat(500_000);
+    let mut publisher = Publisher::new(&nodes, "orders").await;
+    publisher.acks = v1::Acks::Quorum;
     for _ in 0..EVENTS {
-        let leader = nodes.leader(raft_group).await;
-        nodes.produce(leader, "orders", v1::Acks::Quorum, &value, 30_000).await.unwrap();
+        publisher.send(&nodes, None, &value).await;
     }
     until_committed(&nodes, raft_group, EVENTS).await;
     nodes.run_all().await;

@@ -17,6 +17,7 @@ pub(super) async fn create(nodes: &Nodes, partitions: u32, replication_factor: u
         config: Default::default(),
     };
     nodes.clients(0).topics().create(create).await.unwrap();
+    nodes.wait_for_replicas("orders").await;
 }
 
 async fn remove(nodes: &Nodes, index: usize, node_id: u64) -> Result<(), tonic::Status> {

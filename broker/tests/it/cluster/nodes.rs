@@ -1,6 +1,7 @@
 //! A test harness for an in-process cluster whose nodes restart on the same directories and ports.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use highwater_broker::cluster::FEATURE_LEVEL;
 use highwater_broker::config::Config;
@@ -12,6 +13,15 @@ use highwater_testing::free_address;
 use tempfile::TempDir;
 
 use crate::harness::*;
+
+/// The delay before a request is repeated during a failover.
+pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(20);
+
+/// Whether an error reason means that the request had no effect, because a leader changed or the
+/// node's metadata lags.
+pub(crate) fn is_failover(reason: &str) -> bool {
+    matches!(reason, "NOT_LEADER" | "NOT_READY")
+}
 
 /// The nodes of one cluster. The node at index `n` of the seed list has the id `n + 1`.
 pub(crate) struct Nodes {
@@ -143,12 +153,18 @@ impl Nodes {
         Clients::connect(self.broker(index).client_addr())
     }
 
-    /// Fetches all records of a topic's first partition through one node.
+    /// Fetches all records of a topic's first partition through one node. Waits out a failover.
     pub(crate) async fn fetch_all(&self, index: usize, topic: &str) -> Vec<v1::FetchedRecord> {
         let (mut records, mut at) = (Vec::new(), start());
         let reading = async {
             loop {
-                let page = self.clients(index).fetch(topic, 0, at).await.unwrap();
+                let page = match self.clients(index).fetch(topic, 0, at).await {
+                    Err(status) if is_failover(&reason(&status)) => {
+                        tokio::time::sleep(RETRY_BACKOFF).await;
+                        continue;
+                    }
+                    page => page.unwrap(),
+                };
                 records.extend(page.records);
                 if page.next_offset == page.high_watermark {
                     return records;
@@ -191,6 +207,22 @@ impl Nodes {
         let view = broker.node().view();
         let groups = view.topics[topic].partitions.iter().map(|partition| partition.group);
         groups.collect()
+    }
+
+    /// Waits until every running node knows a new topic and has opened its replicas of it. Creation
+    /// returns once the partitions have leaders, which takes only a majority.
+    pub(crate) async fn wait_for_replicas(&self, topic: &str) {
+        let has_replicas = |broker: &Broker| {
+            let node = broker.node();
+            node.view().topics.get(topic).is_some_and(|topic| {
+                topic.partitions.iter().all(|partition| {
+                    let is_assigned = partition.replicas.iter().any(|(_, on)| *on == node.id());
+                    !is_assigned || node.replica(partition.group).is_some()
+                })
+            })
+        };
+        until("all replicas opening", || async { self.brokers.iter().flatten().all(has_replicas) })
+            .await;
     }
 
     pub(crate) fn replica(&self, index: usize, group: u64) -> PartitionHandle {
@@ -248,7 +280,8 @@ impl Nodes {
         .await;
     }
 
-    /// Publishes one batch to partition 0 at the given node, which does not forward it.
+    /// Publishes one batch to partition 0 at the given node, which does not forward it. Makes one
+    /// attempt: a test that only needs the events stored should use a `Publisher`.
     pub(crate) async fn produce(
         &self,
         index: usize,
@@ -321,5 +354,6 @@ pub(crate) async fn create_in_small_segments(nodes: &Nodes, replication_factor: 
         config: [("segment.bytes".into(), "1048576".into())].into(),
     };
     nodes.clients(0).topics().create(create).await.unwrap();
+    nodes.wait_for_replicas("orders").await;
     nodes.groups("orders")[0]
 }

@@ -4,6 +4,7 @@
 use highwater_proto::v1;
 
 use super::nodes::*;
+use super::publisher::publish_each;
 use crate::harness::*;
 
 /// Requests a move or a replacement of replicas. Returns the error message on failure.
@@ -18,6 +19,12 @@ async fn reassign(nodes: &Nodes, at: usize, to: &[u64], replace: &[u64]) -> Resu
     decided.map(drop).map_err(|status| status.message().to_owned())
 }
 
+/// Lists the copies of the partition through node 1, and recovers it unless `from_node_id` is 0.
+async fn recover(nodes: &Nodes, from_node_id: u64) -> Result<v1::RecoverResponse, tonic::Status> {
+    let request = v1::RecoverRequest { topic: "orders".into(), partition: 0, from_node_id };
+    nodes.clients(0).cluster().recover(request).await.map(tonic::Response::into_inner)
+}
+
 async fn check(nodes: &Nodes, at: usize, without_node_id: u64) -> v1::CheckHealthResponse {
     let request = v1::CheckHealthRequest { without_node_id };
     nodes.clients(at).cluster().check_health(request).await.unwrap().into_inner()
@@ -27,12 +34,8 @@ async fn until_safe(nodes: &Nodes, at: usize) {
     until("the next step being safe", || async { check(nodes, at, 0).await.is_safe }).await;
 }
 
-async fn publish(nodes: &Nodes, group: u64, values: std::ops::Range<u32>) {
-    for value in values {
-        let leader = nodes.leader(group).await;
-        let acks = v1::Acks::QuorumFsync;
-        nodes.produce(leader, "orders", acks, &value.to_string(), 10_000).await.unwrap();
-    }
+async fn publish(nodes: &Nodes, values: std::ops::Range<u32>) {
+    publish_each(nodes, numbers(values)).await;
 }
 
 async fn read(nodes: &Nodes, group: u64) -> Vec<String> {
@@ -48,7 +51,7 @@ fn numbers(values: std::ops::Range<u32>) -> Vec<String> {
 async fn only_copy_of_a_partition_cannot_be_replaced() {
     let mut nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 1).await;
-    publish(&nodes, group, 0..5).await;
+    publish(&nodes, 0..5).await;
     let holder = nodes.leader(group).await;
     let why = reassign(&nodes, holder, &[], &[holder as u64 + 1]).await.unwrap_err();
     assert!(
@@ -63,7 +66,7 @@ async fn only_copy_of_a_partition_cannot_be_replaced() {
 async fn replicas_are_replaced_one_at_a_time_without_data_loss() {
     let mut nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 3).await;
-    publish(&nodes, group, 0..5).await;
+    publish(&nodes, 0..5).await;
     // Request all replacements concurrently, as a careless script might. Rejected ones change
     // nothing.
     let nodes_ref = &nodes;
@@ -85,19 +88,24 @@ async fn replicas_are_replaced_one_at_a_time_without_data_loss() {
 async fn reassignment_to_a_dead_node_is_rejected() {
     let mut nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 3).await;
-    publish(&nodes, group, 0..5).await;
+    publish(&nodes, 0..5).await;
     nodes.stop(2).await;
     until("the node being marked dead", || async { !nodes.broker(0).node().is_alive(3) }).await;
     let why = reassign(&nodes, 0, &[1, 3], &[]).await.unwrap_err();
     assert!(why.contains("node 3 is unreachable"), "{why}");
     let fourth = nodes.join_extra_node().await;
+    until("node 1 seeing the new node", || async {
+        let node = nodes.broker(0).node();
+        node.view().nodes.contains_key(&4) && node.is_alive(4)
+    })
+    .await;
     reassign(&nodes, 0, &[1, 2, fourth as u64 + 1], &[]).await.unwrap();
     until("the new replica catching up", || async {
         let replica = nodes.broker(fourth).node().replica(group);
         replica.is_some_and(|replica| replica.high_watermark() == 5)
     })
     .await;
-    publish(&nodes, group, 5..7).await;
+    publish(&nodes, 5..7).await;
     assert_eq!(read(&nodes, group).await, numbers(0..7));
     nodes.stop_all().await;
 }
@@ -106,7 +114,7 @@ async fn reassignment_to_a_dead_node_is_rejected() {
 async fn health_check_is_safe_only_after_a_wiped_node_has_caught_up() {
     let mut nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 3).await;
-    publish(&nodes, group, 0..20).await;
+    publish(&nodes, 0..20).await;
     for index in 0..3 {
         let (id, other) = (index as u64 + 1, (index + 1) % 3);
         nodes.stop(index).await;
@@ -146,10 +154,13 @@ async fn node_is_unsafe_to_stop_while_another_is_down() {
     until_safe(&nodes, 0).await;
     until("node 2 being safe to stop", || async { check(&nodes, 0, 2).await.is_safe }).await;
     nodes.stop(2).await;
-    until("node 2 becoming unsafe to stop", || async { !check(&nodes, 0, 2).await.is_safe }).await;
-    let problems = check(&nodes, 0, 2).await.problems;
-    let texts: Vec<&str> = problems.iter().map(|problem| problem.text.as_str()).collect();
-    assert!(texts.iter().any(|text| text.starts_with("orders/0 needs node 2")), "{texts:?}");
+    // While the partition elects a leader, the check reports that instead.
+    until("the partition needing node 2", || async {
+        let health = check(&nodes, 0, 2).await;
+        let mut texts = health.problems.iter().map(|problem| &problem.text);
+        !health.is_safe && texts.any(|text| text.starts_with("orders/0 needs node 2"))
+    })
+    .await;
     let request = v1::CheckHealthRequest { without_node_id: 9 };
     let unknown = nodes.clients(0).cluster().check_health(request).await.unwrap_err();
     assert!(unknown.message().contains("there is no node 9"), "{unknown}");
@@ -157,17 +168,23 @@ async fn node_is_unsafe_to_stop_while_another_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn recovery_is_rejected_right_after_an_election() {
+    // A new leader reports its followers' progress only after a few ticks. Long ticks put the
+    // request inside that interval.
+    let mut nodes = Nodes::start(|config| config.raft.tick_ms = 200).await;
+    create_in_small_segments(&nodes, 3).await;
+    let refused = recover(&nodes, 1).await.unwrap_err();
+    assert!(refused.message().contains("the group has a leader"), "{refused}");
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn partition_without_a_majority_is_recovered_from_the_last_replica() {
     let mut nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 3).await;
-    publish(&nodes, group, 0..5).await;
+    publish(&nodes, 0..5).await;
     let level = |nodes: &Nodes, index| nodes.replica(index, group).high_watermark() == 5;
     until("all replicas catching up", || async { (0..3).all(|index| level(&nodes, index)) }).await;
-    let recover = |nodes: &Nodes, from_node_id| {
-        let request = v1::RecoverRequest { topic: "orders".into(), partition: 0, from_node_id };
-        let mut client = nodes.clients(0).cluster();
-        async move { client.recover(request).await.map(tonic::Response::into_inner) }
-    };
     let refused = recover(&nodes, 1).await.unwrap_err();
     assert!(refused.message().contains("majority of its replicas"), "{refused}");
     // Two of three replicas lose their directories, but their nodes stay in the cluster.
@@ -186,7 +203,7 @@ async fn partition_without_a_majority_is_recovered_from_the_last_replica() {
     until("the partition being recovered", || async { recover(&nodes, 1).await.is_ok() }).await;
     until_safe(&nodes, 0).await;
     assert_eq!(read(&nodes, group).await, numbers(0..5));
-    publish(&nodes, group, 5..8).await;
+    publish(&nodes, 5..8).await;
     nodes.stop_all().await;
     nodes.run_all().await;
     assert_eq!(read(&nodes, group).await, numbers(0..8));
@@ -196,8 +213,8 @@ async fn partition_without_a_majority_is_recovered_from_the_last_replica() {
 #[tokio::test(flavor = "multi_thread")]
 async fn metadata_group_is_recovered_from_one_node() {
     let mut nodes = Nodes::start(|_| {}).await;
-    let group = create_in_small_segments(&nodes, 3).await;
-    publish(&nodes, group, 0..5).await;
+    create_in_small_segments(&nodes, 3).await;
+    publish(&nodes, 0..5).await;
     for index in [1, 2] {
         nodes.stop(index).await;
         nodes.wipe(index);

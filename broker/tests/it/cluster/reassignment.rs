@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use highwater_proto::v1;
 
 use super::nodes::*;
+use super::publisher::publish_each;
 use crate::harness::*;
 
 async fn reassign(nodes: &Nodes, index: usize, node_ids: &[u64], replace_node_ids: &[u64]) {
@@ -92,10 +93,7 @@ async fn replica_whose_directory_is_gone_is_replaced_on_the_same_node() {
     let mut nodes = Nodes::start(stable_leaders).await;
     let group = create_in_small_segments(&nodes, 3).await;
     let leader = nodes.leader(group).await;
-    for number in 0..12 {
-        let value = format!("{number}:{}", "x".repeat(300_000));
-        nodes.produce(leader, "orders", v1::Acks::QuorumFsync, &value, 10_000).await.unwrap();
-    }
+    publish_each(&nodes, (0..12).map(|number| format!("{number}:{}", "x".repeat(300_000)))).await;
     let before = values(&nodes.fetch_all(leader, "orders").await);
     let victim = (leader + 1) % 3;
     nodes.stop(victim).await;
@@ -138,7 +136,7 @@ async fn replica_in_service_is_set_aside_when_it_is_replaced() {
     let mut nodes = Nodes::start(|_| {}).await;
     let group = create_in_small_segments(&nodes, 3).await;
     let leader = nodes.leader(group).await;
-    nodes.produce(leader, "orders", v1::Acks::QuorumFsync, "first", 10_000).await.unwrap();
+    publish_each(&nodes, ["first".to_owned()]).await;
     let victim = (leader + 1) % 3;
     until("the victim catching up", || async {
         let replica = nodes.broker(victim).node().replica(group);

@@ -9,6 +9,7 @@ use highwater_proto::v1;
 
 use super::nodes::*;
 use super::processes::*;
+use super::publisher::publish_each;
 use crate::harness::*;
 
 /// Four values of this size exceed one segment.
@@ -36,11 +37,9 @@ pub(super) fn was_repaired(dir: &Path) -> bool {
     std::fs::read_dir(dir.join("damaged")).is_ok_and(|mut files| files.next().is_some())
 }
 
-async fn publish(nodes: &Nodes, leader: usize, batches: usize) {
-    for number in 0..batches {
-        let value = format!("{number:08}").repeat(VALUE_BYTES / 8);
-        nodes.produce(leader, "orders", v1::Acks::QuorumFsync, &value, 10_000).await.unwrap();
-    }
+async fn publish(nodes: &Nodes, batches: usize) {
+    let value = |number| format!("{number:08}").repeat(VALUE_BYTES / 8);
+    publish_each(nodes, (0..batches).map(value)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -48,7 +47,7 @@ async fn corruption_found_at_startup_is_repaired_without_loss() {
     let mut nodes = Nodes::start(stable_leaders).await;
     let group = create_in_small_segments(&nodes, 3).await;
     let leader = nodes.leader(group).await;
-    publish(&nodes, leader, 12).await;
+    publish(&nodes, 12).await;
     let before = nodes.fetch_all(leader, "orders").await;
     let victim = (leader + 1) % 3;
     until("the victim catching up", || async { nodes.status(victim, group).high_watermark == 12 })
@@ -91,13 +90,13 @@ async fn damaged_replica_does_not_lead_though_its_log_is_the_longest() {
     let group = create_in_small_segments(&nodes, 3).await;
     let leader = nodes.leader(group).await;
     let (victim, behind) = ((leader + 1) % 3, (leader + 2) % 3);
-    publish(&nodes, leader, 6).await;
+    publish(&nodes, 6).await;
     until("all replicas catching up", || async {
         [victim, behind].iter().all(|index| nodes.status(*index, group).high_watermark == 6)
     })
     .await;
     nodes.stop(behind).await;
-    publish(&nodes, leader, 6).await;
+    publish(&nodes, 6).await;
     until("the victim catching up", || async { nodes.status(victim, group).high_watermark == 12 })
         .await;
     let before = nodes.fetch_all(leader, "orders").await;
@@ -154,7 +153,7 @@ async fn corruption_on_a_leader_is_found_by_the_scrubber_and_repaired() {
     .await;
     let group = create_in_small_segments(&nodes, 3).await;
     let leader = nodes.leader(group).await;
-    publish(&nodes, leader, 12).await;
+    publish(&nodes, 12).await;
     let before = nodes.fetch_all(leader, "orders").await;
     let dir = nodes.group_dir(leader, group);
     corrupt(&segments(&dir)[1], 128 + 200_000);
@@ -178,7 +177,7 @@ async fn unrepairable_replica_is_replaced_once_the_others_are_healthy() {
     let mut nodes = Nodes::start(stable_leaders).await;
     let group = create_in_small_segments(&nodes, 3).await;
     let leader = nodes.leader(group).await;
-    publish(&nodes, leader, 6).await;
+    publish(&nodes, 6).await;
     let before = nodes.fetch_all(leader, "orders").await;
     let victim = (leader + 1) % 3;
     let other = (leader + 2) % 3;
@@ -222,11 +221,8 @@ async fn unrepairable_replica_is_replaced_once_the_others_are_healthy() {
 async fn unrepairable_corruption_is_reported_and_never_served_or_truncated() {
     let mut nodes = Nodes::start(|config| config.storage.scrub_bytes_per_s = 0).await;
     let group = create_in_small_segments(&nodes, 1).await;
-    let holds = |index: usize| nodes.broker(index).node().replica(group).is_some();
-    until("the replica", || async { (0..3).any(holds) }).await;
-    let index = (0..3).find(|index| holds(*index)).unwrap();
-    until("a leader", || async { nodes.status(index, group).is_leader }).await;
-    publish(&nodes, index, 12).await;
+    let index = nodes.leader(group).await;
+    publish(&nodes, 12).await;
     let dir = nodes.group_dir(index, group);
     let files = segments(&dir);
     corrupt(&files[1], 128 + 200_000);

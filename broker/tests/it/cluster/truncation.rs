@@ -16,6 +16,7 @@ use kafka_protocol::messages::{
 use tokio::runtime::Runtime;
 
 use super::nodes::*;
+use super::publisher::publish_each;
 use crate::harness::*;
 use crate::kafka::fetching::at;
 use crate::kafka::offset_retention::commit_without_joining;
@@ -39,13 +40,13 @@ impl Scenario {
         // Creates the offsets topic while all nodes are up.
         let request = v1::FetchOffsetsRequest { group: "billing".into() };
         _ = nodes.clients(0).groups().fetch_offsets(request).await;
-        publish(&nodes, raft_group, "kept", 0..5).await;
+        publish(&nodes, "kept", 0..5).await;
         until("the first node having the records", || async {
             nodes.replica(0, raft_group).high_watermark() == 5
         })
         .await;
         nodes.stop(0).await;
-        publish(&nodes, raft_group, "lost", 5..10).await;
+        publish(&nodes, "lost", 5..10).await;
         Self { nodes, raft_group }
     }
 
@@ -74,7 +75,7 @@ impl Scenario {
     }
 
     async fn publish_new(&self) {
-        publish(&self.nodes, self.raft_group, "new", 5..12).await;
+        publish(&self.nodes, "new", 5..12).await;
     }
 
     fn servers(&mut self) -> String {
@@ -89,12 +90,9 @@ impl Scenario {
     }
 }
 
-async fn publish(nodes: &Nodes, raft_group: u64, name: &str, offsets: std::ops::Range<i64>) {
-    for offset in offsets {
-        let (leader, value) = (nodes.leader(raft_group).await, format!("{name} {offset}"));
-        let ack = nodes.produce(leader, "orders", v1::Acks::QuorumFsync, &value, 10_000).await;
-        assert_eq!(ack.unwrap().base_offset, offset);
-    }
+async fn publish(nodes: &Nodes, name: &str, offsets: std::ops::Range<i64>) {
+    let values = offsets.clone().map(|offset| format!("{name} {offset}"));
+    assert_eq!(publish_each(nodes, values).await, Vec::from_iter(offsets));
 }
 
 fn new_values() -> Vec<String> {

@@ -247,7 +247,7 @@ async fn measure_once(
     round: u32,
 ) -> anyhow::Result<Measurement> {
     let time = Duration::from_secs(seconds);
-    let time = if round == 0 { workload.cold_round_time(time) } else { time };
+    let time = if round == 0 { workload.cold_round_time(side.name(), time) } else { time };
     let scrape = async || match server.and_then(|server| server.metrics_address.as_ref()) {
         Some(address) => SyncCounters::scrape(address).await.map(Some),
         None => Ok(None),

@@ -40,12 +40,9 @@ pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> 
     for &(acks, durability) in levels {
         let name = format!("{} {acks}", server.setting);
         let driver = Highwater { servers: servers.clone(), admin: admin.clone(), acks };
-        sides.push(Box::new(if is_on_ram_disk {
-            // At full speed, the logs would fill the machine's memory before retention runs.
-            Peer::new(&name, "none: on a RAM disk", &server.pids, driver).only_at_fixed_rates()
-        } else {
-            Peer::new(&name, durability, &server.pids, driver)
-        }));
+        let peer = Peer::new(&name, durability, &server.pids, driver);
+        // At full speed, the logs would fill the machine's memory before retention runs.
+        sides.push(Box::new(if is_on_ram_disk { peer.only_at_fixed_rates() } else { peer }));
     }
     Ok(())
 }

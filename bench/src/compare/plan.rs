@@ -54,6 +54,8 @@ const ACKS_LEVELS: &[&str] =
 /// The Java producer sends small requests, so the JIT compilers of client and server need longer
 /// to finish.
 const JAVA_WARM_UP: Duration = Duration::from_secs(4);
+/// The three JVMs of a Kafka cluster compete for the cores while they compile.
+const CLUSTER_WARM_UP: Duration = Duration::from_secs(15);
 
 /// The load applied to a side.
 #[derive(Clone, Debug)]
@@ -145,9 +147,14 @@ impl Workload {
         self.default_sides.iter().any(|group| group.contains(&side))
     }
 
-    /// Returns the duration of the cold round, given that of the measured rounds.
-    pub(super) fn cold_round_time(&self, time: Duration) -> Duration {
-        if self.client == Some(Java) { time.max(JAVA_WARM_UP) } else { time }
+    /// Returns the duration of the cold round, given that of the measured rounds. Sides that are
+    /// compared with each other get the same.
+    pub(super) fn cold_round_time(&self, side: &str, time: Duration) -> Duration {
+        match self.client {
+            Some(Java) if KAFKA_CLUSTERS.contains(&side) => time.max(CLUSTER_WARM_UP),
+            Some(Java) => time.max(JAVA_WARM_UP),
+            _ => time,
+        }
     }
 }
 

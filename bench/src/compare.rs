@@ -47,7 +47,9 @@ const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The settings of `bench compare`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct CompareArgs {
-    /// A running server, as SETTING=ADDRESS[,ADDRESS...]@PID[,PID...][/METRICS_ADDRESS]; repeatable.
+    /// A running server, as SETTING=ADDRESS[,ADDRESS...]@PID[,PID...][/METRICS_ADDRESS]. Repeat
+    /// the option for each server.
+    ///
     /// Settings for gRPC: highwater-1, highwater-3, highwater-3-ram, baseline (another build),
     /// candidate (this build, for the baseline's workloads). For Kafka's protocol:
     /// highwater-1-kafka, highwater-3-kafka, highwater-1-kafka-slow, baseline-kafka-slow, kafka,
@@ -72,7 +74,8 @@ pub(crate) struct CompareArgs {
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: u64,
     /// Run these workloads, comma-separated, on every side that supports them. A partial name
-    /// selects every workload that contains it. Default: the main workloads, each on selected sides.
+    /// selects every workload that contains it. Default: the main workloads, each on selected
+    /// sides.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Output directory for results.json, results.md and the plots.

@@ -152,7 +152,8 @@ pub trait DiskFile: Send + Sync + std::fmt::Debug {
     fn lease(&self) -> Option<InUse> {
         None
     }
-    /// Starts writeback of a range without waiting for it. This is only a hint.
+    /// Starts writeback of a range without waiting for it; 0 `bytes` means up to the end of the
+    /// file. This is only a hint.
     fn start_sync(&self, _offset: u64, _bytes: u64) {}
     /// Makes the bytes written so far durable.
     fn sync(&self) -> io::Result<()>;

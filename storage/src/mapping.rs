@@ -1,4 +1,4 @@
-//! Read-only file mappings and the SIGBUS handler: the only unsafe code in this crate.
+//! Read-only file mappings and the SIGBUS handler.
 //!
 //! Reads return `Bytes` that keep the mapping alive. This module never writes or resizes a file.
 #![expect(unsafe_code, reason = "slicing a mapped file requires it; see `Slice`")]

@@ -156,7 +156,8 @@ fn leftovers(file: &File) -> Vec<String> {
 }
 
 /// The files that may contain unsafe code: memory mapping, and the zero-copy gRPC buffer (ADR 15).
-const UNSAFE_FILES: [&str; 2] = ["storage/src/mapping.rs", "transport/src/grpc.rs"];
+const UNSAFE_FILES: [&str; 3] =
+    ["storage/src/mapping.rs", "storage/src/writeback.rs", "transport/src/grpc.rs"];
 
 fn unsafe_elsewhere(file: &File) -> Vec<String> {
     if UNSAFE_FILES.contains(&file.path.as_str()) {

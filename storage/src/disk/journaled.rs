@@ -713,6 +713,10 @@ impl DiskFile for JournaledFile {
         self.inner.lease()
     }
 
+    fn start_sync(&self, offset: u64, bytes: u64) {
+        self.inner.start_sync(offset, bytes);
+    }
+
     fn sync(&self) -> io::Result<()> {
         let pending = self.unsynced.as_ref().map(|unsynced| (unsynced, unsynced.begin_sync(true)));
         let outcome = self.shared.record_failure(self.inner.sync());

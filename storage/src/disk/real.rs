@@ -5,7 +5,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
-use std::num::NonZeroU64;
+use std::ops::RangeInclusive;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use rustix::io::retry_on_intr;
 
 use super::{Disk, DiskFile, DiskSpace, InUse, check_range};
 use crate::mapping::Mapping;
+use crate::writeback;
 
 /// The maximum number of slices in one `pwritev`.
 const IO_SLICES_MAX: usize = 1024;
@@ -26,6 +27,10 @@ const IO_SLICES_MAX: usize = 1024;
 /// (docs/adr/0001-group-sync-and-appends.md). `syncfs` also waits for unrelated writes to the file
 /// system, so it does not pay off for fewer.
 const SYNCFS_FILES_MIN: usize = 8;
+
+/// The numbers of files for which a group sync first starts the writeback of all, so that the disk
+/// writes them in parallel. For more, that costs too much CPU time beside `syncfs`.
+const PARALLEL_WRITEBACK_FILES: RangeInclusive<usize> = 2..=32;
 
 /// The guarantees of a file system type. An unknown type has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -245,6 +250,9 @@ impl Disk for RealDisk {
 
     /// Syncs a few files one by one, and many with `syncfs`, which also covers the directories.
     fn sync_many(&self, files: &[Arc<dyn DiskFile>], dirs: &[PathBuf]) -> io::Result<()> {
+        if PARALLEL_WRITEBACK_FILES.contains(&files.len()) {
+            files.iter().for_each(|file| file.start_sync(0, 0));
+        }
         if files.len() + dirs.len() >= SYNCFS_FILES_MIN
             && let Some(syncfs_targets) = self.syncfs_targets(files, dirs)?
         {
@@ -387,10 +395,7 @@ impl DiskFile for RealFile {
     }
 
     fn start_sync(&self, offset: u64, bytes: u64) {
-        // `sync_file_range` would need unsafe code. `DontNeed` also starts writeback, and does not
-        // evict the pages being written.
-        let bytes = NonZeroU64::new(bytes);
-        let _ = rustix::fs::fadvise(&self.file, offset, bytes, Advice::DontNeed);
+        writeback::start(&self.file, offset, bytes);
     }
 
     fn file_system(&self) -> Option<u64> {

@@ -247,17 +247,13 @@ impl Producer {
     }
 
     async fn admit(&self, record: Record, span: PublishSpan) -> Result<Ticket, SendError> {
-        let admitted = async {
-            let shared = self.handle.0.current();
-            shared.ensure_metadata().await?;
-            if shared.exceeds_size_limit(&record) {
-                Box::pin(shared.refresh_size_limit()).await;
-            }
-            let cost = shared.cost_of(&record);
-            shared.reserve(cost).await?;
-            shared.admit(&record, cost)
+        let shared = self.handle.0.current();
+        let admitted = match shared.admit_if_ready(&record) {
+            Some(admitted) => admitted,
+            // Boxed, so that waiting does not enlarge the future of every send.
+            None => Box::pin(shared.admit_when_ready(&record)).await,
         };
-        Self::attach_span(span, admitted.await)
+        Self::attach_span(span, admitted)
     }
 
     /// Ends the span when the ticket resolves, or now if the event was rejected.

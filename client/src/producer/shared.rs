@@ -138,7 +138,7 @@ impl Shared {
     }
 
     /// Looks the topic up, unless it is already known.
-    pub(crate) async fn ensure_metadata(&self) -> Result<(), SendError> {
+    async fn ensure_metadata(&self) -> Result<(), SendError> {
         if self.is_ready() {
             return Ok(());
         }
@@ -179,7 +179,7 @@ impl Shared {
     }
 
     /// Takes `cost` from the budget, waiting up to the delivery timeout.
-    pub(crate) async fn reserve(&self, cost: usize) -> Result<(), SendError> {
+    async fn reserve(&self, cost: usize) -> Result<(), SendError> {
         match self.try_reserve(cost) {
             Err(SendError::Full) => {}
             done => return done,
@@ -216,6 +216,30 @@ impl Shared {
             Err(TryAcquireError::Closed) => Err(self.closed_error()),
             Err(TryAcquireError::NoPermits) => Err(SendError::Full),
         }
+    }
+
+    /// Admits an event unless that needs metadata, or room in the budget.
+    pub(crate) fn admit_if_ready(&self, record: &Record) -> Option<Result<Ticket, SendError>> {
+        // The limit is 0 until the topic is known.
+        if record.payload_bytes() >= self.record_bytes_max.load(Ordering::Relaxed) {
+            return None;
+        }
+        let cost = self.cost_of(record);
+        match self.try_reserve(cost).and_then(|()| self.admit(record, cost)) {
+            Err(SendError::Full) => None,
+            admitted => Some(admitted),
+        }
+    }
+
+    /// Waits for the topic's metadata and for room in the budget, and admits an event.
+    pub(crate) async fn admit_when_ready(&self, record: &Record) -> Result<Ticket, SendError> {
+        self.ensure_metadata().await?;
+        if record.payload_bytes() > self.record_bytes_max.load(Ordering::Relaxed) {
+            self.refresh_size_limit().await;
+        }
+        let cost = self.cost_of(record);
+        self.reserve(cost).await?;
+        self.admit(record, cost)
     }
 
     /// Appends an event whose `cost` is reserved to its queue. Releases the reservation on failure.
@@ -274,20 +298,14 @@ impl Shared {
         Ok(pushed.ticket)
     }
 
-    /// Returns the error for an event that is sent after closing.
     fn request_lookup(&self) {
         if !self.is_lookup_requested.swap(true, Ordering::AcqRel) {
             self.wake.notify_one();
         }
     }
 
-    /// Whether a record exceeds the topic's `max.message.bytes`, as last seen.
-    pub(crate) fn exceeds_size_limit(&self, record: &Record) -> bool {
-        record.payload_bytes() > self.record_bytes_max.load(Ordering::Relaxed)
-    }
-
     /// Looks up the topic's `max.message.bytes` again. Keeps the known value if that fails.
-    pub(crate) async fn refresh_size_limit(&self) {
+    async fn refresh_size_limit(&self) {
         let deadline = self.client.shared.env.now() + self.settings.request_timeout;
         let found = topic::find(&self.client, &self.settings.topic, Duration::ZERO, deadline).await;
         if let Ok(view) = found {
@@ -295,6 +313,7 @@ impl Shared {
         }
     }
 
+    /// Returns the error for an event that is sent after closing.
     fn closed_error(&self) -> SendError {
         self.check_open().err().unwrap_or(SendError::Closed)
     }

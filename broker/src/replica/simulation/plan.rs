@@ -209,11 +209,14 @@ impl Counters {
         }
     }
 
-    /// Returns the events that occurred less than half as often as expected.
+    /// Returns the events that occurred less than half as often as expected. Events that are too
+    /// rare for the simulated time are skipped, because they may be missing by chance.
     pub(super) fn too_rare(&self, common: &[(&str, u64)], specific: &[(&str, u64)]) -> Vec<String> {
+        const EXPECTED_COUNT_MIN: u64 = 10;
         let seconds = self.get("simulated seconds");
         let expected = common.iter().chain(specific);
         expected
+            .filter(|(_, per_hour)| per_hour * seconds >= EXPECTED_COUNT_MIN * 3_600)
             .filter(|(label, per_hour)| self.get(label) * 7_200 < per_hour * seconds)
             .map(|(label, per_hour)| {
                 let times = self.get(label);

@@ -22,8 +22,6 @@ pub(crate) enum Rank {
     Journal,
     /// The work queued for the next sync.
     PendingSync,
-    /// The recent sync latency.
-    SyncLatency,
     /// A briefly held lock, under which no other ranked lock is acquired.
     Leaf,
 }
@@ -108,6 +106,16 @@ impl<T> RankedGuard<MutexGuard<'_, T>> {
     /// Like [`Self::wait`], with a timeout.
     pub(crate) fn wait_for(&mut self, condition: &Condvar, timeout: Duration) {
         condition.wait_for(&mut self.guard, timeout);
+    }
+
+    /// Waits on `condition` while `should_wait` holds, for at most `timeout`.
+    pub(crate) fn wait_while_for(
+        &mut self,
+        condition: &Condvar,
+        should_wait: impl FnMut(&mut T) -> bool,
+        timeout: Duration,
+    ) {
+        condition.wait_while_for(&mut self.guard, should_wait, timeout);
     }
 }
 

@@ -27,7 +27,7 @@ use super::{CALL, Client, Kafka, errors, throttle};
 use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::net::{self, RequestAdmission, Socket, wait_until_set};
-use crate::service::{Features, Throttle};
+use crate::service::{Features, Throttle, with_deferred_inputs};
 
 /// The limit on requests in flight. At the limit, the connection stops reading.
 const IN_FLIGHT_MAX: usize = 100;
@@ -67,6 +67,12 @@ struct PendingResponse {
     response: BoxFuture<'static, ResponseResult>,
 }
 
+impl PendingResponse {
+    fn is_produce(&self) -> bool {
+        self.request.is_some_and(|request| request.key == PRODUCE)
+    }
+}
+
 impl Connection {
     pub(super) fn new(kafka: Arc<Kafka>, info: net::Connection, socket: Socket) -> Self {
         let caller = kafka.service.authenticate_connection(&info, CALL);
@@ -94,7 +100,7 @@ impl Connection {
     }
 
     pub(super) async fn run(mut self, closing: watch::Receiver<bool>) {
-        if let Err(error) = self.serve(closing).await {
+        if let Err(error) = with_deferred_inputs(self.serve(closing)).await {
             let host = &*self.client.host;
             match error.kind() {
                 io::ErrorKind::InvalidData => {
@@ -108,25 +114,27 @@ impl Connection {
     }
 
     async fn serve(&mut self, mut closing: watch::Receiver<bool>) -> io::Result<()> {
+        let mut is_half_closed = false;
         loop {
+            // A client that has only closed its own side still gets its acknowledgements.
+            if is_half_closed && !self.responses.front().is_some_and(PendingResponse::is_produce) {
+                return Ok(());
+            }
             if let Some(error) = self.sasl.failure().filter(|_| self.responses.is_empty()) {
                 return Err(io::Error::other(format!("the login failed: {error}")));
             }
             let kafka = Arc::clone(&self.kafka);
             let is_unauthenticated = self.kafka.service.must_authenticate(&self.kafka.caller);
             let bytes_max = if is_unauthenticated { UNAUTHENTICATED_BYTES_MAX } else { usize::MAX };
-            let may_read = self.admitting.is_none()
+            let may_read = !is_half_closed
+                && self.admitting.is_none()
                 && !self.sasl.blocks_reading()
                 && self.responses.len() < IN_FLIGHT_MAX;
             let is_raw = self.sasl.expects_raw_token();
             tokio::select! {
                 biased;
                 response = next_response(&mut self.responses), if !self.responses.is_empty() => {
-                    let request = self.responses.pop_front().and_then(|pending| pending.request);
-                    let response = response.inspect_err(|_| self.latest = request);
-                    if let Some(frame) = response.map_err(invalid)? {
-                        self.send(frame).await?;
-                    }
+                    self.send_completed(response).await?;
                 }
                 admitting = wait_for_admission(&mut self.admitting), if self.admitting.is_some() => {
                     self.admitting = None;
@@ -140,7 +148,10 @@ impl Connection {
                 }
                 frame = read_frame(&mut self.socket, &mut self.buffer, &mut self.large_request, bytes_max, is_raw), if may_read => {
                     self.latest = None;
-                    let Some(frame) = frame? else { return Ok(()) };
+                    let Some(frame) = frame? else {
+                        is_half_closed = true;
+                        continue;
+                    };
                     // Clients retry after a closed connection, but not after a failed login.
                     kafka.service.check_access_is_current(&kafka.caller).map_err(io::Error::other)?;
                     if is_raw {
@@ -200,6 +211,26 @@ impl Connection {
             let caller = self.kafka.caller.clone().with_client_id(client_id);
             self.kafka = Arc::new(Kafka { caller, ..(*self.kafka).clone() });
         }
+    }
+
+    /// Sends the first pending response, and in the same write those after it that are complete.
+    async fn send_completed(&mut self, first: ResponseResult) -> io::Result<()> {
+        let (mut frames, mut next) = (Vec::new(), Some(first));
+        while let Some(response) = next {
+            let request = self.responses.pop_front().and_then(|pending| pending.request);
+            match response {
+                Ok(frame) => frames.extend(frame.into_iter().flatten()),
+                Err(error) => {
+                    self.latest = request;
+                    self.send(frames).await?;
+                    return Err(invalid(error));
+                }
+            }
+            // Polling another kind of request would start it, and hold its response in memory.
+            let produce = self.responses.front_mut().filter(|pending| pending.is_produce());
+            next = produce.and_then(|pending| pending.response.as_mut().now_or_never());
+        }
+        self.send(frames).await
     }
 
     async fn send(&mut self, mut frame: Vec<Bytes>) -> io::Result<()> {

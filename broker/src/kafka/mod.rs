@@ -36,6 +36,7 @@ mod wire;
 
 use std::sync::Arc;
 
+use highwater_transport::tasks::RepollOnce;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -112,8 +113,10 @@ pub(crate) async fn serve(
         rejection_log: Arc::default(),
     });
     let shutdown = closing.clone();
-    let serve =
-        |(info, socket)| Connection::new(Arc::clone(&kafka), info, socket).run(shutdown.clone());
+    let serve = |(info, socket)| {
+        // The task wakes itself when it completes its own appends.
+        RepollOnce::new(Connection::new(Arc::clone(&kafka), info, socket).run(shutdown.clone()))
+    };
     serve_each(accept_clients(socket, limits, tls, PROTOCOL_START), closing, serve).await;
 }
 

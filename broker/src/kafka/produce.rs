@@ -170,12 +170,6 @@ pub(super) async fn begin(
         pending.push((topic, pending_partitions));
     }
     *kafka.session.publish_cache.lock() = publish_cache;
-    let mut partitions = pending.iter().flat_map(|(_, partitions)| partitions);
-    if partitions.any(|entry| entry.pending.as_ref().is_ok_and(PendingAppend::is_done)) {
-        // This thread wrote the batch and woke its readers. Yield to them, or a producer that
-        // always has a request ready would starve them.
-        tokio::task::yield_now().await;
-    }
     Ok(async move { finish(&kafka, &client, &request, acks, throttle_ms, pending).await }.boxed())
 }
 

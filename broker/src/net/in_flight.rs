@@ -24,10 +24,6 @@ impl ByteBudget {
         Self { semaphore: Arc::new(Semaphore::new(permits.min(Semaphore::MAX_PERMITS))), bytes_max }
     }
 
-    fn is_unused(&self) -> bool {
-        u32::try_from(self.semaphore.available_permits()).is_ok_and(|left| left >= self.bytes_max)
-    }
-
     /// Whether nothing is left, which is always the case while a caller waits.
     pub(super) fn is_exhausted(&self) -> bool {
         self.semaphore.available_permits() == 0
@@ -78,11 +74,6 @@ impl InFlight {
         self.connection.bytes_max
     }
 
-    /// Whether no batch of this connection awaits acknowledgement.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.connection.is_unused()
-    }
-
     /// Waits until `bytes` fit into both limits.
     pub(crate) async fn acquire(&self, bytes: usize) -> InFlightPermit {
         // Connection first, so that a connection at its own limit holds none of the node's budget.
@@ -101,19 +92,6 @@ mod tests {
 
     fn in_flight(connection: u64, node: &Arc<ByteBudget>) -> InFlight {
         InFlight::new(connection, Arc::clone(node), Arc::new(Metrics::new()))
-    }
-
-    #[test]
-    fn connection_is_idle_once_all_permits_are_dropped() {
-        let node = Arc::new(ByteBudget::new(100));
-        let (one, other) = (in_flight(10, &node), in_flight(10, &node));
-        assert!(one.is_idle());
-        let first = one.acquire(4).now_or_never().unwrap();
-        let second = one.acquire(4).now_or_never().unwrap();
-        drop(first);
-        assert!(!one.is_idle() && other.is_idle());
-        drop(second);
-        assert!(one.is_idle());
     }
 
     #[test]

@@ -30,6 +30,8 @@ mod reads;
 #[cfg(test)]
 mod reads_tests;
 mod ready;
+#[cfg(test)]
+mod ready_tests;
 mod rebuild;
 mod recovery;
 #[cfg(test)]

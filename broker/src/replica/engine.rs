@@ -33,6 +33,7 @@ use super::input::{Input, Queue};
 use super::peer_heartbeats::{Liveness, PeerHeartbeats};
 use super::scrubber;
 use super::staging::remove_unfinished;
+use super::sync_pacer::SyncUrgency;
 use super::syncer::Syncer;
 use super::wall_clock::WallClock;
 use super::worker::Worker;
@@ -490,6 +491,7 @@ impl Engine {
             self.inner.workers.iter().map(|_| Vec::new()).collect();
         let workers = by_worker.len() as u64;
         let slot = |group: u64| usize::try_from(group % workers).unwrap_or(0);
+        let urgency = SyncUrgency::of(&batch);
         for wire in batch.messages {
             let (group, wants_appended) = (wire.group_id, wire.wants_appended);
             match wire.message.map(convert::from_wire) {
@@ -499,6 +501,7 @@ impl Engine {
                         node,
                         message,
                         wants_appended,
+                        urgency,
                     });
                 }
                 Some(Err(error)) => {
@@ -517,7 +520,7 @@ impl Engine {
             if inputs.is_empty() {
                 continue;
             }
-            let dropped = worker.inbox.push_messages(inputs);
+            let dropped = worker.inbox.submit_messages(inputs);
             self.inner.config.metrics.raft_messages_dropped(dropped as u64);
         }
     }

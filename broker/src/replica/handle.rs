@@ -37,13 +37,6 @@ pub struct AppendTicket {
     response: oneshot::Receiver<Result<CoreResponse, BrokerError>>,
 }
 
-impl AppendTicket {
-    /// Returns whether the result is available.
-    pub(crate) fn is_done(&self) -> bool {
-        !self.response.is_empty()
-    }
-}
-
 impl Future for AppendTicket {
     type Output = Result<Appended, BrokerError>;
 
@@ -174,7 +167,7 @@ impl PartitionHandle {
     ) -> oneshot::Receiver<Result<CoreResponse, BrokerError>> {
         let (sender, response) = oneshot::channel();
         let input = Input::Propose { group: self.shared.group, body, response: sender };
-        self.inbox.push_and_run(input, may_sync);
+        self.inbox.submit(input, may_sync);
         response
     }
 

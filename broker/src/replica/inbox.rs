@@ -2,10 +2,12 @@
 //! worker.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
+use super::deferral;
 use super::input::{INLINE_BYTES_MAX, Input, MaySync, Queue};
 use super::worker::{IterationResult, Worker};
 use crate::locks::{Rank, RankedLock};
@@ -23,6 +25,8 @@ struct QueueState {
     bytes: usize,
     /// Payload bytes of the queued peer messages.
     message_bytes: usize,
+    /// An iteration has been triggered that will drain the queue.
+    is_triggered: bool,
     /// The worker has stopped. New inputs are dropped, which closes their response channels.
     closed: bool,
     /// The worker's thread must recompute its deadline.
@@ -63,15 +67,18 @@ impl Inbox {
         *self.worker.lock() = Some(worker);
     }
 
-    /// Queues a peer's messages up to the size limit, and processes them inline if possible.
-    /// Returns the number dropped.
-    pub(crate) fn push_messages(&self, inputs: impl IntoIterator<Item = Input>) -> usize {
+    /// Queues a client's input, and processes it on this thread if possible: now, or at the end of
+    /// the task's [deferral](deferral::with_deferred_inputs).
+    pub(crate) fn submit(self: &Arc<Self>, input: Input, may_sync: MaySync) {
+        let is_small = self.add(input);
+        self.defer_or_process(is_small, may_sync);
+    }
+
+    /// Like [`Self::submit`] for a peer's messages, which are dropped beyond the size limit. Returns
+    /// the number dropped.
+    pub(crate) fn submit_messages(self: &Arc<Self>, inputs: Vec<Input>) -> usize {
         let mut dropped = 0;
         let mut queue = self.queue.lock();
-        if queue.closed {
-            return 0;
-        }
-        let was_empty = queue.inputs.is_empty();
         for input in inputs {
             if matches!(input, Input::Step { .. })
                 && queue.message_bytes + input.bytes() > MESSAGE_BYTES_MAX
@@ -81,41 +88,45 @@ impl Inbox {
             }
             queue.add(input);
         }
-        let added = queue.push_result(was_empty);
+        let is_small = queue.is_small();
         drop(queue);
-        self.run_or_wake(added, MaySync::Yes);
+        self.defer_or_process(is_small, MaySync::Yes);
         dropped
     }
 
-    fn add(&self, input: Input) -> PushResult {
+    /// Queues an input, and returns whether the queue is still small.
+    fn add(&self, input: Input) -> bool {
         let mut queue = self.queue.lock();
-        if queue.closed {
-            return PushResult::default();
-        }
-        let was_empty = queue.inputs.is_empty();
         queue.add(input);
-        queue.push_result(was_empty)
+        queue.is_small()
     }
 
-    /// Runs the worker inline or wakes its thread. Does nothing if the queue was not empty, because
-    /// an earlier caller has then already triggered an iteration that will drain it.
-    fn run_or_wake(&self, added: PushResult, may_sync: MaySync) {
-        if !added.is_first {
-            return;
+    fn defer_or_process(self: &Arc<Self>, is_small: bool, may_sync: MaySync) {
+        if !(is_small && deferral::try_defer(self, may_sync)) {
+            self.process(may_sync);
         }
-        match self.worker.try_lock() {
-            Some(mut worker) if added.is_small => {
-                let result = self.run_once(&mut worker, may_sync, false);
-                drop(worker);
-                if let IterationResult::SyncInline(permit, points) = result
-                    && permit.sync(&points)
-                {
-                    self.push_and_run(Input::Synced(points), MaySync::No);
-                }
+    }
+
+    /// Runs the worker inline or wakes its thread, unless an iteration is already triggered.
+    pub(super) fn process(&self, may_sync: MaySync) {
+        let is_small = {
+            let mut queue = self.queue.lock();
+            if !queue.trigger() {
+                return;
             }
-            _ => {
-                self.arrived.notify_one();
-            }
+            queue.is_small()
+        };
+        let worker = if is_small { self.worker.try_lock() } else { None };
+        let Some(mut worker) = worker else {
+            self.arrived.notify_one();
+            return;
+        };
+        let result = self.run_once(&mut worker, may_sync, false);
+        drop(worker);
+        if let IterationResult::SyncInline(permit) = result
+            && let Some(points) = permit.sync()
+        {
+            self.push_and_run(Input::Synced(points), MaySync::No);
         }
     }
 
@@ -163,7 +174,7 @@ impl Inbox {
     /// Waits until there is something to do, or for `timeout`.
     fn wait(&self, timeout: Duration) {
         let mut queue = self.queue.lock();
-        if queue.inputs.is_empty() && !queue.closed && !queue.woken {
+        if !queue.is_triggered && !queue.closed && !queue.woken {
             queue.wait_for(&self.arrived, timeout);
         }
         queue.woken = false;
@@ -172,19 +183,20 @@ impl Inbox {
 
 impl Queue for Inbox {
     fn push(&self, input: Input) {
-        if self.add(input).is_first {
+        self.add(input);
+        if self.queue.lock().trigger() {
             self.arrived.notify_one();
         }
     }
 
     fn push_and_run(&self, input: Input, may_sync: MaySync) {
-        let added = self.add(input);
-        self.run_or_wake(added, may_sync);
+        self.add(input);
+        self.process(may_sync);
     }
 
     fn take(&self, into: &mut Vec<Input>) {
         let mut queue = self.queue.lock();
-        (queue.bytes, queue.message_bytes) = (0, 0);
+        (queue.bytes, queue.message_bytes, queue.is_triggered) = (0, 0, false);
         std::mem::swap(&mut queue.inputs, into);
     }
 
@@ -199,17 +211,11 @@ impl Queue for Inbox {
     }
 }
 
-/// The state of the queue when an input was added.
-#[derive(Clone, Copy, Debug, Default)]
-struct PushResult {
-    /// The queue was empty.
-    is_first: bool,
-    /// Processing the queue takes less time than waking a thread.
-    is_small: bool,
-}
-
 impl QueueState {
     fn add(&mut self, input: Input) {
+        if self.closed {
+            return;
+        }
         let bytes = input.bytes();
         self.bytes += bytes;
         if matches!(input, Input::Step { .. }) {
@@ -218,10 +224,13 @@ impl QueueState {
         self.inputs.push(input);
     }
 
-    fn push_result(&self, was_empty: bool) -> PushResult {
-        PushResult {
-            is_first: was_empty && !self.inputs.is_empty(),
-            is_small: self.bytes <= INLINE_BYTES_MAX && self.inputs.len() <= INLINE_INPUTS_MAX,
-        }
+    /// Returns whether the caller must trigger an iteration, and assumes that it does.
+    fn trigger(&mut self) -> bool {
+        !self.inputs.is_empty() && !std::mem::replace(&mut self.is_triggered, true)
+    }
+
+    /// Whether the queue is small enough to be processed on a runtime thread.
+    fn is_small(&self) -> bool {
+        self.bytes <= INLINE_BYTES_MAX && self.inputs.len() <= INLINE_INPUTS_MAX
     }
 }

@@ -4,6 +4,7 @@
 use std::fmt::Debug;
 
 use highwater_proto::internal::{AppendedAck, Quiesce};
+use highwater_proto::v1::Acks;
 use highwater_storage::{StagedCompaction, StorageError, SyncPoint};
 use raft::eraftpb::Message;
 use tokio::sync::oneshot;
@@ -11,11 +12,12 @@ use tokio::sync::oneshot;
 use super::core::{CoreResponse, DurableDiscard, ProposalBody};
 use super::members::GroupProgress;
 use super::options::PartitionSettings;
+use super::sync_pacer::SyncUrgency;
 use super::worker_replica::Replica;
 use crate::error::BrokerError;
 
 /// Maximum payload bytes that the submitting thread processes inline.
-pub(super) const INLINE_BYTES_MAX: usize = 64 << 10;
+pub(super) const INLINE_BYTES_MAX: usize = 256 << 10;
 
 /// A worker's input queue, for code that must not depend on the worker itself.
 pub(crate) trait Queue: Debug + Send + Sync {
@@ -44,7 +46,7 @@ pub(crate) struct GroupSyncPoint {
 #[derive(Debug)]
 pub(crate) enum Input {
     /// A Raft message from a replica on `node`.
-    Step { group: u64, node: u64, message: Message, wants_appended: bool },
+    Step { group: u64, node: u64, message: Message, wants_appended: bool, urgency: SyncUrgency },
     /// A follower has appended entries, but may not have fsynced them yet.
     PeerAppended {
         /// The sender's node.
@@ -98,7 +100,7 @@ pub(crate) enum Input {
 }
 
 /// Whether the thread that submits an input may also run the resulting fsync.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum MaySync {
     /// The thread must not block.
     No,
@@ -107,6 +109,19 @@ pub(crate) enum MaySync {
 }
 
 impl Input {
+    /// Returns whether a client waits for the sync of this input's entries; `None` if it has none.
+    pub(super) fn sync_urgency(&self) -> Option<SyncUrgency> {
+        match self {
+            Self::Step { message, urgency, .. } if !message.entries.is_empty() => Some(*urgency),
+            Self::Propose {
+                body: ProposalBody::Batch { acks: Acks::Leader | Acks::Quorum, .. },
+                ..
+            } => Some(SyncUrgency::Background),
+            Self::Propose { .. } => Some(SyncUrgency::Awaited),
+            _ => None,
+        }
+    }
+
     /// Returns the payload size.
     pub(super) fn bytes(&self) -> usize {
         match self {

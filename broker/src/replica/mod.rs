@@ -12,7 +12,7 @@
 //!
 //! ```text
 //! out-of-service replicas > engine's replicas > worker > hard-state journal
-//!     > pending syncs > recent sync latency
+//!     > pending syncs
 //! ```
 //!
 //! A worker's published state, its queue, heartbeats and known leaders are leaf locks: held
@@ -30,6 +30,7 @@ mod compactor_tests;
 mod convert;
 mod core;
 mod create;
+mod deferral;
 mod delayed_commits;
 mod directories;
 pub mod engine;
@@ -59,6 +60,7 @@ mod scrubber;
 #[cfg(test)]
 pub(crate) mod simulation;
 mod staging;
+mod sync_pacer;
 mod syncer;
 mod time_lookup;
 mod wall_clock;
@@ -68,6 +70,7 @@ mod worker_replica;
 pub use self::core::{Appended, Quarantine, StateMachine};
 pub(crate) use self::core::{Conditions, FirstSequence};
 pub(crate) use compaction_policy::{CompactionTriggers, SettingsRequest};
+pub(crate) use deferral::{process_deferred_inputs, with_deferred_inputs};
 #[expect(deprecated, reason = "re-exports the names of the first release")]
 pub use engine::{
     Engine, EngineConfig, NewReplica, Outbox, PartitionSettings, PeerSender, Pull, ReplicaError,

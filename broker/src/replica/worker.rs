@@ -19,10 +19,11 @@ use super::convert;
 use super::core::{Core, CoreResponse, Effects, Proposal};
 use super::delayed_commits::DelayedCommits;
 use super::file_tasks::{FileTask, FileTasks, SharedJournal};
-use super::input::{GroupSyncPoint, INLINE_BYTES_MAX, Input, MaySync, Queue};
+use super::input::{GroupSyncPoint, Input, MaySync, Queue};
 use super::options::{PeerSender, SegmentTransfer};
 use super::peer_heartbeats::{Change, Liveness, PeerHeartbeats};
 use super::retention;
+use super::sync_pacer::SyncUrgency;
 use super::syncer::{InlineSyncPermit, SyncRequest, Syncer};
 use super::wall_clock::WallClock;
 use super::worker_replica::Replica;
@@ -48,8 +49,8 @@ type PendingRequests = HashMap<u64, (oneshot::Sender<Result<CoreResponse, Broker
 /// The action that the calling thread must take after an iteration.
 pub(crate) enum IterationResult {
     Nothing,
-    /// Sync these points immediately. The syncer is blocked until then.
-    SyncInline(InlineSyncPermit, Vec<GroupSyncPoint>),
+    /// Sync immediately. The syncer is blocked until then.
+    SyncInline(InlineSyncPermit),
     /// The worker has stopped.
     Stopped,
 }
@@ -119,6 +120,7 @@ impl Worker {
         let mut inputs = std::mem::take(&mut self.inputs);
         self.inbox.take(&mut inputs);
         self.now = self.clock.monotonic();
+        let urgency = inputs.iter().filter_map(Input::sync_urgency).max();
         for input in inputs.drain(..) {
             if matches!(input, Input::Stop) {
                 self.finish();
@@ -143,7 +145,7 @@ impl Worker {
         }
         self.propose();
         let none_delayed = self.delayed_commits.due_at().is_none();
-        let result = self.flush(may_sync);
+        let result = self.flush(may_sync, urgency.unwrap_or(SyncUrgency::Awaited));
         let started_delaying = none_delayed && self.delayed_commits.due_at().is_some();
         if !on_own_thread && (started_delaying || !self.retention_due.is_empty()) {
             self.inbox.wake();
@@ -153,7 +155,7 @@ impl Worker {
 
     fn handle(&mut self, input: Input) {
         match input {
-            Input::Step { group, node, message, wants_appended } => {
+            Input::Step { group, node, message, wants_appended, urgency: _ } => {
                 if let Some(message) = self.defer_if_files_needed(group, node, message) {
                     self.with_core(group, |core, effects| {
                         let from = message.from;
@@ -508,14 +510,14 @@ impl Worker {
 
     /// Executes an iteration's effects. The sync starts first, and runs while messages and
     /// responses are sent.
-    fn flush(&mut self, may_sync: MaySync) -> IterationResult {
+    fn flush(&mut self, may_sync: MaySync, urgency: SyncUrgency) -> IterationResult {
         let mut request = SyncRequest::default();
+        request.backlog.urgency = urgency;
         let mut hard_states: Vec<(u64, HardState)> = Vec::new();
         let mut batches: LiteMap<u64, PeerBatch> = LiteMap::new();
         let mut bytes: LiteMap<u64, usize> = LiteMap::new();
         let mut responses = Vec::new();
         let mut messages = self.delayed_commits.take_due(self.now);
-        let mut appended_bytes = 0;
         for group in std::mem::take(&mut self.dirty) {
             let Some(replica) = self.replicas.get_mut(&group) else { continue };
             replica.dirty = false;
@@ -538,7 +540,8 @@ impl Worker {
             for discarded in effects.discarded {
                 self.file_tasks.submit(group, FileTask::Remove(discarded));
             }
-            appended_bytes += effects.appended_bytes;
+            request.backlog.bytes += effects.appended_bytes;
+            request.backlog.entries += effects.appended_entries;
             if effects.appended_entries > 0 {
                 self.metrics.append_done(effects.appended_bytes, effects.appended_entries);
                 if !replica.has_progress {
@@ -580,6 +583,7 @@ impl Worker {
             let size = bytes.entry(node).or_insert(0);
             *size += outbound.message.entries.iter().map(|e| e.data.len()).sum::<usize>();
             let batch = batches.entry(node).or_default();
+            batch.may_delay_sync = urgency == SyncUrgency::Background;
             batch.messages.push(GroupMessage {
                 group_id: group,
                 message: Some(convert::to_wire(outbound.message)),
@@ -593,10 +597,10 @@ impl Worker {
         }
         // Do not sync inline if that would delay outgoing messages or responses.
         let has_output = !responses.is_empty() || !batches.is_empty();
-        let is_small = appended_bytes <= INLINE_BYTES_MAX as u64;
-        let sync_inline =
-            self.may_sync_inline && may_sync == MaySync::Yes && is_small && !has_output;
-        let result = self.start_sync(request, &hard_states, sync_inline);
+        let is_awaited = urgency == SyncUrgency::Awaited;
+        let sync_inline = self.may_sync_inline && is_awaited && !has_output;
+        let may_sync = if sync_inline { may_sync } else { MaySync::No };
+        let result = self.start_sync(request, &hard_states, may_sync);
         if matches!(result, IterationResult::Stopped) {
             return result;
         }
@@ -629,7 +633,7 @@ impl Worker {
         &mut self,
         mut request: SyncRequest,
         hard_states: &[(u64, HardState)],
-        sync_inline: bool,
+        may_sync: MaySync,
     ) -> IterationResult {
         if !hard_states.is_empty() {
             if let Err(error) = self.journal.lock().put(hard_states) {
@@ -639,18 +643,11 @@ impl Worker {
             }
             request.journal = true;
         }
-        let only_points = !request.journal && request.checkpoints.is_empty();
-        if only_points && request.points.is_empty() {
+        if !request.journal && request.checkpoints.is_empty() && request.points.is_empty() {
             return IterationResult::Nothing;
         }
-        if only_points
-            && sync_inline
-            && let Some(permit) = self.syncer.try_begin_inline()
-        {
-            return IterationResult::SyncInline(permit, request.points);
-        }
-        self.syncer.submit(request);
-        IterationResult::Nothing
+        let permit = self.syncer.submit(request, may_sync);
+        permit.map_or(IterationResult::Nothing, IterationResult::SyncInline)
     }
 
     /// Writes the hard state and progress of stopping replicas to the journal.
@@ -670,7 +667,7 @@ impl Worker {
     /// entries.
     fn finish(&mut self) {
         self.save(self.replicas.values().map(|replica| &replica.core));
-        self.syncer.submit(SyncRequest { journal: true, ..SyncRequest::default() });
+        self.syncer.submit(SyncRequest { journal: true, ..SyncRequest::default() }, MaySync::No);
     }
 }
 

@@ -24,7 +24,10 @@ use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::metrics::GaugeGuard;
 use crate::net::InFlight;
-use crate::service::{BatchOrigin, OrderedLanes, PublishCache, Throttle};
+use crate::service::{
+    BatchOrigin, OrderedLanes, PublishCache, Throttle, process_deferred_inputs,
+    with_deferred_inputs,
+};
 
 /// The capacity of the response queue. If a client reads no responses, the broker eventually stops
 /// reading its requests.
@@ -115,7 +118,7 @@ impl Reader {
         };
         self.send(WriterItem::Message(Response::Initialized(initialized))).await;
         let read = tokio::select! {
-            read = self.read(&caller, &mut inbound) => read,
+            read = with_deferred_inputs(self.read(&caller, &mut inbound)) => read,
             () = wait_until_set(stopping) => {
                 self.send_goodbye(&mut inbound).await;
                 Ok(())
@@ -164,25 +167,33 @@ impl Reader {
         inbound: &mut Streaming<v1::ProduceStreamRequest>,
     ) -> Result<(), Status> {
         let mut publish_cache = PublishCache::default();
-        while let Some(batch) = next_batch(inbound).await? {
+        let mut next = next_batch(inbound).await;
+        while let Some(batch) = next? {
             let throttle = self.context.throttle_publish(caller, batch.batch.len() as u64).await;
-            self.enqueue_batch(
-                batch,
-                throttle.map_err(|_| permissions_changed())?,
-                &mut publish_cache,
-            )
-            .await;
+            let throttle = throttle.map_err(|_| permissions_changed())?;
+            let result = self.enqueue_batch(batch, throttle, &mut publish_cache).await;
+            let arrived = next_batch(inbound).now_or_never();
+            if arrived.is_none() {
+                // The runtime keeps the task that was woken last on this thread. That must be the
+                // writer, and not a consumer of the batch.
+                process_deferred_inputs();
+            }
+            self.send(result).await;
+            next = match arrived {
+                Some(next) => next,
+                None => yield_for_next_batch(inbound).await,
+            };
         }
         Ok(())
     }
 
-    /// Enqueues one batch at its replica, and its pending result for the writer.
+    /// Enqueues one batch at its replica, and returns its pending result.
     async fn enqueue_batch(
         &self,
         batch: v1::ProduceBatch,
         throttle: Throttle,
         publish_cache: &mut PublishCache,
-    ) {
+    ) -> WriterItem {
         let request_id = batch.request_id;
         let topic = batch.topic.clone();
         let partition = batch.partition;
@@ -203,7 +214,7 @@ impl Reader {
             let ack = |ack| Response::Ack(v1::ProduceAck { throttled_ms, ..ack });
             outcome.map_or_else(|error| failure(&context, request_id, &error), ack)
         };
-        self.send(WriterItem::Pending(partition_key, response.boxed())).await;
+        WriterItem::Pending(partition_key, response.boxed())
     }
 
     /// Sends `Goodbye`, then rejects batches still in flight, so the client knows that they were
@@ -240,6 +251,18 @@ async fn next_batch(
             "the message is empty, or its type is unknown to this broker version",
         )),
     }
+}
+
+/// Like [`next_batch`], but always lets other tasks run first. Otherwise an acknowledgement could
+/// wait for the inline sync of the next batch.
+async fn yield_for_next_batch(
+    inbound: &mut Streaming<v1::ProduceStreamRequest>,
+) -> Result<Option<v1::ProduceBatch>, Status> {
+    let Some(arrived) = next_batch(inbound).now_or_never() else {
+        return next_batch(inbound).await;
+    };
+    tokio::task::yield_now().await;
+    arrived
 }
 
 /// Estimates the time until the next batch is read, assuming that it waits as long as this one did.

@@ -3,9 +3,11 @@
 //! Streaming and unary produce requests share this path.
 
 use std::ops::RangeInclusive;
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::poll_immediate;
 use highwater_proto::batch::{
     self, BatchBuilder, BatchError, BatchHeader, BatchLimits, BatchView, Compression, ValidateDepth,
 };
@@ -52,11 +54,6 @@ pub(crate) struct PendingAppend {
 }
 
 impl PendingAppend {
-    /// Whether the append has already completed, on the calling thread.
-    pub(crate) fn is_done(&self) -> bool {
-        self.ticket.is_done()
-    }
-
     /// Whether the records get the append time as their timestamp.
     pub(crate) fn stamps_append_time(&self) -> bool {
         self.stamps_append_time
@@ -157,14 +154,18 @@ impl Service {
         let config = TopicConfig::read(&topic.config);
         let timestamps = TimestampPolicy::read(&topic.config);
         let allowed = timestamps.allowed(|| self.clock.wall_ms());
-        let (batch, header) = self
-            .validate_batch(&topic.name, &handle, produce.batch, &config, allowed, origin)
-            .await?;
+        let ((batch, header), may_sync) = {
+            let validation =
+                self.validate_batch(&topic.name, &handle, produce.batch, &config, allowed, origin);
+            let mut validation = pin!(validation);
+            // Each wait for the decompressor ends the caller's deferral, so a request with many
+            // such batches would get an inline sync for each.
+            match poll_immediate(&mut validation).await {
+                Some(validated) => (validated?, MaySync::Yes),
+                None => (validation.await?, MaySync::No),
+            }
+        };
         let bytes = batch.len();
-        // A producer that pipelines batches gains more from group commit than from an inline fsync.
-        // This thread would sync each batch separately, delaying responses and the readers that it
-        // has woken.
-        let may_sync = if in_flight.is_idle() { MaySync::Yes } else { MaySync::No };
         let permit = in_flight.acquire(bytes).await;
         let first_sequence = self.first_sequence(&produce.topic, &header, origin);
         let stamps_append_time = timestamps == TimestampPolicy::LogAppendTime;

@@ -139,7 +139,7 @@ pub(crate) use crate::groups::{is_dead_letter_topic, requeue_group_of};
 pub(crate) use crate::internal_topics::is_internal;
 use crate::metrics::Metrics;
 use crate::net::{ConnectionCounts, KeyedLogThrottle};
-pub(crate) use crate::replica::EpochEnd;
+pub(crate) use crate::replica::{EpochEnd, process_deferred_inputs, with_deferred_inputs};
 use crate::traces::Traces;
 
 /// The limit on record bytes in a response. A larger batch or record is sent alone.

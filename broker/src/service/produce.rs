@@ -16,7 +16,7 @@ use super::audit::AUDIT_TOPIC;
 use super::error::{CallError, from_leader};
 use super::size_limits::batch_limits;
 use super::throttle::PrepaidQuota;
-use super::{BatchOrigin, Service, reject_internal_topic};
+use super::{BatchOrigin, Service, reject_internal_topic, with_deferred_inputs};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
@@ -138,7 +138,7 @@ impl Service {
         });
         let mut acks = Vec::new();
         let mut failed = None;
-        for outcome in join_all(produced).await {
+        for outcome in with_deferred_inputs(join_all(produced)).await {
             match outcome {
                 Ok(response) => acks.extend(response.acks),
                 Err(error) => failed = failed.or(Some(error)),

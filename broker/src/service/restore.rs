@@ -7,7 +7,7 @@ use highwater_proto::batch::{self, BatchError, BatchHeader, BatchLimits};
 use highwater_proto::v1;
 
 use super::error::{CallError, from_leader};
-use super::{Service, reject_internal_topic};
+use super::{Service, reject_internal_topic, with_deferred_inputs};
 use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::net::InFlight;
@@ -73,7 +73,7 @@ impl Service {
         let bytes = batches.iter().map(|(batch, _)| batch.len()).sum();
         let _permit = in_flight.acquire(bytes).await;
         let mut restore = PartitionRestore { handle: &handle, end, pending: Vec::new() };
-        let appended = restore.append(batches, to);
+        let appended = with_deferred_inputs(async { restore.append(batches, to) }).await;
         let has_begun = !restore.pending.is_empty();
         restore.wait_for_appends().await?;
         match appended {

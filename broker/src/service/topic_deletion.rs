@@ -1,5 +1,6 @@
 //! Deletes topics, and records at the start of a partition.
 
+use futures::StreamExt;
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::{internal, v1};
 use uuid::Uuid;
@@ -7,11 +8,14 @@ use uuid::Uuid;
 use super::error::{CallError, from_peer};
 use super::topic_config::TopicConfig;
 use super::topic_permissions::Grant;
-use super::{Service, reject_internal_topic, wire_offset};
+use super::{Service, reject_internal_topic, wire_offset, with_deferred_inputs};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 use crate::cluster;
 use crate::error::BrokerError;
+
+/// The partitions of one request that are trimmed together, so that they share a sync.
+const TRIM_CONCURRENCY: usize = 64;
 
 /// The outcome of deleting a topic by its ID.
 pub(crate) struct DeletionById {
@@ -95,13 +99,13 @@ impl Service {
         positions: Vec<(u32, v1::Position)>,
     ) -> Result<Vec<Result<i64, BrokerError>>, BrokerError> {
         self.authorize_trim(principal, name).await?;
-        let mut starts = Vec::with_capacity(positions.len());
-        for (partition, to) in positions {
+        let trim = |(partition, to)| async move {
             let request =
                 v1::TopicServiceTrimRequest { name: name.to_owned(), partition, to: Some(to) };
-            starts.push(self.trim_here(&request).await.map(|trimmed| trimmed.log_start_offset));
-        }
-        Ok(starts)
+            self.trim_here(&request).await.map(|trimmed| trimmed.log_start_offset)
+        };
+        let starts = futures::stream::iter(positions).map(trim).buffered(TRIM_CONCURRENCY);
+        Ok(with_deferred_inputs(starts.collect()).await)
     }
 
     /// Unlike deleting a topic, deleting records is not covered by DELETE on the cluster.

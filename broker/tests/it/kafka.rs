@@ -74,6 +74,12 @@ impl KafkaConnection {
     }
 
     async fn send(&mut self, key: ApiKey, version: i16, request: &RequestKind) {
+        let frame = self.encode(key, version, request);
+        self.stream.write_all(&frame).await.unwrap();
+    }
+
+    /// Returns the frame of the next request.
+    fn encode(&mut self, key: ApiKey, version: i16, request: &RequestKind) -> BytesMut {
         self.sent += 1;
         let header = RequestHeader::default()
             .with_request_api_key(key as i16)
@@ -86,7 +92,23 @@ impl KafkaConnection {
         let mut frame = BytesMut::new();
         frame.put_u32(u32::try_from(bytes.len()).unwrap());
         frame.extend_from_slice(&bytes);
-        self.stream.write_all(&frame).await.unwrap();
+        frame
+    }
+
+    /// Sends Produce requests in one write, and returns the base offset of each.
+    pub(crate) async fn produce_pipelined(&mut self, requests: &[RequestKind]) -> Vec<i64> {
+        let first_id = self.sent + 1;
+        let frames: Vec<_> =
+            requests.iter().map(|it| self.encode(ApiKey::Produce, 9, it)).collect();
+        self.stream.write_all(&frames.concat()).await.unwrap();
+        let mut offsets = Vec::new();
+        for expected_id in first_id..=self.sent {
+            let (id, response) = self.read_response(ApiKey::Produce, 9).await;
+            let ResponseKind::Produce(response) = response else { unreachable!() };
+            assert_eq!(id, expected_id);
+            offsets.push(response.responses[0].partition_responses[0].base_offset);
+        }
+        offsets
     }
 
     /// Reads the next response and its correlation id. Asserts that the frame has no trailing
@@ -403,4 +425,20 @@ async fn malformed_request_closes_only_its_connection() {
         assert!(response.is_empty(), "{what}");
     }
     assert_eq!(healthy.produce("orders", 1, batch(&["b"])).await, (0, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn produce_requests_are_acknowledged_after_the_client_closes_its_side() {
+    let broker = start().await;
+    broker.clients().create_topic("orders", 1).await;
+    broker.clients().publish("orders", 0, &["first"]).await;
+    let mut connection = KafkaConnection::connect_to(&broker).await;
+    for acks in [-1, 1, -1] {
+        connection.send(ApiKey::Produce, 9, &produce("orders", acks, batch(&["event"]))).await;
+    }
+    connection.stream.shutdown().await.unwrap();
+    for id in 1..=3 {
+        assert_eq!(connection.read_response(ApiKey::Produce, 9).await.0, id);
+    }
+    assert_eq!(soon("the end", connection.stream.read(&mut [0])).await.unwrap(), 0);
 }

@@ -11,6 +11,7 @@ mod consume;
 mod data_access;
 mod endpoints;
 mod group_access;
+mod group_commit;
 mod groups;
 mod harness;
 mod kafka;

@@ -4317,6 +4317,10 @@ pub struct PeerBatch {
     /// Sent with each announcement of all leaderships.
     #[prost(message, optional, tag = "9")]
     pub offline: ::core::option::Option<OfflineReplicas>,
+    /// No producer waits for the entries in `messages` to be synced, so the receiver may briefly delay
+    /// their sync. Older nodes sync immediately.
+    #[prost(bool, tag = "10")]
+    pub may_delay_sync: bool,
 }
 /// A message of the quiescence protocol, by which an idle Raft group stops ticking and sending
 /// heartbeats.

@@ -112,9 +112,7 @@ impl Core {
             self.raw.on_persist_ready(number);
             self.raw.advance_apply_to(index);
         }
-        if must_sync || !self.unpersisted.is_empty() {
-            // Messages wait for this `Ready` and all earlier ones, because a response may
-            // acknowledge entries from an earlier one.
+        if must_sync {
             self.unpersisted.push_back(UnpersistedReady {
                 number,
                 term: self.raw.raft.term,
@@ -127,6 +125,10 @@ impl Core {
                 point: self.log.sync_point(),
                 hard_state: hard_state.or(merged),
             });
+        } else if let Some(earlier) = self.unpersisted.back_mut() {
+            // This `Ready` needs no sync of its own, but a response in it may acknowledge entries
+            // from an earlier one.
+            earlier.messages.append(&mut messages);
         } else {
             self.raw.on_persist_ready(number);
             self.send(messages, false, effects);

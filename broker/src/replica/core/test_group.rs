@@ -239,19 +239,21 @@ impl Group {
     }
 
     pub(super) fn publish_bytes(&mut self, replica: u64, acks: Acks, bytes: usize) -> u64 {
-        let mut builder = BatchBuilder::new(Compression::None);
-        builder.push(1, None, Some(&vec![7; bytes]), &[]).unwrap();
-        let batch = builder.build().unwrap();
-        let header = BatchHeader::read(&batch).unwrap();
-        let token = self.propose(
-            replica,
-            ProposalBody::Batch { batch, header, acks, conditions: Conditions::default() },
-        );
+        let token = self.propose(replica, batch_proposal(acks, bytes));
         if matches!(self.responses.get(&token), Some(Ok(_))) {
             self.acknowledged += 1;
         }
         token
     }
+}
+
+/// Returns a proposal of one record with a value of `bytes`.
+pub(super) fn batch_proposal(acks: Acks, bytes: usize) -> ProposalBody {
+    let mut builder = BatchBuilder::new(Compression::None);
+    builder.push(1, None, Some(&vec![7; bytes]), &[]).unwrap();
+    let batch = builder.build().unwrap();
+    let header = BatchHeader::read(&batch).unwrap();
+    ProposalBody::Batch { batch, header, acks, conditions: Conditions::default() }
 }
 
 pub(super) fn config(disk: &SimDisk, seed: u64, sleep_after_ticks: u32) -> CoreConfig {

@@ -43,6 +43,7 @@ use crate::replica::inbox::Inbox;
 use crate::replica::input::{Input, MaySync};
 use crate::replica::members::Members;
 use crate::replica::producers::Producers;
+use crate::replica::sync_pacer::SyncUrgency;
 use crate::replica::syncer::PendingSync;
 use crate::replica::wall_clock::WallClock;
 use crate::replica::worker::{IterationResult, Worker};
@@ -214,8 +215,11 @@ impl Process {
     fn run_disk_tasks(&mut self, now: u64, is_slow: bool, skips_sync: bool, random: &mut SmallRng) {
         let Self { worker, syncing, files, .. } = self;
         if let Some((_, mut pending)) = syncing.take_if(|(due, _)| *due <= now) {
-            let synced = pending.take_points();
-            if skips_sync || worker.syncer.try_sync(pending.journal, &synced) {
+            let synced = match skips_sync {
+                true => Some(pending.take_points()),
+                false => worker.syncer.try_sync(&mut pending),
+            };
+            if let Some(synced) = synced {
                 worker.syncer.complete(synced, pending, &*worker.inbox);
             }
         }
@@ -249,8 +253,8 @@ impl Process {
     /// inline.
     fn run_worker(&mut self, may_sync: MaySync) {
         let result = self.worker.run_once(may_sync, may_sync == MaySync::No);
-        if let IterationResult::SyncInline(permit, points) = result
-            && permit.sync(&points)
+        if let IterationResult::SyncInline(permit) = result
+            && let Some(points) = permit.sync()
         {
             // Defer this to the next iteration, so that the oracle observes each one separately.
             self.worker.inbox.push(Input::Synced(points));
@@ -641,12 +645,12 @@ impl Process {
     ) {
         let worker = &self.worker;
         let input = match packet {
-            Packet::Raft { message, from_node: node, wants_appended } => {
+            Packet::Raft { message, from_node: node, wants_appended, urgency } => {
                 worker.heartbeats.record_peer(node, 0);
                 let snapshot = message.snapshot.as_ref().and_then(|it| it.metadata.as_ref());
                 snapshots.extend(snapshot.map(|metadata| metadata.index));
                 let message = convert::from_wire(*message).expect("peers send valid messages");
-                Input::Step { group: GROUP, node, message, wants_appended }
+                Input::Step { group: GROUP, node, message, wants_appended, urgency }
             }
             Packet::Appended { ack, from_node: node } => Input::PeerAppended { node, ack },
             Packet::Quiesce { incoming, from_node: node } => Input::Quiesce { node, incoming },
@@ -664,10 +668,11 @@ impl Process {
 
 /// Splits a batch into packets that can be lost individually.
 fn packets(from_node: u64, batch: PeerBatch) -> impl Iterator<Item = Packet> {
+    let urgency = SyncUrgency::of(&batch);
     let PeerBatch { messages, appended, quiesces, clock_ms, .. } = batch;
     let raft = messages.into_iter().map(move |sent| {
         let message = Box::new(sent.message.expect("a worker sends complete messages"));
-        Packet::Raft { message, from_node, wants_appended: sent.wants_appended }
+        Packet::Raft { message, from_node, wants_appended: sent.wants_appended, urgency }
     });
     let appended = appended.into_iter().map(move |ack| Packet::Appended { ack, from_node });
     let quiesces =

@@ -7,6 +7,7 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 
 use super::plan::{Counters, Faults};
+use crate::replica::sync_pacer::SyncUrgency;
 
 /// A message in flight.
 #[derive(Clone, Debug)]
@@ -15,6 +16,7 @@ pub(super) enum Packet {
         message: Box<RaftMessage>,
         from_node: u64,
         wants_appended: bool,
+        urgency: SyncUrgency,
     },
     Appended {
         ack: AppendedAck,

@@ -15,7 +15,7 @@ use crate::cluster::peer::PeerEvents;
 use crate::net::wait_until_set;
 use crate::rpc::calls::{Calls, ResponseStream};
 use crate::rpc::status;
-use crate::service::Service;
+use crate::service::{Service, with_deferred_inputs};
 
 /// RaftTransportService of the internal listener.
 pub(in crate::rpc) struct RaftTransport {
@@ -57,7 +57,7 @@ impl RaftTransport {
         // Polling the response stream drives the receiver, so it is dropped with the connection and
         // no task leaks.
         let responses = futures::stream::unfold(receiver, |mut receiver| async {
-            let response = receiver.next().await?;
+            let response = with_deferred_inputs(receiver.next()).await?;
             Some((response, receiver))
         });
         Ok(Response::new(Box::pin(responses)))

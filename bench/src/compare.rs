@@ -134,6 +134,14 @@ trait Side: Send + Sync {
         &[]
     }
     fn supports(&self, workload: &Workload) -> bool;
+    /// Does the work before `run` that must not be measured.
+    fn prepare<'a>(&'a self, _workload: &'a Workload) -> BoxFuture<'a, anyhow::Result<()>> {
+        Box::pin(async { Ok(()) })
+    }
+    /// Undoes `prepare`.
+    fn clean_up<'a>(&'a self, _workload: &'a Workload) -> BoxFuture<'a, anyhow::Result<()>> {
+        Box::pin(async { Ok(()) })
+    }
     /// Runs a workload that this side supports.
     fn run<'a>(
         &'a self,
@@ -255,10 +263,14 @@ async fn measure_once(
         Some(address) => SyncCounters::scrape(address).await.map(Some),
         None => Ok(None),
     };
+    side.prepare(workload).await?;
     let counters_before = scrape().await?;
     let (measured, mut usage) = observe(side.pids(), side.run(workload, time)).await;
+    let counters_after = scrape().await;
+    let cleaned_up = side.clean_up(workload).await;
     let measured = measured?;
-    if let Some((after, before)) = scrape().await?.zip(counters_before) {
+    cleaned_up?;
+    if let Some((after, before)) = counters_after?.zip(counters_before) {
         let counters = after.since(before);
         if server.is_some_and(Server::has_slow_syncs) {
             counters.ensure_slow()?;

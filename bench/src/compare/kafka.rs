@@ -4,6 +4,7 @@
 
 use std::collections::hash_map::{Entry, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
@@ -84,7 +85,11 @@ pub(super) async fn connect(
         let driver = Kafka { addresses: server.addresses.clone(), settings };
         driver.connect_to_any().await?;
         let peer = Peer::new(name, durability, &server.pids, driver);
-        sides.push(Box::new(KafkaSide { peer, producers: Arc::clone(producers) }));
+        sides.push(Box::new(KafkaSide {
+            peer,
+            producers: Arc::clone(producers),
+            stock_topics: AtomicU64::new(0),
+        }));
     }
     Ok(())
 }
@@ -93,6 +98,16 @@ pub(super) async fn connect(
 struct KafkaSide {
     peer: Peer<Kafka>,
     producers: Arc<StockProducers>,
+    stock_topics: AtomicU64,
+}
+
+impl KafkaSide {
+    /// The topic of the current measurement of a stock client. It has the server's default
+    /// settings, which do not bound its size, so each measurement gets a new one.
+    fn stock_topic(&self) -> String {
+        let number = self.stock_topics.load(Ordering::Relaxed);
+        format!("stock-{number}{}", self.peer.driver.topic_suffix())
+    }
 }
 
 impl Side for KafkaSide {
@@ -122,12 +137,31 @@ impl Side for KafkaSide {
     ) -> BoxFuture<'a, anyhow::Result<RunResult>> {
         let Some(client) = workload.client else { return self.peer.run(workload, time) };
         async move {
-            let kafka = &self.peer.driver;
-            let topic = kafka.long_lived_topic(workload.partitions).await;
-            let topic = topic.context("cannot create the topic")?.name;
-            self.producers
-                .publish(client, &kafka.addresses, &topic, workload.record_bytes, time)
-                .await
+            let (addresses, topic) = (&self.peer.driver.addresses, self.stock_topic());
+            self.producers.publish(client, addresses, &topic, workload.record_bytes, time).await
+        }
+        .boxed()
+    }
+
+    fn prepare<'a>(&'a self, workload: &'a Workload) -> BoxFuture<'a, anyhow::Result<()>> {
+        async move {
+            if workload.client.is_some() {
+                self.stock_topics.fetch_add(1, Ordering::Relaxed);
+                let topic = self.stock_topic();
+                let created = self.peer.driver.create_with(&topic, workload.partitions, &[]).await;
+                ensure!(created.context("cannot create the topic")?, "'{topic}' already exists");
+            }
+            Ok(())
+        }
+        .boxed()
+    }
+
+    fn clean_up<'a>(&'a self, workload: &'a Workload) -> BoxFuture<'a, anyhow::Result<()>> {
+        async move {
+            match workload.client {
+                Some(_) => self.peer.driver.remove(&self.stock_topic()).await,
+                None => Ok(()),
+            }
         }
         .boxed()
     }
@@ -404,10 +438,13 @@ impl Kafka {
         Ok(())
     }
 
+    /// Sides that share a server share its topics, unless their settings differ.
+    fn topic_suffix(&self) -> String {
+        self.settings.iter().map(|(name, _)| format!("-{name}")).collect()
+    }
+
     async fn long_lived_topic(&self, partitions: u32) -> anyhow::Result<LongLivedStream> {
-        // Sides that share a server share its topics, unless their settings differ.
-        let settings: String = self.settings.iter().map(|(name, _)| format!("-{name}")).collect();
-        let name = format!("bench-{partitions}{settings}");
+        let name = format!("bench-{partitions}{}", self.topic_suffix());
         let is_new =
             self.create_with(&name, partitions, &long_lived_settings(partitions).1).await?;
         Ok(LongLivedStream { name, is_new })

@@ -321,7 +321,7 @@ fn no_placeholder_or_debug_macros_remain() {
 }
 
 #[test]
-fn unsafe_code_is_confined_to_two_files() {
+fn unsafe_code_is_confined_to_the_listed_files() {
     assert_no_problems(files(&[".rs"]).iter().flat_map(unsafe_elsewhere).collect());
 }
 

@@ -47,7 +47,7 @@ const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The settings of `bench compare`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct CompareArgs {
-    /// A running server, as SETTING=ADDRESS[,ADDRESS...]@PID[,PID...][/METRICS_ADDRESS]. Repeat
+    /// A running server, as `SETTING=ADDRESS[,ADDRESS...]@PID[,PID...][/METRICS_ADDRESS]`. Repeat
     /// the option for each server.
     ///
     /// Settings for gRPC: highwater-1, highwater-3, highwater-3-ram, baseline (another build),

@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 
 use super::checkpoint::ReplicaFiles;
 use super::core::{DiscardRequest, DiscardedSegments};
-use super::input::{Input, MaySync, Queue};
+use super::input::{Input, Queue};
 use crate::locks::RankedLock;
 
 /// Number of threads. They mostly wait for the disk, since removing a file can take milliseconds.
@@ -160,7 +160,7 @@ impl Discards {
             requesters.into_iter().zip(DiscardRequest::store_all(discards))
         {
             let stored = stored.map(Box::new);
-            worker.push_and_run(Input::Discard { group, stored }, MaySync::No);
+            worker.push_and_run(Input::Discard { group, stored });
         }
     }
 }

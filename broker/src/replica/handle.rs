@@ -298,7 +298,7 @@ impl PartitionHandle {
         self.check_is_leader()?;
         let (sender, response) = oneshot::channel();
         let input = Input::ReadIndex { group: self.shared.group, response: sender };
-        self.inbox.push_and_run(input, MaySync::No);
+        self.inbox.push_and_run(input);
         match tokio::time::timeout(READ_INDEX_TIMEOUT, response).await {
             Ok(Ok(Ok(CoreResponse::LeadershipConfirmed(view)))) => Ok(view),
             Ok(Err(_)) => Err(BrokerError::NotLeader { leader: None }),

@@ -70,12 +70,16 @@ impl Inbox {
     /// Queues a client's input, and processes it on this thread if possible: now, or at the end of
     /// the task's [deferral](deferral::with_deferred_inputs).
     pub(crate) fn submit(self: &Arc<Self>, input: Input, may_sync: MaySync) {
-        let is_small = self.add(input);
+        let is_small = {
+            let mut queue = self.queue.lock();
+            queue.add(input);
+            queue.is_small()
+        };
         self.defer_or_process(is_small, may_sync);
     }
 
-    /// Like [`Self::submit`] for a peer's messages, which are dropped beyond the size limit. Returns
-    /// the number dropped.
+    /// Like [`Self::submit`] for a peer's messages, which are dropped beyond the size limit.
+    /// Returns the number dropped.
     pub(crate) fn submit_messages(self: &Arc<Self>, inputs: Vec<Input>) -> usize {
         let mut dropped = 0;
         let mut queue = self.queue.lock();
@@ -92,13 +96,6 @@ impl Inbox {
         drop(queue);
         self.defer_or_process(is_small, MaySync::Yes);
         dropped
-    }
-
-    /// Queues an input, and returns whether the queue is still small.
-    fn add(&self, input: Input) -> bool {
-        let mut queue = self.queue.lock();
-        queue.add(input);
-        queue.is_small()
     }
 
     fn defer_or_process(self: &Arc<Self>, is_small: bool, may_sync: MaySync) {
@@ -126,7 +123,7 @@ impl Inbox {
         if let IterationResult::SyncInline(permit) = result
             && let Some(points) = permit.sync()
         {
-            self.push_and_run(Input::Synced(points), MaySync::No);
+            self.push_and_run(Input::Synced(points));
         }
     }
 
@@ -183,15 +180,17 @@ impl Inbox {
 
 impl Queue for Inbox {
     fn push(&self, input: Input) {
-        self.add(input);
-        if self.queue.lock().trigger() {
+        let mut queue = self.queue.lock();
+        queue.add(input);
+        if queue.trigger() {
+            drop(queue);
             self.arrived.notify_one();
         }
     }
 
-    fn push_and_run(&self, input: Input, may_sync: MaySync) {
-        self.add(input);
-        self.process(may_sync);
+    fn push_and_run(&self, input: Input) {
+        self.queue.lock().add(input);
+        self.process(MaySync::No);
     }
 
     fn take(&self, into: &mut Vec<Input>) {

@@ -24,7 +24,8 @@ pub(crate) trait Queue: Debug + Send + Sync {
     /// Adds an input. Proposals are bounded by their callers' in-flight limits.
     fn push(&self, input: Input);
     /// Adds an input, and processes the queue on this thread if it is small and the worker is idle.
-    fn push_and_run(&self, input: Input, may_sync: MaySync);
+    /// Never syncs inline.
+    fn push_and_run(&self, input: Input);
     /// Drains the queue.
     fn take(&self, into: &mut Vec<Input>);
     /// Wakes the worker's thread so that it recomputes its deadline.

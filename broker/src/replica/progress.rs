@@ -6,7 +6,7 @@
 use tokio::sync::oneshot;
 
 use super::PartitionHandle;
-use super::input::{Input, MaySync, Queue};
+use super::input::{Input, Queue};
 use super::members::GroupProgress;
 use crate::error::BrokerError;
 
@@ -15,7 +15,7 @@ impl PartitionHandle {
     pub(crate) async fn confirmed_progress(&self) -> Result<GroupProgress, BrokerError> {
         self.confirmed_status().await?;
         let (response, progress) = oneshot::channel();
-        self.inbox.push_and_run(Input::Progress { group: self.group(), response }, MaySync::No);
+        self.inbox.push_and_run(Input::Progress { group: self.group(), response });
         progress.await.ok().flatten().ok_or(BrokerError::NotLeader { leader: None })
     }
 

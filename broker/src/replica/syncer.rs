@@ -209,7 +209,7 @@ impl Syncer {
         for (group, checkpoint) in pending.checkpoints {
             self.file_tasks.submit(group, checkpoint);
         }
-        inbox.push_and_run(Input::Synced(synced), MaySync::No);
+        inbox.push_and_run(Input::Synced(synced));
         for (group, done) in pending.removed {
             self.file_tasks.submit(group, FileTask::Barrier(done));
         }

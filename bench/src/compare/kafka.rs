@@ -443,13 +443,6 @@ impl Kafka {
         self.settings.iter().map(|(name, _)| format!("-{name}")).collect()
     }
 
-    async fn long_lived_topic(&self, partitions: u32) -> anyhow::Result<LongLivedStream> {
-        let name = format!("bench-{partitions}{}", self.topic_suffix());
-        let is_new =
-            self.create_with(&name, partitions, &long_lived_settings(partitions).1).await?;
-        Ok(LongLivedStream { name, is_new })
-    }
-
     /// Creates a topic with the side's settings plus `extra_settings`, and waits for its leaders.
     /// Returns false if the topic already exists.
     async fn create_with(
@@ -521,7 +514,10 @@ impl Driver for Kafka {
     }
 
     async fn create_long_lived(&self, partitions: u32) -> anyhow::Result<Option<LongLivedStream>> {
-        self.long_lived_topic(partitions).await.map(Some)
+        let name = format!("bench-{partitions}{}", self.topic_suffix());
+        let is_new =
+            self.create_with(&name, partitions, &long_lived_settings(partitions).1).await?;
+        Ok(Some(LongLivedStream { name, is_new }))
     }
 
     async fn remove(&self, stream: &str) -> anyhow::Result<()> {

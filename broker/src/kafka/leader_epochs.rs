@@ -2,7 +2,10 @@
 
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
-use crate::service::{EpochEnd, wire_offset};
+use crate::service::{EpochEnd, EpochQuery, wire_offset};
+
+/// The only version that librdkafka sends. Other consumers send later ones.
+const LIBRDKAFKA_VERSION: i16 = 2;
 
 struct PartitionRequest {
     index: i32,
@@ -43,7 +46,7 @@ impl Kafka {
         for (topic, requests) in topics {
             let mut partitions = Vec::with_capacity(requests.len());
             for request in requests {
-                partitions.push(self.epoch_end(&topic, request).await);
+                partitions.push(self.epoch_end(version, &topic, request).await);
             }
             responses.push((topic, partitions));
         }
@@ -63,14 +66,27 @@ impl Kafka {
         Ok(())
     }
 
-    async fn epoch_end(&self, topic: &str, request: PartitionRequest) -> PartitionResponse {
+    async fn epoch_end(
+        &self,
+        version: i16,
+        topic: &str,
+        request: PartitionRequest,
+    ) -> PartitionResponse {
         let PartitionRequest { index, current_leader_epoch, leader_epoch } = request;
         let undefined =
             |error_code| PartitionResponse { error_code, index, leader_epoch: -1, end_offset: -1 };
         let partition = u32::try_from(index).unwrap_or(u32::MAX);
+        // librdkafka compares the response with its current position, which a fetch may have moved
+        // into a later epoch since the request. The end of the earlier epoch then looks like a
+        // truncation: the client seeks there, and drops the prefetched events before it. Only a
+        // recovery truncates the log, so report the end of the last epoch before one.
+        let query = match version {
+            LIBRDKAFKA_VERSION => EpochQuery::UntilRecovery(leader_epoch),
+            _ => EpochQuery::Exact(leader_epoch),
+        };
         match self
             .service
-            .leader_epoch_end(&self.caller, topic, partition, leader_epoch, current_leader_epoch)
+            .leader_epoch_end(&self.caller, topic, partition, query, current_leader_epoch)
             .await
         {
             Ok(Some(EpochEnd { leader_epoch, end_offset })) => PartitionResponse {

@@ -16,6 +16,15 @@ use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::replica::{EpochEnd, PartitionHandle};
 
+/// The leader epoch whose end to look up.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum EpochQuery {
+    /// The latest epoch that is not above this one.
+    Exact(i32),
+    /// The latest epoch that follows this one through ordinary elections alone.
+    UntilRecovery(i32),
+}
+
 impl Service {
     /// Returns the offset at which a reader must continue if a recovery has truncated the log
     /// before its `position`.
@@ -110,7 +119,7 @@ impl Service {
         principal: &Principal,
         topic: &str,
         partition: u32,
-        leader_epoch: i32,
+        query: EpochQuery,
         known_epoch: i32,
     ) -> Result<Option<EpochEnd>, BrokerError> {
         // Kafka also serves this to holders of CLUSTER_ACTION, such as replication tools.
@@ -119,7 +128,15 @@ impl Service {
         }
         let (_, handle) = self.node.route(topic, "", partition)?;
         check_epoch(&handle, known_epoch)?;
-        self.reached_epoch_end(&handle, leader_epoch).await
+        match query {
+            EpochQuery::Exact(epoch) => self.reached_epoch_end(&handle, epoch).await,
+            EpochQuery::UntilRecovery(epoch) => match reached(&handle, epoch) {
+                Some(epoch) => {
+                    self.look_up_epoch_end(&handle, last_before_recovery(epoch)).await.map(Some)
+                }
+                None => Ok(None),
+            },
+        }
     }
 
     pub(super) async fn reached_epoch_end(
@@ -127,11 +144,9 @@ impl Service {
         handle: &PartitionHandle,
         leader_epoch: i32,
     ) -> Result<Option<EpochEnd>, BrokerError> {
-        match u64::try_from(leader_epoch) {
-            Ok(epoch) if epoch <= handle.leader_epoch() => {
-                self.look_up_epoch_end(handle, epoch).await.map(Some)
-            }
-            _ => Ok(None),
+        match reached(handle, leader_epoch) {
+            Some(epoch) => self.look_up_epoch_end(handle, epoch).await.map(Some),
+            None => Ok(None),
         }
     }
 
@@ -143,4 +158,9 @@ impl Service {
         let handle = handle.clone();
         self.run_blocking("finding a leader epoch", move || handle.epoch_end(leader_epoch)).await
     }
+}
+
+/// Returns `leader_epoch` if the partition has reached it.
+fn reached(handle: &PartitionHandle, leader_epoch: i32) -> Option<u64> {
+    u64::try_from(leader_epoch).ok().filter(|epoch| *epoch <= handle.leader_epoch())
 }

@@ -91,6 +91,7 @@ pub(crate) use configs::{ConfigChange, ConfigResource, ListChange, RateSetting};
 pub(crate) use cursor::{Cursor, LogPosition, PartitionSlice};
 pub(crate) use decode::memory_bytes;
 pub(crate) use describe::{DescribeFor, offset_range, replication_factor};
+pub(crate) use epochs::EpochQuery;
 pub(crate) use error::{CallError, error_details, is_transient_error};
 pub use fault_hook::{FaultHook, FaultPoint};
 pub(crate) use features::{FeatureUpdateError, Features};

@@ -214,18 +214,10 @@ impl Service {
         target: &FetchTarget,
         rack: &str,
     ) -> Result<PartitionRead, BrokerError> {
-        let from_replicas = !rack.is_empty() && rack == self.own_rack();
         self.check_fault(FaultPoint::Read, &target.topic)?;
         let (handle, source) = match self.node.route(&target.topic, "", target.partition) {
-            Err(BrokerError::NotLeader { .. }) if from_replicas => {
-                let (_, handle) =
-                    self.node.route_to_replica(&target.topic, "", target.partition)?;
-                if !handle.knows_leader() {
-                    // The replica may be cut off from the leader, and would fall further and
-                    // further behind.
-                    return Err(BrokerError::NotLeader { leader: None });
-                }
-                (handle, Source::Replica)
+            Err(BrokerError::NotLeader { .. }) => {
+                (self.follower_for(target, rack)?, Source::Replica)
             }
             routed => (routed?.1, Source::Leader),
         };
@@ -239,6 +231,26 @@ impl Service {
             })?;
         let (bytes_left, polled) = (target.bytes_max, PolledPartition::default());
         Ok(PartitionRead { handle, source, next_offset, bytes_left, polled })
+    }
+
+    /// Returns this node's follower if it may serve the client: one in its rack, or one that knows
+    /// the current leader epoch. Any other client needs the error to look up the leader.
+    ///
+    /// Kafka's followers serve the latter too, and librdkafka depends on that. If leadership moves
+    /// away and back quickly, it can stay on the follower, whatever the metadata reports.
+    fn follower_for(
+        &self,
+        target: &FetchTarget,
+        rack: &str,
+    ) -> Result<PartitionHandle, BrokerError> {
+        let (_, handle) = self.node.route_to_replica(&target.topic, "", target.partition)?;
+        let is_near = !rack.is_empty() && rack == self.own_rack();
+        let knows_epoch = u64::try_from(target.known_epoch) == Ok(handle.leader_epoch());
+        // A replica that is cut off from the leader would fall further and further behind.
+        match (is_near || knows_epoch) && handle.knows_leader() {
+            true => Ok(handle),
+            false => Err(BrokerError::NotLeader { leader: None }),
+        }
     }
 
     /// Checks a position before any data is read, so that data in other partitions cannot end the

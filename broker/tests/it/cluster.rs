@@ -18,6 +18,7 @@ mod group_faults;
 mod groups;
 mod health;
 mod large_events;
+mod leader_epochs;
 mod logging;
 mod malformed_http2;
 mod membership;

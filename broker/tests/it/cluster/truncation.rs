@@ -7,20 +7,14 @@ use futures::StreamExt;
 use highwater_client::{Client, ConsumeError, Events};
 use highwater_proto::v1;
 use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
-use kafka_protocol::messages::offset_for_leader_epoch_request::{
-    OffsetForLeaderPartition, OffsetForLeaderTopic,
-};
-use kafka_protocol::messages::{
-    ApiKey, OffsetForLeaderEpochRequest, RequestKind, ResponseKind, TopicName,
-};
 use tokio::runtime::Runtime;
 
 use super::nodes::*;
 use super::publisher::publish_each;
 use crate::harness::*;
+use crate::kafka::KafkaConnection;
 use crate::kafka::fetching::at;
 use crate::kafka::offset_retention::commit_without_joining;
-use crate::kafka::{KafkaConnection, text};
 
 /// Three nodes with ten events in "orders", of which the first node has only five.
 struct Scenario {
@@ -193,29 +187,13 @@ async fn running_group_member_receives_new_events_at_reused_offsets() {
     scenario.nodes.stop_all().await;
 }
 
-/// Sends OffsetForLeaderEpoch. Returns the error code, the epoch and its end offset.
-async fn epoch_end(conn: &mut KafkaConnection, current: i32, epoch: i32) -> (i16, i32, i64) {
-    let partition = OffsetForLeaderPartition::default()
-        .with_current_leader_epoch(current)
-        .with_leader_epoch(epoch);
-    let topic = OffsetForLeaderTopic::default()
-        .with_topic(TopicName(text("orders")))
-        .with_partitions(vec![partition]);
-    let request = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
-    let request = RequestKind::OffsetForLeaderEpoch(request);
-    let response = conn.send_request(ApiKey::OffsetForLeaderEpoch, 4, request).await;
-    let ResponseKind::OffsetForLeaderEpoch(response) = response else { unreachable!() };
-    let found = &response.topics[0].partitions[0];
-    (found.error_code, found.leader_epoch, found.end_offset)
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka_client_is_fenced_and_finds_where_its_epoch_ends() {
     let mut scenario = Scenario::start().await;
     let (mut conn, old) = scenario.connect_to_leader().await;
     let producer = conn.producer_id().await;
     assert_eq!(conn.produce_as(producer, 0).await, (0, 10));
-    assert_eq!(epoch_end(&mut conn, old, old).await, (0, old, 11));
+    assert_eq!(conn.epoch_end(4, old, old).await, (0, old, 11));
     scenario.recover().await;
     scenario.publish_new().await;
     let (mut conn, new) = scenario.connect_to_leader().await;
@@ -227,10 +205,11 @@ async fn kafka_client_is_fenced_and_finds_where_its_epoch_ends() {
     let kept = diverged.diverging_epoch.epoch;
     let valid = fetch(at(0, 5).with_current_leader_epoch(new).with_last_fetched_epoch(kept)).await;
     assert!(valid.diverging_epoch.end_offset == -1 && !valid.records.unwrap().is_empty());
-    assert_eq!(epoch_end(&mut conn, new, old).await, (0, kept, 5));
-    assert_eq!(epoch_end(&mut conn, new, new).await, (0, new, 12));
-    assert_eq!(epoch_end(&mut conn, new, new + 1).await, (0, -1, -1));
-    assert_eq!(epoch_end(&mut conn, new + 1, old).await.0, 6, "this node may be deposed");
+    assert_eq!(conn.epoch_end(4, new, old).await, (0, kept, 5));
+    assert_eq!(conn.epoch_end(2, new, old).await, (0, kept, 5), "as librdkafka requests it");
+    assert_eq!(conn.epoch_end(4, new, new).await, (0, new, 12));
+    assert_eq!(conn.epoch_end(4, new, new + 1).await, (0, -1, -1));
+    assert_eq!(conn.epoch_end(4, new + 1, old).await.0, 6, "this node may be deposed");
     assert_eq!(conn.produce_as(producer, 1).await, (0, 12), "the recovery lost this producer");
     // The equivalent gRPC request works at any node, which forwards it to the leader.
     for index in 0..3 {

@@ -34,7 +34,7 @@ impl KafkaConnection {
 }
 
 /// Returns the base offsets of a partition's batches.
-fn base_offsets(found: &PartitionData) -> Vec<i64> {
+pub(crate) fn base_offsets(found: &PartitionData) -> Vec<i64> {
     assert_eq!(found.error_code, 0);
     let (mut rest, mut offsets) = (found.records.clone().unwrap(), Vec::new());
     while rest.has_remaining() {

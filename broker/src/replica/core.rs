@@ -170,6 +170,8 @@ pub(crate) struct ReplicaView {
     pub(crate) log_start_offset: u64,
     pub(crate) high_watermark: u64,
     pub(crate) log_end_offset: u64,
+    /// The end of the batches that may have been acknowledged before they were committed.
+    pub(crate) acknowledged_end_offset: u64,
     /// The last entry known to be committed.
     pub(crate) committed_index: u64,
 }
@@ -234,6 +236,8 @@ pub(crate) struct Core {
     end_offsets: VecDeque<(u64, u64)>,
     committed: u64,
     high_watermark: u64,
+    /// The log end offset after the last proposal with `acks` of `leader` or `quorum`.
+    acknowledged_end_offset: u64,
     waiters: Waiters,
     /// On the leader: the last index that each follower has appended (not necessarily fsynced) in
     /// the current term.
@@ -772,6 +776,8 @@ impl Core {
             log_start_offset: self.state.log_start_offset,
             high_watermark: self.high_watermark,
             log_end_offset: self.log.next_offset(),
+            // Another leader may have truncated the log since.
+            acknowledged_end_offset: self.acknowledged_end_offset.min(self.log.next_offset()),
             committed_index: self.committed,
         }
     }

@@ -30,6 +30,8 @@ use crate::metrics::TopicTraffic;
 const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a new leader to commit an entry in its own term.
 const FIRST_COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The longest wait for acknowledged batches to be committed. The followers' disks may be full.
+const ACKNOWLEDGED_COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A future for the result of an append. Dropping it does not cancel the append.
 #[derive(Debug)]
@@ -311,10 +313,22 @@ impl PartitionHandle {
         }
     }
 
+    /// Like [`Self::read_index`], but also waits briefly for the batches that were acknowledged
+    /// before their commit, so that a producer finds its own events at any level of `acks`.
+    async fn acknowledged_view(&self) -> Result<ReplicaView, BrokerError> {
+        let mut view = self.read_index().await?;
+        if view.high_watermark < view.acknowledged_end_offset {
+            let committed = self.wait_committed(view.acknowledged_end_offset - 1);
+            _ = tokio::time::timeout(ACKNOWLEDGED_COMMIT_TIMEOUT, committed).await;
+            view.high_watermark = view.high_watermark.max(self.high_watermark());
+        }
+        Ok(view)
+    }
+
     /// Returns the end of the partition, which covers every batch acknowledged as durable on a
-    /// quorum before the call.
+    /// quorum before the call. It covers other acknowledged batches if they commit within a second.
     pub async fn end_offset(&self) -> Result<u64, BrokerError> {
-        Ok(self.read_index().await?.high_watermark)
+        Ok(self.acknowledged_view().await?.high_watermark)
     }
 
     /// Whether this replica is the leader.
@@ -550,7 +564,7 @@ impl PartitionHandle {
                 Ok(offset)
             }
             Some(At::TimestampMs(timestamp_ms)) => {
-                self.resolve_time(timestamp_ms, &self.read_index().await?).await
+                self.resolve_time(timestamp_ms, &self.acknowledged_view().await?).await
             }
         }
     }
@@ -561,12 +575,12 @@ impl PartitionHandle {
         &self,
         timestamp_ms: i64,
     ) -> Result<Option<(u64, i64)>, BrokerError> {
-        self.find_time(timestamp_ms, &self.read_index().await?).await
+        self.find_time(timestamp_ms, &self.acknowledged_view().await?).await
     }
 
     /// Returns the offset and timestamp of the record with the largest timestamp.
     pub(crate) async fn newest_record(&self) -> Result<Option<(u64, i64)>, BrokerError> {
-        let view = self.read_index().await?;
+        let view = self.acknowledged_view().await?;
         // Binary search: some record has a timestamp of at least `low`, and none exceeds `high`.
         // The index makes each of the roughly 60 lookups fast.
         let Some(mut found) = self.find_time(i64::MIN, &view).await? else { return Ok(None) };
@@ -617,7 +631,7 @@ impl PartitionHandle {
         self.check_is_leader()?;
         let mut view = *self.shared.view.borrow();
         if to_offset > view.high_watermark {
-            view = self.read_index().await?;
+            view = self.acknowledged_view().await?;
         }
         if to_offset > view.high_watermark {
             return Err(out_of_range(offset_to_wire(to_offset), &view));

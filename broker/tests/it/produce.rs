@@ -204,6 +204,25 @@ async fn ack_reports_the_level_reached() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn end_offset_covers_batches_that_were_acknowledged_before_their_commit() {
+    let broker = TestBroker::start().await;
+    let clients = broker.clients();
+    clients.create_topic("orders", 1).await;
+    let levels = [v1::Acks::Leader, v1::Acks::Quorum].into_iter().cycle();
+    for (end, acks) in (1..=50).zip(levels) {
+        let request = v1::ProduceRequest {
+            topic: "orders".into(),
+            acks: acks.into(),
+            records: vec![record("x")],
+            ..Default::default()
+        };
+        clients.producer().produce(request).await.unwrap();
+        let at_end = clients.fetch("orders", 0, v1::position::At::End(Default::default())).await;
+        assert_eq!(at_end.unwrap().next_offset, end, "{acks:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn in_flight_limit_applies_backpressure_without_loss() {
     const BATCHES: u64 = 40;
     let broker = TestBroker::start_with(|config| {

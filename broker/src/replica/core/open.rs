@@ -266,6 +266,7 @@ impl Core {
             end_offsets: VecDeque::new(),
             committed: commit,
             high_watermark,
+            acknowledged_end_offset: 0,
             waiters: Waiters::default(),
             appended: BTreeMap::new(),
             wants_appended: None,

@@ -273,6 +273,7 @@ impl Core {
             last_index,
             "raft must assign the drafted indexes"
         );
+        let acknowledges_early = draft.waiters.iter().any(|it| it.acks != Acks::QuorumFsync);
         let (at_append, later): (Vec<_>, Vec<_>) = draft
             .waiters
             .into_iter()
@@ -281,6 +282,9 @@ impl Core {
             self.waiters.insert(waiter);
         }
         self.advance(effects);
+        if acknowledges_early {
+            self.acknowledged_end_offset = self.log.next_offset();
+        }
         // The entries are in the log only now, so `acks=leader` cannot be acknowledged earlier.
         for waiter in at_append {
             let response = match &self.quarantined {

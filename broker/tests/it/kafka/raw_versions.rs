@@ -172,7 +172,7 @@ impl Fixture {
         clients.create_topic(&topic, 1).await;
         let magic = i8::from(version == 2);
         let set = fields![message(magic, 0, "a"), message(magic, 1, "b")];
-        let (acks, timeout_ms) = (1_i16, 0);
+        let (acks, timeout_ms) = (-1_i16, 30_000);
         let request = fields![acks, timeout_ms, 1, &*topic, 1, 0, sized(set)];
         let (append_time, throttle) =
             ((version >= 2).then_some(-1_i64), (version >= 1).then_some(NOT_THROTTLED));

@@ -6,6 +6,7 @@
 //! codes and sockets belong to the protocols.
 
 mod acl_queries;
+mod actions;
 mod admin_socket;
 mod append;
 mod ask;
@@ -83,6 +84,7 @@ use std::time::Duration;
 use highwater_proto::v1;
 use tokio::sync::watch;
 
+pub(crate) use actions::Action;
 pub(crate) use append::{BatchOrigin, PendingAppend, TIMEOUT_MS_DEFAULT};
 pub(crate) use ask::RegisteredInstance;
 pub(crate) use authenticate::TLS_REQUIRED;

@@ -79,6 +79,11 @@ impl HttpError {
         BrokerError::InvalidArgument { field: field.to_owned(), why: why.into() }.into()
     }
 
+    /// The argument that was rejected, if the error names one.
+    pub(super) fn field(&self) -> Option<&str> {
+        self.extensions.get("field").map(String::as_str)
+    }
+
     /// Returns whether the records themselves were rejected: nothing was written, and a retry
     /// cannot succeed.
     pub(super) fn is_invalid_record(&self) -> bool {

@@ -9,6 +9,7 @@ mod body;
 mod caller;
 mod cloud_events;
 mod console;
+mod forwarded;
 mod guard;
 mod http_error;
 mod json;
@@ -91,5 +92,6 @@ fn router(web: Arc<Web>) -> Router {
         .fallback(boxed(http_error::unknown_path))
         .method_not_allowed_fallback(boxed(http_error::unknown_method))
         .layer(middleware::from_fn_with_state(Arc::clone(&web), guard::guard))
+        .layer(middleware::from_fn(console::add_prefix))
         .with_state(web)
 }

@@ -1,23 +1,45 @@
-//! Serves the console's embedded stylesheet, script and icon.
+//! Serves the console's embedded stylesheets, scripts and icon.
+
+use std::sync::LazyLock;
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use maud::{Markup, html};
 
 use crate::web::caller::PathParams;
 use crate::web::http_error::HttpError;
 
+const CSS: &str = "text/css; charset=utf-8";
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+
 /// The name, content type and content of each asset.
-const ASSETS: [(&str, &str, &str); 3] = [
-    ("console.css", "text/css; charset=utf-8", include_str!("console.css")),
-    ("console.js", "text/javascript; charset=utf-8", include_str!("console.js")),
+const ASSETS: &[(&str, &str, &str)] = &[
+    ("console.css", CSS, include_str!("console.css")),
+    ("console.js", SCRIPT, include_str!("console.js")),
+    ("events.js", SCRIPT, include_str!("events.js")),
     ("icon.svg", "image/svg+xml", include_str!("icon.svg")),
 ];
 
-/// Returns an asset's URL. It includes a checksum of the content, so browsers can cache it
-/// indefinitely.
+/// A checksum of all assets. It is part of their URLs, so browsers can cache them indefinitely.
+static VERSION: LazyLock<u32> = LazyLock::new(|| {
+    ASSETS.iter().fold(0, |sum, (.., content)| crc32c::crc32c_append(sum, content.as_bytes()))
+});
+
 pub(super) fn url(name: &str) -> String {
-    let content = ASSETS.iter().find(|(known, ..)| *known == name).map_or("", |(.., text)| text);
-    format!("/assets/{name}?{:08x}", crc32c::crc32c(content.as_bytes()))
+    format!("/assets/{name}?{:08x}", *VERSION)
+}
+
+/// Renders the elements of a page's head that load the assets.
+pub(super) fn links() -> Markup {
+    html! {
+        @for (name, kind, _) in ASSETS {
+            @match *kind {
+                CSS => { link rel="stylesheet" href=(url(name)); }
+                SCRIPT => script type="module" src=(url(name)) {},
+                _ => { link rel="icon" type=(kind) href=(url(name)); }
+            }
+        }
+    }
 }
 
 pub(super) async fn serve(PathParams(name): PathParams<String>) -> Result<Response, HttpError> {

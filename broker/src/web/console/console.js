@@ -1,70 +1,114 @@
-// The two console features that need JavaScript: the live view and the copy buttons.
-"use strict";
+// What every page shares: copy buttons, times in the chosen zone, and parts that refresh themselves.
 
-/** The most rows that the live view keeps in the table. */
-const ROWS_MAX = 500;
-/** The minimum interval between status updates, which screen readers announce. */
-const STATUS_MS = 5000;
+const REFRESH_MS = 5000;
+const ZONE_KEY = "highwater-zone";
 
-for (const button of document.querySelectorAll("[data-copy]")) {
-  if (!navigator.clipboard) break;
-  button.hidden = false;
-  button.addEventListener("click", async () => {
-    await navigator.clipboard.writeText(button.dataset.copy);
-    button.textContent = "Copied";
-    setTimeout(() => { button.textContent = "Copy"; }, 2000);
-  });
+/** Reads or writes a preference. A browser may deny access to its storage. */
+function preference(key, value) {
+  try {
+    if (value !== undefined) localStorage.setItem(key, value);
+    return localStorage.getItem(key);
+  } catch {
+    return value;
+  }
 }
 
-/** Sets up the live view, which shows new events until the user pauses it. */
-function follow(bar) {
-  const [button, status] = [bar.querySelector("button"), bar.querySelector("[role=status]")];
-  const rows = document.querySelector("table.events tbody");
-  let source = null, shown = 0, leftOut = 0, updatedAt = 0;
+let isUtc = preference(ZONE_KEY) === "utc";
 
-  const updateStatus = (always) => {
-    const now = Date.now();
-    if (!always && now - updatedAt < STATUS_MS) return;
-    updatedAt = now;
-    const more = leftOut ? `, ${leftOut.toLocaleString("en")} skipped because they arrived too fast` : "";
-    status.textContent = `${shown.toLocaleString("en")} new${more}${source ? "" : " (paused)"}`;
-  };
+/** The minutes by which the chosen zone is ahead of UTC at `date`. */
+const zoneMinutes = (date) => (isUtc ? 0 : -date.getTimezoneOffset());
 
-  const start = () => {
-    const partition = bar.dataset.partition;
-    source = new EventSource(bar.dataset.live + (partition ? `?partition=${partition}` : ""));
-    source.addEventListener("message", (event) => {
-      // The server rendered this row and escaped its content.
-      const row = document.createElement("template");
-      row.innerHTML = event.data;
-      rows.prepend(row.content);
-      while (rows.children.length > ROWS_MAX) rows.lastElementChild.remove();
-      shown += 1;
-      updateStatus(false);
-    });
-    source.addEventListener("left-out", (event) => {
-      leftOut += Number(event.data);
-      updateStatus(false);
-    });
-    source.addEventListener("error", () => {
-      if (source && source.readyState === EventSource.CLOSED) stop("The connection was closed.");
-    });
-    button.textContent = "Pause";
-    button.setAttribute("aria-pressed", "true");
-    updateStatus(true);
-  };
-
-  const stop = (why) => {
-    source.close();
-    source = null;
-    button.textContent = "Resume";
-    button.setAttribute("aria-pressed", "false");
-    updateStatus(true);
-    if (why) status.textContent = why;
-  };
-
-  bar.hidden = false;
-  button.addEventListener("click", () => (source ? stop() : start()));
+function showTime(element) {
+  const date = new Date(element.dateTime);
+  const shifted = new Date(date.getTime() + zoneMinutes(date) * 60_000);
+  if (Number.isNaN(shifted.getTime())) return;
+  element.textContent = shifted.toISOString().replace("T", " ").replace(/(\.000)?Z$/, "");
+  element.title = date.toISOString();
 }
 
-document.querySelectorAll("[data-live]").forEach(follow);
+/** Sets a form's `zone` to the offset at the typed date, which may be in another season. */
+function setZone(form) {
+  const zone = form.querySelector("input[name=zone]");
+  if (!zone) return;
+  const typed = form.querySelector("input[data-time]")?.value.trim() ?? "";
+  const [, day, time] = typed.match(/^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d))?/) ?? [];
+  const date = new Date(`${day}T${time ?? "00:00"}`);
+  zone.value = zoneMinutes(Number.isNaN(date.getTime()) ? new Date() : date);
+}
+
+/** Prepares an element and everything in it. */
+function enhance(root) {
+  const each = (selector, action) => {
+    if (root.matches(selector)) action(root);
+    root.querySelectorAll(selector).forEach(action);
+  };
+  each("time[datetime]", showTime);
+  each("form", setZone);
+  each("[data-copy]", (button) => { button.hidden = !navigator.clipboard; });
+}
+
+/** Replaces the parts marked `data-refresh` with their current version. */
+async function refresh() {
+  const stale = document.querySelector("#stale");
+  try {
+    const options = { headers: { accept: "text/html" }, signal: AbortSignal.timeout(6 * REFRESH_MS) };
+    const response = await fetch(location.href, options);
+    if (response.redirected) return location.reload();
+    if (!response.ok) throw new Error(response.statusText);
+    const page = new DOMParser().parseFromString(await response.text(), "text/html");
+    for (const old of document.querySelectorAll("[data-refresh]")) {
+      const current = page.getElementById(old.id);
+      if (!current || isInUse(old)) continue;
+      // Keep what the user has opened, and how far tables are scrolled.
+      const details = current.querySelectorAll("details");
+      old.querySelectorAll("details").forEach((it, index) => details[index]?.toggleAttribute("open", it.open));
+      const scrolled = [...old.querySelectorAll(".scroll")].map((it) => it.scrollLeft);
+      old.replaceWith(current);
+      current.querySelectorAll(".scroll").forEach((it, index) => { it.scrollLeft = scrolled[index] ?? 0; });
+    }
+    stale.hidden = true;
+  } catch {
+    stale.hidden = false;
+  }
+}
+
+/** Whether the user is selecting text in `element`, or has moved there with the keyboard. */
+function isInUse(element) {
+  const selection = getSelection();
+  return element.querySelector(":focus-visible") || (!selection.isCollapsed && element.contains(selection.anchorNode));
+}
+
+async function keepFresh() {
+  while (document.querySelector("[data-refresh]")) {
+    await new Promise((resolve) => setTimeout(resolve, REFRESH_MS));
+    if (!document.hidden) await refresh();
+  }
+}
+
+document.addEventListener("click", async ({ target }) => {
+  const button = target.closest("[data-copy]");
+  if (!button) return;
+  const label = button.textContent;
+  await navigator.clipboard.writeText(button.dataset.copy);
+  if (label === "Copied") return;
+  button.textContent = "Copied";
+  setTimeout(() => { button.textContent = label; }, 2000);
+});
+for (const type of ["input", "submit"]) {
+  document.addEventListener(type, ({ target }) => setZone(target.form ?? target));
+}
+
+const zoneChoice = document.querySelector("#zone");
+zoneChoice.hidden = false;
+zoneChoice.value = isUtc ? "utc" : "local";
+zoneChoice.addEventListener("change", () => {
+  isUtc = preference(ZONE_KEY, zoneChoice.value) === "utc";
+  enhance(document.body);
+});
+
+enhance(document.body);
+new MutationObserver((changes) => {
+  const added = changes.flatMap((change) => [...change.addedNodes]);
+  added.filter((node) => node instanceof Element).forEach(enhance);
+}).observe(document.body, { childList: true, subtree: true });
+keepFresh();

@@ -127,7 +127,7 @@ pub(super) async fn show(
         @if record.headers.is_empty() { p.none { "none" } } @else { (headers(&record)) }
         (actions(&web, &topic, partition, &record))
     };
-    Ok(web.page("/topics", &format!("{topic} {partition}:{offset}"), main))
+    Ok(web.page(&caller, "/topics", &format!("{topic} {partition}:{offset}"), main))
 }
 
 fn dead_letter_notice(topic: &str, origin: &Origin) -> Markup {

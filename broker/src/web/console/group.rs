@@ -67,7 +67,7 @@ pub(super) async fn show(
         }
         @if !web.is_read_only() { (reset_form(&report)) }
     };
-    Ok(web.page("/groups", &group, main))
+    Ok(web.page(&caller, "/groups", &group, main))
 }
 
 fn status_summary(report: &GroupReport) -> Markup {
@@ -260,7 +260,7 @@ pub(super) async fn preview(
             )))
         }
     };
-    Ok(web.page("/groups", &format!("Reset {group}"), main))
+    Ok(web.page(&caller, "/groups", &format!("Reset {group}"), main))
 }
 
 fn describe_effect(from: Option<i64>, to: i64) -> String {

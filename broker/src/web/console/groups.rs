@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use highwater_proto::v1;
-use maud::html;
+use maud::{Markup, html};
 
 use super::Column::{Number, Text};
 use super::text::{UNKNOWN, count, duration, number, partial_sum, url_encode};
@@ -13,6 +13,7 @@ use super::{PageResult, head, pages, table};
 use crate::service::{GatheredResults, GroupReport, Lag};
 use crate::web::Web;
 use crate::web::caller::Caller;
+use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 
 const GROUPS_PER_PAGE: usize = 50;
@@ -87,5 +88,37 @@ pub(super) async fn show(
         }))
         (pages(page, page_count, |page| format!("/groups?q={}&page={page}", url_encode(&name_filter))))
     };
-    Ok(web.page("/groups", "Consumer groups", main))
+    Ok(web.page(&caller, "/groups", "Consumer groups", main))
+}
+
+/// Renders the groups that read a topic.
+pub(super) async fn of_topic(web: &Web, caller: &Caller, topic: &str) -> Result<Markup, HttpError> {
+    let GatheredResults { items: groups, failures: silent } =
+        web.service.group_reports_of_topic(&caller.principal, topic).await?;
+    Ok(html! {
+        @if groups.is_empty() {
+            @if silent.is_empty() { p.none { "No consumer group reads this topic." } }
+        } @else {
+            (table("Readers", html! {
+                table {
+                    (head(&[Text("Group"), Number("Members"), Number("Events behind"), Text("Time behind")]))
+                    tbody { @for group in &groups { (group_row(group, topic)) } }
+                }
+            }))
+        }
+        @for why in &silent { p.notice { "Some groups may be missing: " (why) } }
+    })
+}
+
+fn group_row(group: &GroupReport, topic: &str) -> Markup {
+    let topic_partitions = || group.partitions.iter().filter(|partition| partition.topic == topic);
+    let oldest = topic_partitions().filter_map(|partition| partition.lag_ms).max();
+    html! {
+        tr {
+            th scope="row" { a href={ "/groups/" (url_encode(&group.group)) } { (group.group) } }
+            td.number { (group.members.len()) }
+            td.number { (lag(topic_partitions().collect())) }
+            td { (oldest.map_or_else(|| "-".to_owned(), duration)) }
+        }
+    }
 }

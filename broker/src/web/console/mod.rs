@@ -1,19 +1,24 @@
-//! The web console: its routes, page layout and shared components.
+//! The web console: its routes and shared components.
 //!
-//! Pages are rendered on the server. Only the live view and the copy buttons need JavaScript.
+//! Pages are rendered on the server. Every task works without JavaScript, except the live view.
 
 mod assets;
+mod browse;
 mod dead_letters;
 mod event;
 mod events;
+#[allow(dead_code, reason = "the pages that use the rest follow")]
+mod form;
 mod group;
 mod groups;
+mod layout;
 mod live;
 mod nodes;
 mod overview;
 mod rates;
 mod retention;
 mod search;
+mod sub_path;
 mod text;
 mod topic;
 mod topics;
@@ -26,12 +31,15 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use highwater_proto::v1::AuthState;
-use maud::{DOCTYPE, Markup, html};
+use maud::{Markup, html};
 
 use super::Web;
+use super::caller::Caller;
 use super::http_error::HttpError;
 use super::route::{get, post};
+use crate::service::Action;
 pub(super) use rates::Rates;
+pub(super) use sub_path::add_prefix;
 
 /// The result of a page handler.
 type PageResult = Result<Html<String>, HttpError>;
@@ -58,77 +66,11 @@ pub(super) fn routes() -> Router<Arc<Web>> {
         .route("/assets/{name}", get(assets::serve))
 }
 
-/// The links in the navigation bar.
-const SECTIONS: [(&str, &str); 5] = [
-    ("/", "Overview"),
-    ("/topics", "Topics"),
-    ("/groups", "Groups"),
-    ("/nodes", "Nodes"),
-    ("/users", "Users"),
-];
-
 impl Web {
-    /// Wraps `main` in the page layout, and marks `section` as current in the navigation bar.
-    fn page(&self, section: &str, title: &str, main: Markup) -> Html<String> {
-        let page = html! {
-            (DOCTYPE)
-            html lang="en" {
-                head {
-                    meta charset="utf-8";
-                    meta name="viewport" content="width=device-width, initial-scale=1";
-                    meta name="color-scheme" content="light dark";
-                    title { (title) " - Highwater" }
-                    link rel="icon" type="image/svg+xml" href=(assets::url("icon.svg"));
-                    link rel="stylesheet" href=(assets::url("console.css"));
-                    script src=(assets::url("console.js")) defer {}
-                }
-                body {
-                    a.skip href="#main" { "Skip to content" }
-                    header {
-                        a.brand href="/" {
-                            img src=(assets::url("icon.svg")) alt="" width="24" height="24";
-                            "Highwater"
-                        }
-                        nav aria-label="Main" {
-                            @for (path, name) in SECTIONS {
-                                a href=(path) aria-current=[(path == section).then_some("page")] { (name) }
-                            }
-                        }
-                    }
-                    main id="main" {
-                        @if self.is_read_only() {
-                            p.notice {
-                                "This console is read-only, because other machines can reach it and authentication is not enforced. "
-                                "Use "
-                                code { "broker-cli" } " to make changes."
-                            }
-                        }
-                        (main)
-                    }
-                    footer {
-                        "Node " (self.service.node_id()) " of cluster " (self.service.cluster_id()) ", version " (env!("CARGO_PKG_VERSION"))
-                    }
-                }
-            }
-        };
-        Html(page.into_string())
-    }
-
-    /// Renders an error page.
-    pub(super) fn error_page(&self, error: &HttpError) -> Response {
-        let status = error.status();
-        let title = match status {
-            StatusCode::NOT_FOUND => "Not found",
-            StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED => "Not allowed",
-            _ if status.is_server_error() => "Request failed",
-            _ => "Request rejected",
-        };
-        let main = html! {
-            h1 { (title) }
-            p.notice.bad role="alert" { (error.detail) }
-            p { "Reason code: " code { (error.reason) } ". Use your browser's back button to return." }
-        };
-        (status, self.page("", title, main)).into_response()
+    /// Whether to offer `action` to the caller.
+    fn may(&self, caller: &Caller, action: Action<'_>) -> bool {
+        !(action.is_change() && self.is_read_only())
+            && self.service.permits(&caller.principal, action)
     }
 
     /// Returns whether the console is read-only: other machines can reach it, and authentication is

@@ -42,7 +42,7 @@ pub(super) async fn show(
         }
         (node_table(&web, &nodes))
     };
-    Ok(web.page("/nodes", "Nodes", main))
+    Ok(web.page(&caller, "/nodes", "Nodes", main))
 }
 
 /// Returns all nodes, each with its console address, which is empty if it has no web listener.

@@ -32,7 +32,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> PageRes
         h2 { "Nodes" }
         (nodes::node_table(&web, &nodes))
     };
-    Ok(web.page("/", "Overview", main))
+    Ok(web.page(&caller, "/", "Overview", main))
 }
 
 /// How many problems are shown expanded. The rest, such as one per partition of a dead node, are

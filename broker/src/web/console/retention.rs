@@ -112,7 +112,7 @@ impl<'a> Plan<'a> {
         if self.deletion.is_destructive() { "delete" } else { "keep" }
     }
 
-    fn page(&self, web: &Web) -> Html<String> {
+    fn page(&self, web: &Web, caller: &Caller) -> Html<String> {
         let (topic, set) = (self.topic, &self.set);
         let path = format!("/topics/{}", url_encode(topic));
         let is_destructive = self.deletion.is_destructive();
@@ -157,7 +157,7 @@ impl<'a> Plan<'a> {
                 (command(&format!("broker-cli topic alter {} {}", shell_quote(topic), options.join(" "))))
             }
         };
-        web.page("/topics", &format!("Retention of {topic}"), main)
+        web.page(caller, "/topics", &format!("Retention of {topic}"), main)
     }
 }
 
@@ -169,7 +169,7 @@ pub(super) async fn preview(
 ) -> PageResult {
     let query = request.uri().query().unwrap_or_default();
     let fields = Parameters::read(query.as_bytes(), &FIELDS.map(|(name, _)| name))?;
-    Ok(Plan::new(&web, &caller, &topic, &fields).await?.page(&web))
+    Ok(Plan::new(&web, &caller, &topic, &fields).await?.page(&web, &caller))
 }
 
 pub(super) async fn change(
@@ -185,7 +185,7 @@ pub(super) async fn change(
     // Ask again unless the user confirmed this effect. The request may have bypassed the preview,
     // or the change may have been harmless when it was previewed.
     if plan.deletion.is_destructive() && fields.non_empty(CONFIRMED) != Some(plan.effect()) {
-        return Ok(plan.page(&web).into_response());
+        return Ok(plan.page(&web, &caller).into_response());
     }
     plan.update.apply().await?;
     Ok(redirect(&format!("/topics/{}#configuration", url_encode(&topic))))

@@ -91,12 +91,11 @@ pub(super) fn duration(ms: i64) -> String {
     parts.join(" ")
 }
 
-/// Renders a timestamp in UTC.
+/// Renders a timestamp in UTC. The browser converts it to the zone that the user has chosen.
 pub(super) fn timestamp(ms: i64) -> Markup {
     let nanos = i32::try_from(ms.rem_euclid(1_000) * 1_000_000).unwrap_or(0);
     let rfc3339 = Timestamp { seconds: ms.div_euclid(1_000), nanos }.to_string();
-    let display = rfc3339.replace('T', " ");
-    html! { time datetime=(rfc3339) { (display.trim_end_matches('Z')) } }
+    html! { time datetime=(rfc3339) { (rfc3339.replace('T', " ").replace('Z', " UTC")) } }
 }
 
 /// Quotes `text` for a POSIX shell, if necessary.
@@ -181,7 +180,9 @@ mod tests {
             [duration(7), duration(90_061_000), duration(3_600_000)],
             ["7 ms", "1d 1h", "1h"]
         );
-        assert!(timestamp(1_357_034_400_250).into_string().contains(">2013-01-01 10:00:00.250<"));
+        assert!(
+            timestamp(1_357_034_400_250).into_string().contains(">2013-01-01 10:00:00.250 UTC<")
+        );
         assert_eq!([excerpt("größe", 3), excerpt("abc", 3)], ["grö…", "abc"]);
     }
 

@@ -113,7 +113,7 @@ pub(super) async fn show(
         (pages(page, page_count, |page| link(sort, page)))
         @if !web.is_read_only() { (new_topic()) }
     };
-    Ok(web.page("/topics", "Topics", main))
+    Ok(web.page(&caller, "/topics", "Topics", main))
 }
 
 async fn sums(

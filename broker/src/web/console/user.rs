@@ -125,7 +125,7 @@ pub(super) async fn show(
             }
         }
     };
-    Ok(web.page("/users", &name, main))
+    Ok(web.page(&caller, "/users", &name, main))
 }
 
 fn permissions_table(user: &v1::User, may_change: bool) -> Markup {
@@ -205,7 +205,7 @@ pub(super) async fn change(
         "new-key" => {
             let lifetime = fields.non_empty("expires").map(lifetime).transpose()?;
             let created = service.create_key(principal, &name, lifetime.unwrap_or(0)).await?;
-            return Ok(new_key(&web, &name, &created.key));
+            return Ok(new_key(&web, &caller, &name, &created.key));
         }
         "revoke" => {
             let id = fields.non_empty("key").unwrap_or_default();
@@ -237,7 +237,7 @@ fn lifetime(text: &str) -> Result<i64, HttpError> {
 
 /// Shows a new key in the response to the POST. On a reload, the browser asks before it resubmits
 /// the form and creates another key.
-fn new_key(web: &Web, name: &str, key: &str) -> Response {
+fn new_key(web: &Web, caller: &Caller, name: &str, key: &str) -> Response {
     let main = html! {
         p.crumbs { a href=(path(name)) { (name) } }
         h1 { "A key for " (name) }
@@ -249,5 +249,5 @@ fn new_key(web: &Web, name: &str, key: &str) -> Response {
         p { "Clients pass it as " code { "HIGHWATER_API_KEY" } ", or as " code { "Authorization: Bearer KEY" } " over HTTP." }
         p { a.button href=(path(name)) { "Done" } }
     };
-    web.page("/users", name, main).into_response()
+    web.page(caller, "/users", name, main).into_response()
 }

@@ -46,7 +46,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> PageRes
         @if users.is_empty() { p { "There are no users yet." } } @else { (table("Users", rows)) }
         @if !web.is_read_only() { (new_user()) }
     };
-    Ok(web.page("/users", "Users", main))
+    Ok(web.page(&caller, "/users", "Users", main))
 }
 
 fn new_user() -> Markup {

@@ -17,6 +17,7 @@ pub mod pem;
 #[doc(hidden)]
 pub mod quantity;
 pub mod quota_mask;
+pub mod stall;
 pub mod typed;
 
 #[cfg(feature = "transport")]

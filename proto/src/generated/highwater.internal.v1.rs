@@ -810,6 +810,132 @@ pub struct SetReplicationRates {
     #[prost(string, repeated, tag = "3")]
     pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+/// Requests a node's statistics.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetStatisticsRequest {}
+/// A node's statistics.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetStatisticsResponse {
+    /// The partitions that the node leads.
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<LedPartition>,
+    /// The consumer groups that the node coordinates.
+    #[prost(message, repeated, tag = "2")]
+    pub groups: ::prost::alloc::vec::Vec<CoordinatedGroup>,
+    /// False if the node's coordinators did not respond, so that `groups` is incomplete.
+    #[prost(bool, tag = "3")]
+    pub has_all_groups: bool,
+    /// The node's throughput at intervals of five seconds, oldest first, without internal topics.
+    #[prost(message, repeated, tag = "4")]
+    pub throughput: ::prost::alloc::vec::Vec<ThroughputSample>,
+    /// The size of the node's replicas.
+    #[prost(uint64, tag = "5")]
+    pub replica_bytes: u64,
+    /// The size of the file system of the data directory; 0 if it is unknown.
+    #[prost(uint64, tag = "6")]
+    pub disk_total_bytes: u64,
+    /// The free space on that file system.
+    #[prost(uint64, tag = "7")]
+    pub disk_free_bytes: u64,
+    /// The connected clients, up to a limit.
+    #[prost(message, repeated, tag = "8")]
+    pub clients: ::prost::alloc::vec::Vec<ConnectedClient>,
+    /// The number of clients beyond that limit.
+    #[prost(uint64, tag = "9")]
+    pub unlisted_clients: u64,
+}
+/// A partition, as its leader reports it.
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct LedPartition {
+    /// Its Raft group.
+    #[prost(uint64, tag = "1")]
+    pub group_id: u64,
+    /// The leader epoch.
+    #[prost(uint64, tag = "2")]
+    pub leader_epoch: u64,
+    /// First retained offset.
+    #[prost(int64, tag = "3")]
+    pub log_start_offset: i64,
+    /// First offset that is not readable yet.
+    #[prost(int64, tag = "4")]
+    pub high_watermark: i64,
+    /// The size of the leader's replica.
+    #[prost(uint64, tag = "5")]
+    pub size_bytes: u64,
+    /// How fast the high watermark has recently advanced; absent until the node has measured it.
+    #[prost(double, optional, tag = "6")]
+    pub events_per_s: ::core::option::Option<f64>,
+}
+/// A consumer group, as its coordinator reports it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CoordinatedGroup {
+    /// The group's name.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// Its state.
+    #[prost(enumeration = "super::super::v1::GroupState", tag = "2")]
+    pub state: i32,
+    /// Its number of members.
+    #[prost(uint32, tag = "3")]
+    pub members: u32,
+    /// Its partitions, sorted by topic and number.
+    #[prost(message, repeated, tag = "4")]
+    pub positions: ::prost::alloc::vec::Vec<GroupPosition>,
+}
+/// A consumer group's position in one partition.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GroupPosition {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// The committed offset, if there is one.
+    #[prost(int64, optional, tag = "3")]
+    pub committed_offset: ::core::option::Option<i64>,
+    /// When it was committed, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "4")]
+    pub committed_at_ms: i64,
+    /// Whether a member owns the partition.
+    #[prost(bool, tag = "5")]
+    pub is_assigned: bool,
+    /// How fast the committed offset has recently advanced; absent until the node has measured it.
+    #[prost(double, optional, tag = "6")]
+    pub events_per_s: ::core::option::Option<f64>,
+}
+/// A node's throughput at one time.
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct ThroughputSample {
+    /// Events per second that were appended to the partitions that it leads.
+    #[prost(double, tag = "1")]
+    pub published_per_s: f64,
+    /// Events per second that were committed by the groups that it coordinates.
+    #[prost(double, tag = "2")]
+    pub consumed_per_s: f64,
+}
+/// The connections to a node that share a user, a client id, an address and a protocol.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConnectedClient {
+    /// The user's name; empty without authentication.
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    /// The client id; empty if the client sent none.
+    #[prost(string, tag = "2")]
+    pub client_id: ::prost::alloc::string::String,
+    /// The client's IP address.
+    #[prost(string, tag = "3")]
+    pub host: ::prost::alloc::string::String,
+    /// `gRPC`, `Kafka` or `HTTP`.
+    #[prost(string, tag = "4")]
+    pub protocol: ::prost::alloc::string::String,
+    /// The number of connections.
+    #[prost(uint32, tag = "5")]
+    pub connections: u32,
+    /// Since when the client has had a connection, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "6")]
+    pub connected_at_ms: i64,
+}
 /// An Ask request forwarded by another node.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ForwardAskRequest {
@@ -2555,6 +2681,65 @@ pub mod node_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns this node's share of the console's statistics. Older nodes do not implement it.
+        pub async fn get_statistics(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetStatisticsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetStatisticsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.NodeService/GetStatistics",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.internal.v1.NodeService", "GetStatistics"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// A client's Delete, for a group that this node coordinates. Older nodes do not implement it.
+        pub async fn forward_delete_group(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                super::super::super::v1::GroupServiceDeleteRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::v1::GroupServiceDeleteResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.NodeService/ForwardDeleteGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.NodeService",
+                        "ForwardDeleteGroup",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// A client's ResetOffsets, for a group that this node coordinates. Requires feature level 4.
         pub async fn forward_reset_offsets(
             &mut self,
@@ -2873,6 +3058,22 @@ pub mod node_service_server {
             request: tonic::Request<super::PreviewRetentionRequest>,
         ) -> std::result::Result<
             tonic::Response<super::PreviewRetentionResponse>,
+            tonic::Status,
+        >;
+        /// Returns this node's share of the console's statistics. Older nodes do not implement it.
+        async fn get_statistics(
+            &self,
+            request: tonic::Request<super::GetStatisticsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetStatisticsResponse>,
+            tonic::Status,
+        >;
+        /// A client's Delete, for a group that this node coordinates. Older nodes do not implement it.
+        async fn forward_delete_group(
+            &self,
+            request: tonic::Request<super::super::super::v1::GroupServiceDeleteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::v1::GroupServiceDeleteResponse>,
             tonic::Status,
         >;
         /// A client's ResetOffsets, for a group that this node coordinates. Requires feature level 4.
@@ -3983,6 +4184,100 @@ pub mod node_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PreviewRetentionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.NodeService/GetStatistics" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetStatisticsSvc<T: NodeService>(pub Arc<T>);
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<super::GetStatisticsRequest>
+                    for GetStatisticsSvc<T> {
+                        type Response = super::GetStatisticsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetStatisticsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeService>::get_statistics(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetStatisticsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.NodeService/ForwardDeleteGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct ForwardDeleteGroupSvc<T: NodeService>(pub Arc<T>);
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<
+                        super::super::super::v1::GroupServiceDeleteRequest,
+                    > for ForwardDeleteGroupSvc<T> {
+                        type Response = super::super::super::v1::GroupServiceDeleteResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::super::super::v1::GroupServiceDeleteRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeService>::forward_delete_group(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ForwardDeleteGroupSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

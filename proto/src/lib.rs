@@ -12,6 +12,8 @@ mod convert;
 pub mod coverage;
 pub mod deletion;
 pub mod epochs;
+#[doc(hidden)]
+pub mod media_type;
 pub mod partitioner;
 pub mod pem;
 #[doc(hidden)]

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use base64::{Engine, alphabet};
 use bytes::Bytes;
+use highwater_proto::media_type;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -30,7 +31,7 @@ pub(super) enum Mode<'a> {
 /// Determines an event's mode from its content type.
 pub(super) fn mode(event: &crate::Event) -> Mode<'_> {
     let Some(content_type) = event.header_str(CONTENT_TYPE) else { return Mode::Binary };
-    let media_type = content_type.split(';').next().unwrap_or_default().trim();
+    let media_type = media_type::essence(content_type);
     let has_prefix = |prefix: &str| {
         media_type.get(..prefix.len()).is_some_and(|head| head.eq_ignore_ascii_case(prefix))
     };
@@ -93,14 +94,13 @@ pub(super) fn attribute<'a>(envelope: &'a Bytes, name: &str) -> Option<Cow<'a, s
 pub(super) fn data(envelope: &Bytes) -> Result<Option<Bytes>, String> {
     let members = members(envelope)?;
     let find = |name: &str| members.iter().find(|(key, _)| key == name).map(|(_, value)| *value);
-    if let Some(encoded) = find("data_base64") {
+    if let Some(encoded) = find("data_base64").filter(|encoded| *encoded != b"null") {
         let decoded = text(encoded).and_then(|text| from_base64(&text));
         return decoded.map(Some).ok_or_else(|| "its data_base64 is not valid base64".to_owned());
     }
-    let Some(data) = find("data").filter(|data| *data != b"null") else { return Ok(None) };
-    let is_json = find("datacontenttype")
-        .and_then(text)
-        .is_none_or(|content_type| content_type.contains("json"));
+    // Unlike a null attribute, null data is a payload (JSON format, section 3.1.1).
+    let Some(data) = find("data") else { return Ok(None) };
+    let is_json = find("datacontenttype").and_then(text).is_none_or(|it| media_type::is_json(&it));
     // JSON data is embedded as is. Other text is embedded as a JSON string.
     match text(data).filter(|_| !is_json) {
         Some(text) => Ok(Some(Bytes::from(text.into_owned()))),
@@ -142,7 +142,14 @@ mod tests {
             let envelope = format!(r#"{{"data_base64":"{text}"}}"#);
             assert_eq!(data(&envelope.into()).unwrap().unwrap(), bytes.as_bytes());
         }
-        assert_eq!(data_of(r#"{"data":null}"#).unwrap(), None);
+        for (envelope, expected) in [
+            (r#"{"data":null}"#, "null"),
+            (r#"{"data":1,"data_base64":null}"#, "1"),
+            (r#"{"datacontenttype":"application/x-ndjson","data":"1\n"}"#, "1\n"),
+            (r#"{"datacontenttype":"Application/JSON","data":"a"}"#, "\"a\""),
+        ] {
+            assert_eq!(data_of(envelope).unwrap().unwrap(), expected.as_bytes(), "{envelope}");
+        }
         assert_eq!(data_of("{}").unwrap(), None);
         for invalid in [r#"{"data_base64":"Z"}"#, r#"{"data_base64":"Zm 8"}"#, "{", "[]", "1"] {
             assert!(data_of(invalid).is_err(), "{invalid}");

@@ -1,36 +1,28 @@
-//! Publishing through any node: assigns records to partitions, and forwards batches to their
-//! leaders.
+//! Publishing through any node: forwards batches to their leaders.
 //!
-//! Batch validation is in `append`.
+//! `partitioning` turns records into batches, and `append` validates batches.
 
 use std::collections::BTreeMap;
+use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BATCH_BYTES_MAX, BatchBuilder, Compression};
-use highwater_proto::partitioner::partition_for_key;
+use highwater_proto::batch::Compression;
 use highwater_proto::v1;
 use prost::Message;
 
 use super::audit::AUDIT_TOPIC;
 use super::error::{CallError, from_leader};
+use super::partitioning::{PartitionedBatches, PublishError};
 use super::size_limits::batch_limits;
 use super::throttle::PrepaidQuota;
-use super::{BatchOrigin, Service, reject_internal_topic, with_deferred_inputs};
+use super::{BatchOrigin, Service, with_deferred_inputs};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
 use crate::join::join_all;
 use crate::net::{ByteBudget, InFlight};
 use crate::traces;
-
-/// A request's records, grouped by partition.
-struct PartitionedBatches {
-    /// One encoded batch for each partition.
-    batches: Vec<(u32, Bytes)>,
-    /// The partition of each record, in request order. Empty if the client sent an encoded batch.
-    record_partitions: Vec<u32>,
-}
 
 /// The permission to publish one request to a topic. It is obtained before the request's body is
 /// read, so that a denied or throttled request takes no memory.
@@ -55,13 +47,33 @@ impl PublishPermit<'_> {
         partition: Option<u32>,
         records: Vec<v1::Record>,
     ) -> Result<Vec<(u32, i64)>, CallError> {
+        let records = records.into_iter().map(|record| (partition, record)).collect();
+        self.publish_each(in_flight, records).await.map_err(|rejected| rejected.error)
+    }
+
+    /// Like [`Self::publish`], but each record may ask for its own partition.
+    pub(crate) async fn publish_each(
+        self,
+        in_flight: &InFlight,
+        records: Vec<(Option<u32>, v1::Record)>,
+    ) -> Result<Vec<(u32, i64)>, PublishError> {
         let Self { service, principal, topic, deposit } = self;
-        service.reconcile_quota(deposit, || records.iter().map(|it| it.encoded_len() as u64).sum());
+        let bytes = || records.iter().map(|(_, record)| record.encoded_len() as u64).sum();
+        service.reconcile_quota(deposit, bytes);
         service.reauthorize(principal, Right::Publish, Resource::Topic(topic))?;
         service.authorize_auto_creation(principal, topic)?;
-        let topic = topic.to_owned();
-        let request = v1::ProduceRequest { topic, partition, records, ..Default::default() };
-        service.publish_records(in_flight, request).await
+        let PartitionedBatches { batches, record_partitions } =
+            service.partition_records(topic, Compression::None, records).await?;
+        let request = v1::ProduceRequest { topic: topic.to_owned(), ..Default::default() };
+        let acks = service.produce_each(in_flight, &request, batches).await?.acks;
+        let mut next: BTreeMap<u32, i64> =
+            acks.into_iter().map(|ack| (ack.partition, ack.base_offset)).collect();
+        let offsets = record_partitions.into_iter().map(|partition| {
+            let next = next.entry(partition).or_default();
+            *next += 1;
+            (partition, *next - 1)
+        });
+        Ok(offsets.collect())
     }
 }
 
@@ -71,7 +83,7 @@ impl Service {
         &self,
         principal: &Principal,
         in_flight: &InFlight,
-        request: v1::ProduceRequest,
+        mut request: v1::ProduceRequest,
     ) -> Result<v1::ProduceResponse, CallError> {
         let topic = Resource::Topic(&request.topic);
         self.authorize(principal, Right::Publish, topic)?;
@@ -79,7 +91,7 @@ impl Service {
             self.reauthorize(principal, Right::Publish, topic)?;
         }
         self.authorize_auto_creation(principal, &request.topic)?;
-        let PartitionedBatches { batches, .. } = self.partition_records(&request).await?;
+        let batches = self.take_batches(&mut request).await?;
         self.produce_each(in_flight, &request, batches).await
     }
 
@@ -94,24 +106,6 @@ impl Service {
         self.authorize(principal, Right::Publish, Resource::Topic(topic))?;
         let deposit = self.prepay_body(principal, bytes).await?;
         Ok(PublishPermit { service: self, principal, topic, deposit })
-    }
-
-    async fn publish_records(
-        &self,
-        in_flight: &InFlight,
-        request: v1::ProduceRequest,
-    ) -> Result<Vec<(u32, i64)>, CallError> {
-        let PartitionedBatches { batches, record_partitions } =
-            self.partition_records(&request).await?;
-        let acks = self.produce_each(in_flight, &request, batches).await?.acks;
-        let mut next: BTreeMap<u32, i64> =
-            acks.into_iter().map(|ack| (ack.partition, ack.base_offset)).collect();
-        let offsets = record_partitions.into_iter().map(|partition| {
-            let next = next.entry(partition).or_default();
-            *next += 1;
-            (partition, *next - 1)
-        });
-        Ok(offsets.collect())
     }
 
     async fn produce_each(
@@ -223,57 +217,30 @@ impl Service {
         Ok(v1::ProduceResponse { acks: vec![ack] })
     }
 
-    /// Encodes one batch for each partition that gets records.
-    async fn partition_records(
+    /// Moves a request's encoded batch or its records into one batch per partition.
+    async fn take_batches(
         &self,
-        request: &v1::ProduceRequest,
-    ) -> Result<PartitionedBatches, BrokerError> {
+        request: &mut v1::ProduceRequest,
+    ) -> Result<Vec<(u32, Bytes)>, CallError> {
         let reject = |field: &str, why: &str| {
-            Err(BrokerError::InvalidArgument { field: field.to_owned(), why: why.to_owned() })
+            Err(BrokerError::InvalidArgument { field: field.to_owned(), why: why.to_owned() }
+                .into())
         };
-        match (request.batch.is_empty(), request.records.is_empty(), request.partition) {
+        let (batch, records) = (mem::take(&mut request.batch), mem::take(&mut request.records));
+        let partition = request.partition;
+        match (batch.is_empty(), records.is_empty(), partition) {
             (true, true, _) => return reject("records", "there is nothing to publish"),
             (false, false, _) => return reject("batch", "set either records or batch, not both"),
             (false, true, None) => return reject("partition", "is required for an encoded batch"),
-            (false, true, Some(partition)) => {
-                let batches = vec![(partition, request.batch.clone())];
-                return Ok(PartitionedBatches { batches, record_partitions: Vec::new() });
-            }
+            (false, true, Some(partition)) => return Ok(vec![(partition, batch)]),
             (true, false, _) => {}
         }
         let Ok(compression) = v1::Compression::try_from(request.compression) else {
             return reject("compression", "not a known codec");
         };
-        reject_internal_topic(&request.topic)?;
-        let topic = self.topic(&request.topic, "", true).await?;
-        let any = self.next_partition(topic.partitions.len());
-        let count = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
-        let config = TopicConfig::read(&topic.config);
-        let codec = config.compression.unwrap_or_else(|| Compression::from(compression));
-        let now_ms = self.clock.wall_ms();
-        let partition_of = |record: &v1::Record| match (request.partition, &record.key) {
-            (Some(partition), _) => partition,
-            (None, Some(key)) if count > 0 => partition_for_key(key, count),
-            (None, _) => any,
-        };
-        let record_partitions: Vec<u32> = request.records.iter().map(partition_of).collect();
-        let mut by_partition: BTreeMap<u32, Vec<&v1::Record>> = BTreeMap::new();
-        for (partition, record) in record_partitions.iter().zip(&request.records) {
-            by_partition.entry(*partition).or_default().push(record);
-        }
-        let mut batches = Vec::with_capacity(by_partition.len());
-        for (partition, records) in by_partition {
-            let mut builder = BatchBuilder::new(codec);
-            builder.set_topic_limits(batch_limits(&config));
-            records.into_iter().try_for_each(|record| record.push_to(&mut builder, now_ms))?;
-            // Compressing a large record would stall the other connections of this thread.
-            let batch = match builder.estimated_bytes() > BATCH_BYTES_MAX {
-                true => self.run_blocking("encoding a batch", move || Ok(builder.build()?)).await?,
-                false => builder.build()?,
-            };
-            batches.push((partition, batch));
-        }
-        Ok(PartitionedBatches { batches, record_partitions })
+        let records = records.into_iter().map(|record| (partition, record)).collect();
+        let partitioned = self.partition_records(&request.topic, compression.into(), records).await;
+        partitioned.map(|it| it.batches).map_err(|rejected| rejected.error)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Read-only health and metrics endpoints, over HTTP/1.1 and HTTP/2.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{RawQuery, State};
@@ -14,8 +15,10 @@ use crate::metrics::{Metrics, PLAIN_TYPE, ScrapeFigures, plain};
 use crate::net::{Socket, accept_probes, serve_each, wait_until_set};
 use crate::rpc::{HTTP2_PREFACE, serve_http2};
 use crate::service::Service;
-use crate::web::{HEADER_TIMEOUT, get, serve_http1};
+use crate::web::{get, serve_http1};
 
+/// How long a new connection may take to reveal its HTTP version.
+const PREFACE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Content type of OpenMetrics text.
 const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
@@ -63,7 +66,7 @@ async fn serve_connection(
 ) {
     let is_http2 = tokio::select! {
         is_http2 = socket.begins_with(HTTP2_PREFACE) => is_http2,
-        () = tokio::time::sleep(HEADER_TIMEOUT) => return,
+        () = tokio::time::sleep(PREFACE_TIMEOUT) => return,
         () = wait_until_set(&mut closing) => return,
     };
     match is_http2 {

@@ -33,7 +33,7 @@ use crate::service::Service;
 use guard::Hosts;
 use route::boxed;
 pub(crate) use route::get;
-pub(crate) use serve::{HEADER_TIMEOUT, serve_http1};
+pub(crate) use serve::serve_http1;
 use topic_locks::TopicLocks;
 
 /// The limit on open event streams per node.

@@ -29,8 +29,9 @@ pub(super) const HTTP1: ProtocolStart = ProtocolStart {
     },
 };
 
-/// The timeout for receiving a request's headers. It is also the idle timeout between requests.
-pub(crate) const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a connection may go without a complete request head. It exceeds the 60 s for which
+/// proxies keep idle connections, so that the broker never closes one that a proxy is about to use.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// The size limit of a request's headers, and of the read buffer.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 /// How long a client may read nothing before it is disconnected. An unsent response keeps log data
@@ -52,7 +53,7 @@ pub(crate) fn serve_http1(
         router.clone().oneshot(request.map(Body::new))
     };
     let mut http = Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
+    http.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
     let socket = TokioIo::new(WriteTimeoutSocket::new(socket));
     run_http(http.serve_connection(socket, service_fn(handle_request)), closing)
 }

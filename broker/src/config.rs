@@ -29,8 +29,8 @@ use crate::cluster::{ConfirmationPolicy, NodeConfig, NodeId};
 use addresses::{check_reachable, is_unspecified};
 pub(crate) use addresses::{is_loopback, split_address};
 pub use sources::{Command, ConfigCommand, Flags, Invocation};
-pub(crate) use web::WEB_LISTENER;
-pub use web::WebSection;
+pub(crate) use web::{ANY_ORIGIN, WEB_LISTENER};
+pub use web::{WebOptions, WebSection};
 
 /// Name of the client listener that always exists.
 pub const DEFAULT_LISTENER: &str = "default";
@@ -383,6 +383,8 @@ pub struct Config {
     pub kafka: KafkaSection,
     /// The console and the HTTP API.
     pub web: WebSection,
+    /// Further settings of the console and the HTTP API.
+    pub web_options: WebOptions,
     /// Authentication and authorization.
     pub auth: AuthSection,
     /// Further settings of the identity provider.

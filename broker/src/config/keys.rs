@@ -15,7 +15,7 @@ use super::{
     AuthSection, ClusterSection, Config, GroupsSection, InternalTlsSection, KAFKA_ADDRESS,
     KafkaSection, LimitsSection, ListenSection, LogFormat, LogSection, MetricsSection,
     NamedListener, NodeSection, OidcOptions, OidcSection, RaftSection, StorageSection, TlsSection,
-    TopicsSection, TracesSection, WebSection, traces, web,
+    TopicsSection, TracesSection, WebOptions, WebSection, traces, web,
 };
 use crate::cluster::ConfirmationPolicy;
 use crate::metrics::SERIES_MAX;
@@ -227,6 +227,16 @@ pub(super) const KEYS: &[Key] = &[
         },
         get: |config| config.web.hosts.join(","),
     },
+    Key {
+        name: "web.origins",
+        values: "origins such as https://shop.example.org, *, or empty",
+        set: |config, text| {
+            config.web_options.origins = web::parse_origins(text)?;
+            Ok(())
+        },
+        get: |config| config.web_options.origins.join(","),
+    },
+    switch!("web.allow_changes", web_options.allow_changes),
     Key {
         name: "auth.initial",
         values: "open or on",
@@ -452,6 +462,7 @@ pub(super) fn defaults() -> Config {
         },
         oidc: OidcOptions { audience_claim: "aud".to_owned(), token_file: None },
         web: WebSection::default(),
+        web_options: WebOptions::default(),
         tls: TlsSection {
             cert_file: None,
             key_file: None,

@@ -13,9 +13,10 @@ use axum::http::header::{self, HeaderName};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 
 use super::Web;
+use super::cors::{self, CrossOrigin};
 use super::http_error::HttpError;
 
 /// The security headers on every response. Pages load resources and scripts only from this origin.
@@ -86,14 +87,23 @@ fn check_site(method: &Method, headers: &HeaderMap) -> Result<(), HttpError> {
     let is_own = |origin: &str| {
         origin.split_once("://").is_some_and(|(_, authority)| authority.eq_ignore_ascii_case(host))
     };
-    let site = text(headers, &HeaderName::from_static("sec-fetch-site"));
-    if text(headers, &header::ORIGIN).is_none_or(is_own)
-        && site.is_none_or(|site| matches!(site, "same-origin" | "none"))
-    {
+    let is_own_origin = text(headers, &header::ORIGIN).is_none_or(is_own);
+    let is_allowed = match text(headers, &HeaderName::from_static("sec-fetch-site")) {
+        // Pages cannot set this header, and it stays valid behind a proxy that rewrites `Host`.
+        Some("same-origin") => true,
+        Some("none") | None => is_own_origin,
+        Some(_) => false,
+    };
+    if is_allowed {
         return Ok(());
     }
-    let detail = "cross-site requests may not make changes";
-    Err(HttpError::new(StatusCode::FORBIDDEN, "FOREIGN_ORIGIN", detail))
+    Err(foreign_origin())
+}
+
+fn foreign_origin() -> HttpError {
+    let detail = "cross-site requests are not allowed. To let a site call the API, add it to \
+                  web.origins; behind a proxy, forward the Host header with its port";
+    HttpError::new(StatusCode::FORBIDDEN, "FOREIGN_ORIGIN", detail)
 }
 
 /// Checks a request, runs its handler, renders any error and adds the security headers.
@@ -101,13 +111,20 @@ pub(super) async fn guard(State(web): State<Arc<Web>>, request: Request, next: N
     let started = web.service.clock.monotonic();
     let name = metric_label(request.method(), request.uri().path());
     let is_api = name != CONSOLE;
-    let allowed = web.hosts.check(request.headers(), request.uri());
-    let allowed = allowed.and_then(|()| check_site(request.method(), request.headers()));
-    let traced = web.service.traces.start_span(request.headers());
+    let (method, headers) = (request.method(), request.headers());
+    let cross_origin = CrossOrigin::of(&web.service.config, headers).filter(|_| is_api);
+    let is_preflight = is_api && cors::is_preflight(method, headers);
+    let allowed = web.hosts.check(headers, request.uri()).and_then(|()| match cross_origin {
+        Some(_) => Ok(()),
+        None if is_preflight => Err(foreign_origin()),
+        None => check_site(method, headers),
+    });
+    let traced = web.service.traces.start_span(headers);
     let mut response = match (allowed, &traced) {
+        (Ok(()), _) if is_preflight => cors::preflight(request.headers()),
         (Ok(()), None) => next.run(request).await,
         (Ok(()), Some(call)) => call.instrument(next.run(request)).await,
-        (Err(error), _) => axum::response::IntoResponse::into_response(error),
+        (Err(error), _) => error.into_response(),
     };
     if let Some(error) = response.extensions_mut().remove::<HttpError>() {
         let rendered = if is_api { error.as_problem() } else { web.error_page(&error) };
@@ -121,6 +138,9 @@ pub(super) async fn guard(State(web): State<Arc<Web>>, request: Request, next: N
     }
     for (name, value) in HEADERS {
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+    }
+    if let Some(access) = cross_origin {
+        access.add_headers(response.headers_mut());
     }
     let is_stream = text(response.headers(), &header::CONTENT_TYPE) == Some("text/event-stream");
     let elapsed = web.service.clock.monotonic().saturating_sub(started).as_secs_f64();
@@ -137,12 +157,16 @@ const CONSOLE: &str = "http/console";
 
 /// Returns the request's metric label. The set of labels is fixed, whatever paths clients request.
 fn metric_label(method: &Method, path: &str) -> &'static str {
-    match (path.starts_with("/v1/"), method.is_safe()) {
-        (true, false) if path.starts_with("/v1/services/") => "http/ask",
-        (true, false) if path.ends_with("/progress") => "http/commit",
-        (true, true) => "http/read",
-        (true, false) => "http/publish",
-        (false, _) => CONSOLE,
+    let Some(path) = path.strip_prefix("/v1/") else { return CONSOLE };
+    let mut segments = path.split('/');
+    match (segments.next(), segments.nth(1), method.is_safe()) {
+        _ if method == Method::OPTIONS => "http/preflight",
+        (Some("groups"), ..) => "http/groups",
+        (Some("topics"), None, _) => "http/topics",
+        (.., true) => "http/read",
+        (Some("services"), ..) => "http/ask",
+        (_, Some("progress"), _) => "http/commit",
+        _ => "http/publish",
     }
 }
 
@@ -207,6 +231,8 @@ mod tests {
             ("origin", "http://localhost:7424"),
             ("sec-fetch-site", "same-origin")
         ]));
+        let proxied = [("origin", "https://example.org"), ("sec-fetch-site", "same-origin")];
+        assert!(is_allowed(&proxied), "a proxy has rewritten Host");
         for foreign in [
             ("origin", "http://localhost:8080"),
             ("origin", "https://example.org"),

@@ -9,6 +9,7 @@ mod body;
 mod caller;
 mod cloud_events;
 mod console;
+mod cors;
 mod forwarded;
 mod guard;
 mod http_error;

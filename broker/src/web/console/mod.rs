@@ -73,18 +73,20 @@ impl Web {
             && self.service.permits(&caller.principal, action)
     }
 
-    /// Returns whether the console is read-only: other machines can reach it, and authentication is
-    /// not enforced.
+    /// Returns whether the listener is read-only: other machines can reach it, authentication is not
+    /// enforced, and `web.allow_changes` is off.
     fn is_read_only(&self) -> bool {
-        self.is_exposed && self.service.auth_state() != AuthState::On
+        self.is_exposed
+            && !self.service.config.web_options.allow_changes
+            && self.service.auth_state() != AuthState::On
     }
 
-    /// Fails if the console is read-only.
-    fn check_writable(&self) -> Result<(), HttpError> {
+    /// Fails if the listener is read-only.
+    pub(super) fn check_writable(&self) -> Result<(), HttpError> {
         if !self.is_read_only() {
             return Ok(());
         }
-        let detail = "this console is read-only, because other machines can reach it and authentication is not enforced";
+        let detail = "this listener is read-only, because other machines can reach it and authentication is not enforced; turn authorization on, or set web.allow_changes = true";
         Err(HttpError::new(StatusCode::FORBIDDEN, "READ_ONLY", detail))
     }
 }

@@ -10,6 +10,7 @@ mod caller;
 mod cloud_events;
 mod console;
 mod cors;
+mod filter;
 mod forwarded;
 mod guard;
 mod http_error;

@@ -7,11 +7,11 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::events::EventTable;
-use super::search::Search;
 use super::text::{count, number, url_encode};
 use super::{dead_letters, event, field, table};
 use crate::service::{Cursor, Page, PageBounds, ScanDirection, is_internal, offset_range};
 use crate::web::caller::Caller;
+use crate::web::filter::Filter;
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 use crate::web::{Web, positions};
@@ -157,7 +157,8 @@ async fn events(
     partitions: usize,
 ) -> Result<Markup, HttpError> {
     let cursor = topic_query.cursor(web, caller, topic).await?;
-    let search = Search::read(&topic_query.search);
+    let search = Filter::parse(&topic_query.search)
+        .map_err(|why| HttpError::invalid("search", why.to_string()))?;
     let bounds = PageBounds {
         records_max: EVENTS_PER_PAGE,
         step: if search.is_empty() { BROWSE_STEP } else { SEARCH_STEP },

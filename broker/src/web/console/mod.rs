@@ -17,7 +17,6 @@ mod nodes;
 mod overview;
 mod rates;
 mod retention;
-mod search;
 mod sub_path;
 mod text;
 mod topic;

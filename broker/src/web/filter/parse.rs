@@ -1,0 +1,342 @@
+//! Parses the text of a filter. Text that looks like a comparison but is not a valid one is an
+//! error: searching for it literally would find nothing, which the user would take for a result.
+
+mod pasted;
+
+use super::json::{DEPTH_MAX, Scalar, Segment};
+use super::needle::Needle;
+use super::pattern::Pattern;
+use super::{Comparison, FilterError, Operand, Scope, Term, Test};
+
+const FILTER_BYTES_MAX: usize = 16 << 10;
+const TERMS_MAX: usize = 64;
+
+/// Phones and word processors replace straight quotes with typographic ones.
+const DOUBLE_QUOTES: [char; 4] = ['"', '“', '”', '„'];
+const SINGLE_QUOTES: [char; 3] = ['\'', '‘', '’'];
+const OPERATOR_CHARACTERS: [char; 5] = ['=', '!', '<', '>', '~'];
+/// What may be left over around pasted JSON.
+const JSON_PUNCTUATION: [char; 3] = [',', '}', ']'];
+
+#[derive(Clone, Copy)]
+enum Operator {
+    Contains,
+    Lacks,
+    Compares(Comparison),
+}
+
+/// The operators, each before those that are a prefix of it.
+const OPERATORS: [(&str, Operator); 9] = [
+    ("!~", Operator::Lacks),
+    ("~", Operator::Contains),
+    ("!=", Operator::Compares(Comparison::NotEqual)),
+    ("==", Operator::Compares(Comparison::Equal)),
+    ("=", Operator::Compares(Comparison::Equal)),
+    ("<=", Operator::Compares(Comparison::LessOrEqual)),
+    ("<", Operator::Compares(Comparison::Less)),
+    (">=", Operator::Compares(Comparison::GreaterOrEqual)),
+    (">", Operator::Compares(Comparison::Greater)),
+];
+
+fn fail<T>(why: impl Into<String>) -> Result<T, FilterError> {
+    Err(FilterError(why.into()))
+}
+
+/// Parses a filter into alternatives, each with at least one term.
+pub(super) fn alternatives(text: &str) -> Result<Vec<Vec<Term>>, FilterError> {
+    if text.len() > FILTER_BYTES_MAX {
+        return fail(format!("a filter may have at most {FILTER_BYTES_MAX} bytes"));
+    }
+    let mut parser = Parser { rest: text.trim() };
+    let (mut alternatives, mut terms) = (Vec::new(), Vec::<Term>::new());
+    let mut open_keyword = None;
+    while parser.skip_separators() {
+        let word = parser.peek_word();
+        // In lowercase these are ordinary words, except after a comparison.
+        let follows_comparison = terms.last().is_some_and(|term| term.scope != Scope::Anywhere);
+        let keyword = if follows_comparison { word.to_ascii_uppercase() } else { word.to_owned() };
+        match keyword.as_str() {
+            "NOT" => {
+                return fail(format!("{word} is not supported: use != or !~, or put it in quotes"));
+            }
+            "AND" | "&&" | "OR" | "||" => {
+                parser.advance(word.len());
+                if open_keyword.replace(word).is_some() || terms.is_empty() {
+                    break;
+                }
+                if matches!(keyword.as_str(), "OR" | "||") {
+                    alternatives.push(std::mem::take(&mut terms));
+                }
+            }
+            _ => {
+                terms.push(parser.term()?);
+                open_keyword = None;
+            }
+        }
+    }
+    if let Some(word) = open_keyword {
+        return fail(format!(
+            "{word} needs a term on each side; to find it as text, put it in quotes"
+        ));
+    }
+    if !terms.is_empty() {
+        alternatives.push(terms);
+    } else if !text.trim().is_empty() {
+        return fail("to find punctuation, put it in quotes");
+    }
+    if alternatives.iter().map(Vec::len).sum::<usize>() > TERMS_MAX {
+        return fail(format!("a filter may have at most {TERMS_MAX} terms"));
+    }
+    Ok(alternatives)
+}
+
+#[derive(Clone, Copy)]
+struct Parser<'a> {
+    rest: &'a str,
+}
+
+impl<'a> Parser<'a> {
+    fn advance(&mut self, bytes: usize) -> &'a str {
+        let (taken, rest) = self.rest.split_at(bytes);
+        self.rest = rest;
+        taken
+    }
+
+    fn take_until(&mut self, is_end: impl Fn(char) -> bool) -> &'a str {
+        self.advance(self.rest.find(is_end).unwrap_or(self.rest.len()))
+    }
+
+    fn eat(&mut self, prefix: &str) -> bool {
+        self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
+    }
+
+    fn skip_whitespace(&mut self) {
+        self.rest = self.rest.trim_start();
+    }
+
+    fn peek_word(mut self) -> &'a str {
+        self.take_until(char::is_whitespace)
+    }
+
+    /// Skips to the next term, and returns whether there is one.
+    fn skip_separators(&mut self) -> bool {
+        let is_separator = |it: char| it.is_whitespace() || JSON_PUNCTUATION.contains(&it);
+        self.rest = self.rest.trim_start_matches(is_separator);
+        !self.rest.is_empty()
+    }
+
+    fn term(&mut self) -> Result<Term, FilterError> {
+        if let Some(term) = self.comparison()? {
+            return Ok(term);
+        }
+        let test = match self.pasted_json()? {
+            Some((pattern, source)) => Test::Includes { pattern, source: Needle::new(source) },
+            None => Test::Contains(Needle::new(&match self.quoted()? {
+                Some(phrase) => phrase,
+                None => check_plain_word(self.take_until(char::is_whitespace))?.to_owned(),
+            })),
+        };
+        Ok(Term { scope: Scope::Anywhere, test })
+    }
+
+    /// Parses `FIELD OPERATOR OPERAND`, if a field is next.
+    fn comparison(&mut self) -> Result<Option<Term>, FilterError> {
+        let start = *self;
+        let Some(scope) = self.scope()? else { return Ok(None) };
+        let field = &start.rest[..start.rest.len() - self.rest.len()];
+        self.skip_whitespace();
+        let Some((sign, operator)) = OPERATORS.into_iter().find(|(sign, _)| self.eat(sign)) else {
+            if matches!(scope, Scope::Key | Scope::Value) {
+                *self = start;
+                return Ok(None);
+            }
+            return fail(format!(
+                "{field} needs an operator (=, !=, <, <=, >, >=, ~ or !~) and a value; to find it \
+                 as text, put it in quotes"
+            ));
+        };
+        let is_markup =
+            matches!(operator, Operator::Contains | Operator::Lacks) && self.rest.starts_with('<');
+        if self.rest.starts_with(OPERATOR_CHARACTERS) && !is_markup {
+            let extra = self.take_until(|it| !OPERATOR_CHARACTERS.contains(&it));
+            return fail(format!(
+                "{sign}{extra} is not an operator: use =, !=, <, <=, >, >=, ~ or !~"
+            ));
+        }
+        self.skip_whitespace();
+        // In `key= json.a=1`, the second term is not the operand of the first.
+        if self.rest.is_empty() || (self.follows_space(start) && self.starts_comparison()) {
+            return fail(format!("{field}{sign} needs a value; for empty text, write \"\""));
+        }
+        let Operand { text, typed } = self.operand()?;
+        let is_ordered = matches!(typed, Pattern::Scalar(Scalar::Number(_) | Scalar::String(_)));
+        let test = match operator {
+            Operator::Contains if !matches!(typed, Pattern::Scalar(_)) => {
+                Test::Includes { pattern: typed, source: Needle::new(&text) }
+            }
+            Operator::Contains => Test::Contains(Needle::new(&text)),
+            Operator::Lacks => Test::Lacks(Needle::new(&text)),
+            Operator::Compares(it)
+                if is_ordered || matches!(it, Comparison::Equal | Comparison::NotEqual) =>
+            {
+                Test::Compares(it, Operand { text, typed })
+            }
+            Operator::Compares(_) => {
+                return fail(format!("{sign} compares numbers or strings, and {text} is neither"));
+            }
+        };
+        Ok(Some(Term { scope, test }))
+    }
+
+    /// Whether the text consumed since `start` ends with whitespace.
+    fn follows_space(self, start: Self) -> bool {
+        start.rest[..start.rest.len() - self.rest.len()].ends_with(char::is_whitespace)
+    }
+
+    fn starts_comparison(mut self) -> bool {
+        matches!(self.scope(), Ok(Some(_))) && self.rest.starts_with(OPERATOR_CHARACTERS)
+    }
+
+    fn scope(&mut self) -> Result<Option<Scope>, FilterError> {
+        if self.eat("header.") {
+            return Ok(Some(Scope::Header(self.name(&[])?)));
+        }
+        if self.rest.starts_with("json.") || self.rest.starts_with("json[") {
+            self.advance("json".len());
+            return Ok(Some(Scope::Field(self.path()?)));
+        }
+        let scopes = [("key", Scope::Key), ("value", Scope::Value)];
+        Ok(scopes.into_iter().find(|(name, _)| self.eat(name)).map(|(_, scope)| scope))
+    }
+
+    /// Parses segments such as `.items[0]."unit price"`.
+    fn path(&mut self) -> Result<Vec<Segment>, FilterError> {
+        let mut path = Vec::new();
+        loop {
+            let is_bracketed = self.eat("[");
+            if !is_bracketed && !self.eat(".") {
+                return Ok(path);
+            }
+            let is_wildcard = self.eat("*");
+            path.push(match is_wildcard {
+                true => Segment::Any,
+                false => Segment::Name(self.name(&['.', '[', ']'])?),
+            });
+            if is_bracketed && !self.eat("]") {
+                return fail("a [ in the name of a field is not closed");
+            }
+            if path.len() > DEPTH_MAX {
+                return fail(format!("a field may be at most {DEPTH_MAX} levels deep"));
+            }
+        }
+    }
+
+    /// Parses the name of a header or a member, which ends at an operator or one of `delimiters`.
+    fn name(&mut self, delimiters: &[char]) -> Result<String, FilterError> {
+        if let Some(name) = self.quoted()? {
+            return Ok(name);
+        }
+        let is_end = |it: char| {
+            it.is_whitespace() || OPERATOR_CHARACTERS.contains(&it) || delimiters.contains(&it)
+        };
+        match self.take_until(is_end) {
+            "" => fail("a name is missing: write json.NAME or header.NAME"),
+            name => Ok(name.to_owned()),
+        }
+    }
+
+    fn operand(&mut self) -> Result<Operand, FilterError> {
+        if let Some((typed, source)) = self.pasted_json()? {
+            return Ok(Operand { text: source.to_owned(), typed });
+        }
+        let (text, scalar) = match self.quoted()? {
+            Some(text) => (text, None),
+            None => {
+                let word = self.take_until(char::is_whitespace);
+                (word.to_owned(), Scalar::parse_unquoted(word))
+            }
+        };
+        let typed = Pattern::Scalar(scalar.unwrap_or_else(|| Scalar::String(text.clone())));
+        Ok(Operand { text, typed })
+    }
+
+    /// Parses text in quotes, if a quote is next.
+    fn quoted(&mut self) -> Result<Option<String>, FilterError> {
+        match self.string() {
+            Some((_, false)) => fail("a quote is not closed"),
+            string => Ok(string.map(|(text, _)| text)),
+        }
+    }
+
+    /// Parses a string with JSON's escapes, if a quote is next. Also returns whether it is closed.
+    fn string(&mut self) -> Option<(String, bool)> {
+        let opening = self.rest.chars().next()?;
+        let closing: &[char] = match opening {
+            '"' => &['"'],
+            _ if DOUBLE_QUOTES.contains(&opening) => &DOUBLE_QUOTES,
+            _ if SINGLE_QUOTES.contains(&opening) => &SINGLE_QUOTES,
+            _ => return None,
+        };
+        self.advance(opening.len_utf8());
+        let mut text = String::new();
+        loop {
+            text.push_str(self.take_until(|it| it == '\\' || closing.contains(&it)));
+            match self.rest.chars().next() {
+                None => return Some((text, false)),
+                Some('\\') => text.push(self.escape()),
+                Some(quote) => {
+                    self.advance(quote.len_utf8());
+                    return Some((text, true));
+                }
+            }
+        }
+    }
+
+    /// Parses an escape sequence. A backslash that starts none stands for itself.
+    fn escape(&mut self) -> char {
+        // The lengths of `\n`, `\u00e9` and a surrogate pair.
+        let decoded = [2, 6, 12].into_iter().find_map(|bytes| {
+            let literal = format!("\"{}\"", self.rest.get(..bytes)?);
+            Some((bytes, serde_json::from_str::<char>(&literal).ok()?))
+        });
+        let (bytes, character) = decoded.unwrap_or((1, '\\'));
+        self.advance(bytes);
+        character
+    }
+}
+
+/// Rejects a word that was probably meant as a comparison or as JSON.
+fn check_plain_word(word: &str) -> Result<&str, FilterError> {
+    // An element of a pasted array is followed by a comma.
+    let word = word.trim_end_matches(',');
+    let as_text = "to find it as text, put it in quotes";
+    if word.contains("\":") {
+        return fail(format!("the JSON {word} lacks its first quote"));
+    }
+    if let Some((field @ ("key" | "value"), operand)) = word.split_once(':') {
+        return fail(format!("write {field}={operand} instead of {word}; {as_text}"));
+    }
+    let Some(at) = word.find(OPERATOR_CHARACTERS) else { return Ok(word) };
+    let (field, rest) = word.split_at(at);
+    let Some((sign, _)) = OPERATORS.into_iter().find(|(sign, _)| rest.starts_with(sign)) else {
+        return Ok(word);
+    };
+    // Markup starts with `<`, and base64 ends with `=`.
+    if field.is_empty() && (sign != "<" || rest == sign) {
+        return fail(format!("{sign} needs a field before it, such as json.total; {as_text}"));
+    }
+    let name = field.trim_start_matches(['(', '-', '$', '.']);
+    let is_name = name.starts_with(|it: char| it.is_alphabetic() || it == '_')
+        && name.chars().all(|it| it.is_alphanumeric() || "_-.[]*".contains(it));
+    if !is_name || rest.trim_matches('=').is_empty() {
+        return Ok(word);
+    }
+    if field.starts_with(['(', '-']) {
+        return fail(format!("{word}: parentheses and - are not supported; use OR, != or !~"));
+    }
+    let name = name.strip_prefix("value.").unwrap_or(name);
+    fail(format!(
+        "{field} is not a field: use key, value, header.NAME or json.NAME, as in json.{name}{rest}; \
+         {as_text}"
+    ))
+}

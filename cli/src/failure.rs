@@ -2,10 +2,12 @@
 //!
 //! Also maps the reason codes of broker errors to exit codes and default hints.
 
-use std::io::{self, Write};
+use std::io;
 
 use highwater_client::ask::AskError;
 use highwater_client::{AdminError, ConnectError, ConsumeError, Refusal, SendError, reason};
+
+use crate::output::notice;
 
 /// Exit codes. Scripts depend on these values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,13 +96,11 @@ impl Failure {
 
     /// Prints the message and the hint to standard error. An empty message is not printed.
     pub(crate) fn report(&self) {
-        let mut stderr = io::stderr().lock();
         if !self.message.is_empty() {
-            // If standard error is closed, there is nowhere to report that.
-            let _ = writeln!(stderr, "error: {}", self.message);
+            notice(&format!("error: {}", self.message));
         }
         if let Some(hint) = &self.hint {
-            let _ = writeln!(stderr, "  hint: {hint}");
+            notice(&format!("  hint: {hint}"));
         }
     }
 

@@ -1,4 +1,6 @@
 //! Terminal input and output: tables, JSON and YAML, sizes and durations, and confirmation prompts.
+//!
+//! Clients choose many of the names shown, so everything but [`print`] escapes control characters.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::str::FromStr;
@@ -6,6 +8,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use comfy_table::{Table, presets};
+use highwater_client::escape;
 use highwater_client::quantity::{self, Quantity};
 use serde::Serialize;
 
@@ -31,7 +34,7 @@ impl FromStr for Format {
     }
 }
 
-/// Writes to standard output. If the pipe is closed (`| head`), the command exits without a
+/// Writes to standard output as is. If the pipe is closed (`| head`), the command exits without a
 /// message.
 pub(crate) fn print(text: &str) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
@@ -46,7 +49,8 @@ pub(crate) fn quiet_on_broken_pipe(written: io::Result<()>) -> Result<(), Failur
     }
 }
 
-/// Prints `data` in `format`, calling `table` to render the table format.
+/// Prints `data` in `format`, calling `table` to render the table format. Its line feeds are kept,
+/// so a name outside of a [`table`] must pass through [`escape::line`].
 pub(crate) fn show<T: Serialize>(
     format: Format,
     data: &T,
@@ -55,9 +59,10 @@ pub(crate) fn show<T: Serialize>(
     let unprintable =
         |error: &dyn std::fmt::Display| Failure::error(format!("cannot print: {error}"));
     let text = match format {
-        Format::Table => table(data),
+        Format::Table => escape::lines(&table(data)).into_owned(),
         Format::Json => {
-            serde_json::to_string_pretty(data).map_err(|error| unprintable(&error))? + "\n"
+            let json = serde_json::to_string_pretty(data).map_err(|error| unprintable(&error))?;
+            format!("{}\n", escape::lines(&json))
         }
         Format::Yaml => serde_yaml_ng::to_string(data).map_err(|error| unprintable(&error))?,
     };
@@ -67,7 +72,7 @@ pub(crate) fn show<T: Serialize>(
 /// Prints a line to standard error.
 pub(crate) fn notice(text: &str) {
     // A notice that cannot be written must not fail the command.
-    let _ = writeln!(io::stderr(), "{text}");
+    let _ = writeln!(io::stderr(), "{}", escape::line(text));
 }
 
 /// The assumed terminal width.
@@ -92,8 +97,8 @@ where
     R: IntoIterator<Item = C>,
     C: IntoIterator<Item = String>,
 {
-    let mut rows: Vec<Vec<String>> =
-        rows.into_iter().map(|row| row.into_iter().collect()).collect();
+    let escaped = |row: C| row.into_iter().map(|cell| escape::line(&cell).into_owned()).collect();
+    let mut rows: Vec<Vec<String>> = rows.into_iter().map(escaped).collect();
     let width = |at: usize| {
         let cells = rows.iter().filter_map(|row| row.get(at)).map(|cell| cell.chars().count());
         cells.chain(headings.get(at).map(|heading| heading.len())).max().unwrap_or(0)
@@ -244,7 +249,7 @@ pub(crate) fn confirm(yes: bool, loss: &str) -> Result<(), Failure> {
         return Err(Failure::usage(message).hint("add --yes to confirm"));
     }
     let mut stderr = io::stderr();
-    write!(stderr, "This {loss}. Continue? [y/N] ")?;
+    write!(stderr, "This {}. Continue? [y/N] ", escape::line(loss))?;
     stderr.flush()?;
     let mut reply = String::new();
     io::stdin().lock().read_line(&mut reply)?;

@@ -7,7 +7,7 @@ mod access;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use highwater_client::{Acl, Deletion, NewTopic, Quota, Right, TopicListing};
+use highwater_client::{Acl, Deletion, NewTopic, Quota, Right, TopicListing, escape};
 use serde::Serialize;
 
 pub(crate) use self::access::AccessState;
@@ -251,7 +251,7 @@ impl Step {
             Change::Alter => '~',
             Change::Remove => '-',
         };
-        format!("{sign} {:width$}  {}", self.what, self.how)
+        escape::line(&format!("{sign} {:width$}  {}", self.what, self.how)).into_owned()
     }
 }
 

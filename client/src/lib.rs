@@ -136,6 +136,9 @@ pub use highwater_proto::bounded;
 pub use highwater_proto::deletion::Deletion;
 /// Shared with `broker-cli`, which depends only on this crate.
 #[doc(hidden)]
+pub use highwater_proto::escape;
+/// Shared with `broker-cli`, which depends only on this crate.
+#[doc(hidden)]
 pub use highwater_proto::quantity;
 pub use operate::{Copies, HealthCheck, HealthProblem, Lost, RecoveryTarget, ReplicaCopy};
 pub use producer::{Producer, ProducerBuilder, Ticket};

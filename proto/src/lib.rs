@@ -13,6 +13,7 @@ pub mod coverage;
 pub mod deletion;
 pub mod epochs;
 #[doc(hidden)]
+pub mod escape;
 pub mod media_type;
 pub mod partitioner;
 pub mod pem;

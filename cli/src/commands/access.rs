@@ -2,7 +2,7 @@
 //!
 //! The only secret that they print is a newly created API key.
 
-use highwater_client as client;
+use highwater_client::{self as client, escape};
 
 use super::{Session, acl, missing};
 use crate::acl::user_of;
@@ -20,7 +20,12 @@ pub(crate) async fn run_auth(session: &Session, subcommand: Auth) -> Result<(), 
                 session.with_timeout("reading the authorization state", admin.auth()).await?;
             let view = AuthView::new(auth, principal);
             return output::show(session.format(out), &view, |view| {
-                format!("{}: {}\nyou are {}\n", view.state, view.meaning(), view.principal)
+                format!(
+                    "{}: {}\nyou are {}\n",
+                    view.state,
+                    view.meaning(),
+                    escape::line(&view.principal)
+                )
             });
         }
         Auth::Missing { since, out } => return missing::run(session, &admin, since, out).await,
@@ -41,7 +46,11 @@ pub(crate) async fn run_auth(session: &Session, subcommand: Auth) -> Result<(), 
                 }
             };
             return output::show(session.format(out), &view, |view| {
-                format!("{}: {}\n", if view.is_allowed { "yes" } else { "no" }, view.why)
+                format!(
+                    "{}: {}\n",
+                    if view.is_allowed { "yes" } else { "no" },
+                    escape::line(&view.why)
+                )
             });
         }
         Auth::Open => client::Auth::Open,
@@ -84,7 +93,8 @@ pub(crate) async fn run_user(session: &Session, subcommand: User) -> Result<(), 
             let user = find_user(session, &admin, &name).await?;
             output::show(session.format(out), &user, |user| {
                 let rights = user.rights.iter().chain(&user.other_rights);
-                let rights: String = rights.map(|right| format!("  {right}\n")).collect();
+                let rights: String =
+                    rights.map(|right| format!("  {}\n", escape::line(right))).collect();
                 format!(
                     "{} ({})\npermissions:\n{rights}{}",
                     user.name,

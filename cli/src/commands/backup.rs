@@ -87,7 +87,7 @@ fn report(
 ) -> Result<(), Failure> {
     match session.format(out) {
         Format::Table => {
-            output::notice(summary);
+            summary.split('\n').for_each(output::notice);
             Ok(())
         }
         format => output::show(format, result, |_| String::new()),

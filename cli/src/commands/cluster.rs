@@ -78,7 +78,7 @@ pub(crate) async fn ready(session: &Session, address: &str) -> Result<(), Failur
         return output::print("ready\n");
     }
     let cause = if body.trim().is_empty() { head.lines().next().unwrap_or_default() } else { body };
-    Err(Failure::new(Exit::Unhealthy, format!("not ready: {}", cause.trim())))
+    Err(Failure::new(Exit::Unhealthy, format!("not ready: {}", cause.trim().replace('\n', "; "))))
 }
 
 /// Sends a single HTTP/1.0 request, which does not justify an HTTP client dependency.

@@ -7,7 +7,7 @@ use std::io::{self, BufWriter, Write};
 
 use futures::future::try_join_all;
 use futures::{FutureExt, StreamExt};
-use highwater_client::{Admin, Event, Events, FetchOptions, Start, reason};
+use highwater_client::{Admin, Event, Events, FetchOptions, Start, escape, reason};
 
 use super::{Session, diagnosis};
 use crate::args::{Consume, PositionOrFormat};
@@ -286,12 +286,14 @@ async fn print(
 }
 
 fn write_event(event: &Event, style: &Style, out: &mut impl Write) -> io::Result<()> {
-    let text = |bytes: Option<&[u8]>| String::from_utf8_lossy(bytes.unwrap_or(b"-")).into_owned();
+    let text = |bytes: Option<&[u8]>| {
+        escape::line(&String::from_utf8_lossy(bytes.unwrap_or(b"-"))).into_owned()
+    };
     match style {
         Style::Template(template) => template.write(event, out),
         Style::Json => {
-            serde_json::to_writer(&mut *out, &RecordView::from(event))?;
-            out.write_all(b"\n")
+            let json = serde_json::to_string(&RecordView::from(event))?;
+            writeln!(out, "{}", escape::line(&json))
         }
         Style::Yaml => {
             out.write_all(b"---\n")?;

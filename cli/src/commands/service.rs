@@ -4,7 +4,7 @@ mod ask;
 
 use std::collections::BTreeMap;
 
-use highwater_client::Instance;
+use highwater_client::{Instance, escape};
 
 use super::Session;
 use crate::args::{OutputArgs, Service};
@@ -97,9 +97,12 @@ fn print(format: Format, change: &ChangeView) -> Result<(), Failure> {
         Format::Table => {
             let InstanceView { id, address, attributes, .. } = &change.instance;
             let address = or_dash(Some(address).filter(|text| !text.is_empty()));
-            format!("{} {id} {address} {}\n", change.change, pairs(attributes))
+            let line = format!("{} {id} {address} {}", change.change, pairs(attributes));
+            format!("{}\n", escape::line(&line))
         }
-        Format::Json => serde_json::to_string(change).map_err(unprintable)? + "\n",
+        Format::Json => {
+            format!("{}\n", escape::line(&serde_json::to_string(change).map_err(unprintable)?))
+        }
         Format::Yaml => {
             format!("---\n{}", serde_yaml_ng::to_string(change).map_err(unprintable)?)
         }

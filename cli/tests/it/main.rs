@@ -8,6 +8,7 @@ mod backup;
 mod certs;
 mod cluster;
 mod deletion;
+mod escapes;
 mod files;
 mod health;
 mod missing;

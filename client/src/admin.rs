@@ -21,8 +21,9 @@ use crate::error::{AdminError, Refusal, reason};
 use crate::metadata::{NodeOrder, with_timeout};
 use crate::record::Event;
 use crate::types::{
-    ClusterHealth, ClusterInfo, ClusterMetadata, FetchOptions, Fetched, NewTopic, RebalancePlan,
-    Start, TopicDescription, TopicListing, TopicOption, TopicPlan, format_numbers, required,
+    ClusterHealth, ClusterInfo, ClusterMetadata, FetchOptions, Fetched, NewTopic, NodeDescription,
+    RebalancePlan, Start, TopicDescription, TopicListing, TopicOption, TopicPlan, format_numbers,
+    required,
 };
 
 /// The longest that one fetch waits for records.
@@ -266,6 +267,12 @@ impl Admin {
             })
             .await?;
         Ok(response.into())
+    }
+
+    /// Returns the address that this client uses for a node: a bootstrap address at which only that
+    /// node has responded, or else the address that the node advertises.
+    pub fn address_of(&self, node: &NodeDescription) -> String {
+        self.client.shared.connections.routes.address(node.id, &node.address).to_string()
     }
 
     /// Returns whether the cluster is healthy, and any problems.

@@ -1,13 +1,13 @@
 //! The [`Admin`] call that brings the audit log up to date.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use futures::future::join_all;
 use highwater_proto::v1;
 use highwater_proto::v1::audit_service_client::AuditServiceClient;
 
 use crate::admin::Admin;
+use crate::connections::GuardedChannel;
 use crate::error::{AdminError, Refusal};
 use crate::metadata::with_timeout;
 use crate::types::NodeDescription;
@@ -25,9 +25,11 @@ impl Admin {
 
     async fn flush_audit_on(&self, node: &NodeDescription) -> Result<(), Refusal> {
         let shared = &self.client.shared;
-        let channel = shared.connections.channel(&Arc::from(node.address.as_str()))?;
-        let mut service = AuditServiceClient::new(channel);
-        let flushed = service.flush_audit(v1::FlushAuditRequest {});
-        with_timeout(shared.config.request_timeout / 2, flushed).await.map(drop)
+        let flush = |channel: GuardedChannel| {
+            with_timeout(shared.config.request_timeout / 2, async move {
+                AuditServiceClient::new(channel).flush_audit(v1::FlushAuditRequest {}).await
+            })
+        };
+        shared.connections.call_node(node, flush).await.map(drop)
     }
 }

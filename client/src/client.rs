@@ -74,14 +74,17 @@ impl Client {
         let after = config.connect_timeout;
         let deadline = env.now() + after;
         let connections = Connections::new(&config, env.clone());
-        let metadata = Metadata::new(&config, env.clone());
+        let metadata = Metadata::new(&config, env.clone(), Arc::clone(&connections.routes));
         let shared = Shared { config, env, connections, metadata };
         let client = Self { shared: Arc::new(shared) };
         let mut attempts = BTreeMap::new();
         let reached =
             tokio::time::timeout_at(deadline, client.probe_until_connected(&mut attempts)).await;
         match reached {
-            Ok(Ok(())) => Ok(client),
+            Ok(Ok(())) => {
+                client.shared.metadata.identify_aliases(&client.shared.connections).await;
+                Ok(client)
+            }
             Ok(Err(error)) => Err(error),
             Err(_elapsed) => {
                 let attempts = attempts.into_iter().collect();

@@ -10,6 +10,7 @@
 
 mod admin_socket;
 mod guarded;
+mod routes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,8 +40,10 @@ use crate::config::{ClientConfig, SOCKET_PREFIX};
 use crate::credentials::AuthHeader;
 use crate::env::Env;
 use crate::error::{Refusal, reason};
+use crate::types::NodeDescription;
 use admin_socket::AdminSocket;
 pub(crate) use guarded::{BrokerWait, GuardedChannel};
+pub(crate) use routes::Routes;
 
 /// The HTTP/2 receive window of one stream.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
@@ -132,6 +135,7 @@ pub(crate) struct Connections {
     authorization: Option<AuthHeader>,
     /// The admin socket, if configured. Every connection then goes through it.
     socket: Option<AdminSocket>,
+    pub(crate) routes: Arc<Routes>,
     env: Env,
     policy: BreakerPolicy,
     table: Mutex<Table>,
@@ -147,6 +151,7 @@ impl Connections {
             tls: config.tls.clone(),
             authorization: config.authorization.clone(),
             socket: AdminSocket::from_config(config),
+            routes: Arc::new(Routes::new(&config.bootstrap)),
             env,
             policy: config.breaker,
             table: Mutex::default(),
@@ -186,6 +191,29 @@ impl Connections {
             }
             Ok(pool.other[0].channel.clone())
         })
+    }
+
+    /// Makes a call whose result depends on the node that serves it. Repeats it at the node's next
+    /// address if it fails or reaches another node, so it must be idempotent.
+    pub(crate) async fn call_node<T, F: Future<Output = Result<T, Refusal>>>(
+        &self,
+        node: &NodeDescription,
+        call: impl Fn(GuardedChannel) -> F,
+    ) -> Result<T, Refusal> {
+        let mut tried = Vec::new();
+        let mut address = self.routes.address(node.id, &node.address);
+        loop {
+            let result = call(self.channel(&address)?).await;
+            let next = self.routes.address(node.id, &node.address);
+            if next == address {
+                return result;
+            }
+            if tried.contains(&next) {
+                let text = format!("node {} cannot be reached at {address} or {next}", node.id);
+                return result.and(Err(Refusal::connection(text)));
+            }
+            tried.push(std::mem::replace(&mut address, next));
+        }
     }
 
     /// Reserves a slot for a long-lived stream, adding a connection if all are full.
@@ -260,6 +288,7 @@ impl Connections {
         let channel = GuardedChannel::new(address, channel, Arc::clone(breaker), self.env.clone());
         let target = socket.map(|_| parse_node_address(address).unwrap_or_default());
         let channel = channel
+            .with_routes(self.socket.is_none().then(|| Arc::clone(&self.routes)))
             .with_authorization(self.authorization.clone())
             .with_client_id(&self.client_id)
             .with_target_node(target);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use highwater_proto::v1;
 use parking_lot::Mutex;
@@ -15,7 +16,7 @@ use tokio::time::Instant;
 use tonic::Code;
 
 use crate::config::{ClientConfig, SOCKET_PREFIX};
-use crate::connections::{Connections, cluster_service};
+use crate::connections::{Connections, Routes, cluster_service};
 use crate::env::Env;
 use crate::error::{Refusal, reason};
 
@@ -24,6 +25,8 @@ pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay after which the request is also sent to the next node, so that a dead leader does not
 /// delay the discovery of its successor.
 const HEDGE_DELAY: Duration = Duration::from_millis(200);
+/// How long a new client waits for its remaining bootstrap addresses to identify their nodes.
+const IDENTIFY_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a newly created topic may take to reach the nodes.
 const UNKNOWN_TOPIC_GRACE: Duration = Duration::from_millis(500);
 /// How long to wait before accepting a new topic id that only a minority of the nodes reports, and
@@ -73,6 +76,7 @@ pub(crate) enum NodeOrder {
 #[derive(Debug)]
 pub(crate) struct Metadata {
     env: Env,
+    routes: Arc<Routes>,
     state: Mutex<State>,
     /// Held during a refresh, so that concurrent callers share one request.
     refresh_lock: tokio::sync::Mutex<()>,
@@ -81,6 +85,9 @@ pub(crate) struct Metadata {
 #[derive(Debug, Default)]
 struct State {
     bootstrap: Vec<Arc<str>>,
+    /// The address that each node advertises.
+    advertised: BTreeMap<u64, String>,
+    /// The address that [`Routes`] last chose for each node.
     nodes: BTreeMap<u64, Arc<str>>,
     topics: HashMap<String, CachedTopic>,
     generation: u64,
@@ -105,20 +112,12 @@ struct CachedTopic {
 }
 
 impl Metadata {
-    pub(crate) fn new(config: &ClientConfig, env: Env) -> Self {
+    pub(crate) fn new(config: &ClientConfig, env: Env, routes: Arc<Routes>) -> Self {
         let bootstrap: Vec<Arc<str>> =
             config.bootstrap.iter().map(|address| Arc::from(address.as_str())).collect();
         let rotation = env.random_below(u32::MAX) as usize;
-        let state = State {
-            bootstrap,
-            nodes: BTreeMap::new(),
-            topics: HashMap::new(),
-            generation: 0,
-            rotation,
-            sticky: rotation,
-            failed: HashMap::new(),
-        };
-        Self { env, state: Mutex::new(state), refresh_lock: tokio::sync::Mutex::default() }
+        let state = State { bootstrap, rotation, sticky: rotation, ..State::default() };
+        Self { env, routes, state: Mutex::new(state), refresh_lock: tokio::sync::Mutex::default() }
     }
 
     /// Returns a topic's cached metadata.
@@ -126,9 +125,13 @@ impl Metadata {
         self.state.lock().topics.get(topic).map(|entry| entry.view.clone())
     }
 
-    /// Returns a node's cached address.
-    pub(crate) fn address_of(&self, node_id: u64) -> Option<Arc<str>> {
-        self.state.lock().nodes.get(&node_id).cloned()
+    /// Returns the address to use for a node that a broker has redirected to. If `hinted` is empty,
+    /// the node's advertised address is taken from the cache.
+    pub(crate) fn address_of(&self, node_id: u64, hinted: &str) -> Option<Arc<str>> {
+        let state = self.state.lock();
+        let advertised =
+            if hinted.is_empty() { state.advertised.get(&node_id)?.as_str() } else { hinted };
+        Some(self.routes.address(node_id, advertised))
     }
 
     /// Returns all known addresses in the order to try them, with recently failed ones last.
@@ -139,6 +142,7 @@ impl Metadata {
     pub(crate) fn candidates(&self, order: NodeOrder) -> Vec<Arc<str>> {
         let now = self.env.now();
         let mut state = self.state.lock();
+        state.choose_addresses(&self.routes);
         let mut addresses: Vec<Arc<str>> = state.nodes.values().cloned().collect();
         // A bootstrap address may be an alias of a node, but is still useful as a last resort.
         for address in &state.bootstrap {
@@ -165,6 +169,38 @@ impl Metadata {
         state.failed.retain(|_, at| now.duration_since(*at) < FAILED_NODE_PENALTY);
         addresses.sort_by_key(|address| state.failed.contains_key(address));
         addresses
+    }
+
+    /// Returns the bootstrap addresses that may lead to a node which advertises another address,
+    /// except those that have just failed.
+    fn unidentified_aliases(&self) -> Vec<Arc<str>> {
+        let mut addresses = self.routes.unidentified();
+        let state = self.state.lock();
+        addresses.retain(|address| {
+            !state.failed.contains_key(address)
+                && !state.advertised.values().any(|advertised| **advertised == **address)
+        });
+        addresses
+    }
+
+    /// Finds the nodes at the bootstrap addresses that the client did not need to connect.
+    pub(crate) async fn identify_aliases(&self, connections: &Connections) {
+        let addresses = self.unidentified_aliases();
+        let probes = join_all(addresses.iter().map(|address| self.probe(connections, address)));
+        // A refresh tries the remaining ones again when they are needed.
+        _ = tokio::time::timeout(IDENTIFY_TIMEOUT, probes).await;
+    }
+
+    /// Returns the addresses to query in a refresh. An unreachable node may respond at a bootstrap
+    /// address that was down so far, so those come first.
+    fn refresh_candidates(&self) -> Vec<Arc<str>> {
+        let mut candidates = self.candidates(NodeOrder::RoundRobin);
+        let is_failing = self.state.lock().nodes.values().any(|it| self.routes.is_failing(it));
+        if is_failing {
+            let aliases = self.unidentified_aliases();
+            candidates.sort_by_key(|address| !aliases.contains(address));
+        }
+        candidates
     }
 
     /// Records whether a node responded, which affects the order of [`Metadata::candidates`].
@@ -242,7 +278,7 @@ impl Metadata {
             return Ok(view);
         }
         let mut tally = Tally::default();
-        let candidates = self.candidates(NodeOrder::RoundRobin);
+        let candidates = self.refresh_candidates();
         let mut next = candidates.iter();
         let mut requests = FuturesUnordered::new();
         loop {
@@ -318,8 +354,9 @@ impl Metadata {
     fn update_nodes(&self, nodes: Vec<v1::Node>) {
         if !nodes.is_empty() {
             let known = nodes.into_iter().filter(|node| !node.address.is_empty());
-            let known = known.map(|node| (node.id, Arc::from(node.address))).collect();
-            self.state.lock().nodes = known;
+            let mut state = self.state.lock();
+            state.advertised = known.map(|node| (node.id, node.address)).collect();
+            state.choose_addresses(&self.routes);
         }
     }
 }
@@ -327,8 +364,7 @@ impl Metadata {
 /// The responses collected during one refresh.
 #[derive(Debug, Default)]
 struct Tally {
-    /// Whether any response lacked the topic, even one from an address that no node advertises,
-    /// which does not vote.
+    /// Whether any response lacked the topic, even one from an alias, which does not vote.
     any_response_lacks_topic: bool,
     /// The number of nodes that do not know the topic.
     unknown_topic_votes: usize,
@@ -347,6 +383,11 @@ fn topic_id_conflict(topic: &str) -> Refusal {
 }
 
 impl State {
+    fn choose_addresses(&mut self, routes: &Routes) {
+        let advertised = self.advertised.iter();
+        self.nodes = advertised.map(|(id, address)| (*id, routes.address(*id, address))).collect();
+    }
+
     /// Applies one node's response. Returns the topic if that completes the refresh.
     fn apply_response(
         &mut self,
@@ -356,7 +397,7 @@ impl State {
         reported: Option<v1::TopicMetadata>,
         now: Instant,
     ) -> Option<Arc<TopicView>> {
-        // Only advertised addresses vote, because an alias could count a node twice.
+        // Only the address chosen for a node votes, because an alias could count it twice.
         let vote = usize::from(self.nodes.values().any(|node| node == address));
         let Some(reported) = reported else {
             tally.any_response_lacks_topic = true;

@@ -192,11 +192,14 @@ impl Admin {
             let leader = cluster.nodes.iter().find(|node| Some(node.id) == cluster.metadata_leader);
             let refusal = match leader {
                 Some(leader) => {
-                    let channel = shared.connections.channel(&Arc::from(leader.address.as_str()));
-                    let mut service = topic_service(channel.map_err(AdminError::Refused)?);
-                    let list = service.list(v1::TopicServiceListRequest::default());
                     // Use half the timeout, to leave time to try the next leader if this one hangs.
-                    match with_timeout(shared.config.request_timeout / 2, list).await {
+                    let list = |channel| {
+                        with_timeout(shared.config.request_timeout / 2, async move {
+                            let request = v1::TopicServiceListRequest::default();
+                            topic_service(channel).list(request).await
+                        })
+                    };
+                    match shared.connections.call_node(leader, list).await {
                         Ok(list) => return Ok(list.topics.into_iter().map(Into::into).collect()),
                         Err(refusal) => refusal,
                     }

@@ -20,6 +20,7 @@ pub mod pem;
 #[doc(hidden)]
 pub mod quantity;
 pub mod quota_mask;
+pub mod responder;
 pub mod stall;
 pub mod typed;
 

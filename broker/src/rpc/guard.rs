@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use highwater_proto::responder::RESPONDER_HEADER;
 use highwater_proto::{client_id, v1};
 use http::request::Parts;
-use http::{Request, header};
+use http::{HeaderValue, Request, header};
 
 use super::calls::CallHandler;
 use super::listener_context::ListenerContext;
 use super::methods::{Admission, Method, Methods};
+use super::responder;
 use crate::access::Principal;
 use crate::error::BrokerError;
 use crate::net::Connection;
@@ -29,22 +31,27 @@ pub(super) fn with_authentication(
         let method = methods.find(request.uri().path()).copied();
         async move {
             let (mut head, body) = request.into_parts();
-            let caller = match admit(&context, method, &head).await {
-                Ok(caller) => caller,
+            let (caller, responder) = match admit(&context, method, &head).await {
+                Ok(admitted) => admitted,
                 Err(error) => return Ok(context.status(&error.into()).into_http()),
             };
             head.extensions.insert(caller);
-            handler(Request::from_parts(head, body)).await
+            let mut response = handler(Request::from_parts(head, body)).await?;
+            if let Some(responder) = responder {
+                response.headers_mut().insert(RESPONDER_HEADER, responder);
+            }
+            Ok(response)
         }
         .boxed()
     })
 }
 
+/// Returns the caller, and the value of the responder header if it asked for one.
 async fn admit(
     context: &ListenerContext,
     method: Option<Method>,
     request: &Parts,
-) -> Result<Principal, BrokerError> {
+) -> Result<(Principal, Option<HeaderValue>), BrokerError> {
     let authorization = request.headers.get(header::AUTHORIZATION).and_then(|it| it.to_str().ok());
     let connection = request.extensions.get::<Connection>();
     let connection = connection
@@ -55,12 +62,13 @@ async fn admit(
     let caller = caller.with_client_id(&sent_id.unwrap_or_default());
     // Unknown paths need authentication too, so that anonymous callers cannot probe for methods.
     let admission = method.map(|method| method.admission).unwrap_or_default();
-    if admission != Admission::Open {
-        let wait_max = (admission == Admission::Session).then_some(SESSION_WAIT_MAX);
-        context.throttle_request(&caller, wait_max).await?;
-        context.check_authenticated(&caller)?;
+    if admission == Admission::Open {
+        return Ok((caller, None));
     }
-    Ok(caller)
+    let wait_max = (admission == Admission::Session).then_some(SESSION_WAIT_MAX);
+    context.throttle_request(&caller, wait_max).await?;
+    context.check_authenticated(&caller)?;
+    Ok((caller, responder::identify(context, &request.headers)?))
 }
 
 /// Applies the client ID in a stream's first message, unless the call's metadata had one.

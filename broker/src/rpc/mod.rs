@@ -23,6 +23,7 @@ mod preface;
 mod produce;
 mod produce_stream;
 mod registry;
+mod responder;
 mod response_memory;
 mod serve;
 mod status;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_client::Client;
+use highwater_client::{Admin, Client, NodeDescription};
 use tokio::net::TcpStream;
 
 use crate::failure::Failure;
@@ -28,11 +28,18 @@ pub(super) async fn diagnose(client: &Client, failure: Failure) -> Failure {
     }
 }
 
+/// Whether calls to a node go to its advertised address, and not through the admin socket or to a
+/// bootstrap address.
+pub(super) fn uses_advertised_address(admin: &Admin, node: &NodeDescription) -> bool {
+    let address = &node.address;
+    !address.is_empty() && !address.starts_with("unix:") && admin.address_of(node) == *address
+}
+
 /// Describes each node that cannot be reached at its advertised address.
 async fn unreachable(client: &Client) -> Vec<String> {
-    let Ok(cluster) = client.admin().cluster_info().await else { return Vec::new() };
-    let is_advertised = |address: &str| !address.is_empty() && !address.starts_with("unix:");
-    let nodes = cluster.nodes.into_iter().filter(|node| is_advertised(&node.address));
+    let admin = client.admin();
+    let Ok(cluster) = admin.cluster_info().await else { return Vec::new() };
+    let nodes = cluster.nodes.into_iter().filter(|node| uses_advertised_address(&admin, node));
     let probes = nodes.map(|node| async move {
         // Use half of the time limit, so that one unresponsive node cannot use it all and lose the
         // results for the other nodes.

@@ -7,12 +7,13 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use highwater_client::{Admin, HealthCheck, reason};
+use highwater_client::{Admin, HealthCheck, escape, reason};
 use indicatif::ProgressBar;
 use serde::Serialize;
 use tokio::net::TcpStream;
 
 use super::Session;
+use super::diagnosis::uses_advertised_address;
 use crate::args::OutputArgs;
 use crate::env;
 use crate::failure::{Exit, Failure};
@@ -123,10 +124,8 @@ async fn unreachable_nodes(
     dead_nodes: &[u64],
 ) -> Result<Vec<String>, Failure> {
     let cluster = session.with_timeout("listing nodes", admin.cluster_info()).await?;
-    // Through the admin socket, all nodes are listed with that socket's address, so there is no
-    // advertised address to probe.
-    let is_advertised = |address: &str| !address.is_empty() && !address.starts_with("unix:");
-    let alive = cluster.nodes.into_iter().filter(|node| node.alive && is_advertised(&node.address));
+    let alive =
+        cluster.nodes.into_iter().filter(|node| node.alive && uses_advertised_address(admin, node));
     let probes = alive.filter(|node| !dead_nodes.contains(&node.id)).map(|node| async move {
         let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&node.address)).await;
         let cause = match connected {
@@ -185,11 +184,12 @@ async fn wait_until_check_passes(
             break last;
         }
         if let Some(spinner) = &spinner {
-            spinner.set_message(match &last {
+            let message = match &last {
                 Ok(last) if last.problems().is_empty() => last.check.in_progress.join("; "),
                 Ok(last) => last.problems().join("; "),
                 Err(_) => "waiting for a node to respond".to_owned(),
-            });
+            };
+            spinner.set_message(escape::line(&message).into_owned());
             spinner.tick();
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -221,5 +221,5 @@ async fn legacy_check(admin: &Admin) -> Result<HealthCheck, highwater_client::Ad
 }
 
 fn lines(lines: &[String]) -> String {
-    lines.iter().map(|line| format!("- {line}\n")).collect()
+    lines.iter().map(|line| format!("- {}\n", escape::line(line))).collect()
 }

@@ -4,6 +4,7 @@
 mod acls;
 mod admin_socket;
 mod backup;
+mod bootstrap_addresses;
 #[path = "../../../broker/tests/it/certs.rs"]
 mod certs;
 mod cluster;

@@ -1,7 +1,7 @@
 //! Input encodings and error reports of `produce`, and topic settings and limits.
 
 use crate::cluster::Cluster;
-use crate::{stderr, stdout, unused_address};
+use crate::{stderr, stdout};
 
 /// Returns a topic's keys and values, in order.
 fn contents(cluster: &Cluster, topic: &str) -> Vec<String> {
@@ -89,20 +89,6 @@ fn a_topic_can_be_copied_and_keys_deleted_from_the_shell() {
     assert_eq!(copy.replace(r#""topic":"to""#, r#""topic":"from""#), printed);
     let help = stdout(&cluster.cli(&["produce", "--help"]));
     assert!(help.contains("tombstone"), "{help}");
-}
-
-#[test]
-fn unreachable_advertised_address_is_reported_with_its_setting() {
-    let dead = unused_address();
-    let cluster = Cluster::start_with(|config| config.listen.advertise = Some(dead.clone()));
-    let arguments = ["--server", &cluster.server, "--timeout", "5s"];
-    crate::cli(cluster.dir.path(), &[&arguments[..], &["topic", "create", "orders"]].concat());
-    let produce = [&arguments[..], &["produce", "orders"]].concat();
-    let output = crate::cluster::produce(cluster.dir.path(), &produce, b"hello\n");
-    let message = stderr(&output);
-    assert_eq!(output.status.code(), Some(5), "{message}");
-    assert!(message.contains("published 0 records"), "{message}");
-    assert!(message.contains(&dead) && message.contains("listen.advertise"), "{message}");
 }
 
 #[test]

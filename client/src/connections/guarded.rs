@@ -12,12 +12,14 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use highwater_proto::admin_socket::TARGET_NODE_KEY;
 use highwater_proto::client_id;
+use highwater_proto::responder::EXPECTED_CLUSTER_HEADER;
 use tonic::Code;
 use tonic::body::Body;
 use tonic::codegen::{Service, StdError, http};
 use tonic::transport::Channel;
 use tonic_types::{ErrorDetails, StatusExt};
 
+use super::Routes;
 use crate::breaker::{BreakerState, CallOutcome, CircuitBreaker, Permit};
 use crate::credentials::AuthHeader;
 use crate::env::Env;
@@ -41,6 +43,8 @@ pub(crate) struct GuardedChannel {
     client_id: Option<http::HeaderValue>,
     /// The node that the admin socket forwards each call to. `None` on network connections.
     target_node: Option<u64>,
+    /// Learns from each call's outcome. `None` on the admin socket, which reaches every node.
+    routes: Option<Arc<Routes>>,
     /// Set when the channel's background task has ended, after which every call fails.
     is_closed: Arc<AtomicBool>,
 }
@@ -69,6 +73,7 @@ impl GuardedChannel {
             authorization: None,
             client_id: None,
             target_node: None,
+            routes: None,
             is_closed,
         }
     }
@@ -87,6 +92,11 @@ impl GuardedChannel {
     /// Sets the node that the admin socket forwards calls to.
     pub(crate) fn with_target_node(self, target_node: Option<u64>) -> Self {
         Self { target_node, ..self }
+    }
+
+    /// Sets the routes that learn which node responds at this address.
+    pub(crate) fn with_routes(self, routes: Option<Arc<Routes>>) -> Self {
+        Self { routes, ..self }
     }
 
     pub(crate) fn state(&self) -> BreakerState {
@@ -117,6 +127,9 @@ impl Call {
 
     fn finish(&mut self, failed: bool) {
         let Some(permit) = self.permit.take() else { return };
+        if failed && let Some(routes) = &self.guarded.routes {
+            routes.record_failure(&self.guarded.address);
+        }
         let now = self.guarded.env.now();
         let before = self.guarded.state();
         let call_outcome = if failed { CallOutcome::Failure } else { CallOutcome::Success };
@@ -208,6 +221,10 @@ impl Service<http::Request<Body>> for GuardedChannel {
         if let Some(node) = self.target_node {
             request.headers_mut().insert(TARGET_NODE_KEY, node.into());
         }
+        let routes = self.routes.as_ref();
+        if let Some(cluster) = routes.and_then(|routes| routes.expected_cluster(&self.address)) {
+            request.headers_mut().insert(EXPECTED_CLUSTER_HEADER, cluster);
+        }
         let response = self.channel.call(request);
         // If the channel's task ended after `poll_ready`, the request could sit in an undrained
         // queue until it times out, so check again. If the task ends after this check, the response
@@ -225,7 +242,11 @@ impl Service<http::Request<Body>> for GuardedChannel {
                 .and_then(|response| from_proxy(&call.guarded.address, response));
             let is_transport_failure =
                 |response: &http::Response<Body>| is_transport_failure(response.headers());
-            call.finish(proxy.is_some() || response.as_ref().map_or(true, is_transport_failure));
+            let failed = proxy.is_some() || response.as_ref().map_or(true, is_transport_failure);
+            call.finish(failed);
+            if !failed && let (Some(routes), Ok(response)) = (&call.guarded.routes, &response) {
+                routes.record_response(&call.guarded.address, response.headers());
+            }
             match proxy {
                 Some(status) => Err(status.into()),
                 None => Ok(response?),

@@ -638,7 +638,7 @@ impl Driver {
 
     /// Handles the leader's redirect of a partition to a replica in the client's rack.
     fn switch_to_rack_replica(&mut self, number: u32, node_id: u64, address: String, now: Instant) {
-        let address = self.address_of(node_id, address);
+        let address = self.client.shared.metadata.address_of(node_id, &address);
         let is_avoided = |address: &Arc<str>| {
             self.address_backoffs.get(address).is_some_and(|(_, retry_at)| *retry_at > now)
         };
@@ -660,17 +660,9 @@ impl Driver {
         }
     }
 
-    /// Returns the address from a hint, or the node's cached address if the hint has none.
-    fn address_of(&self, node_id: u64, hinted: String) -> Option<Arc<str>> {
-        match hinted.is_empty() {
-            true => self.client.shared.metadata.address_of(node_id),
-            false => Some(Arc::from(hinted)),
-        }
-    }
-
     /// Applies a leader hint. Returns false if the leader's address is unknown.
     fn apply_leader_hint(&mut self, number: u32, node_id: u64, address: String) -> bool {
-        let address = self.address_of(node_id, address);
+        let address = self.client.shared.metadata.address_of(node_id, &address);
         let (Some(address), Some(slot)) = (address, self.leaders.get_mut(number as usize)) else {
             return false;
         };

@@ -6,7 +6,6 @@
 //! partitions whose groups it has listed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -144,21 +143,18 @@ impl Admin {
         node: &NodeDescription,
         timeout: Duration,
     ) -> (u64, Result<NodeListing, Refusal>) {
-        let response = async {
-            if !node.alive {
-                return Err(Refusal::connection("the node is down"));
-            }
-            let address: Arc<str> = Arc::from(node.address.as_str());
-            let mut service = group_service(self.client.shared.connections.channel(&address)?);
-            with_timeout(timeout, async {
-                let response = service.list(v1::GroupServiceListRequest {}).await?;
+        if !node.alive {
+            return (node.id, Err(Refusal::connection("the node is down")));
+        }
+        let list = |channel| {
+            with_timeout(timeout, async move {
+                let response = group_service(channel).list(v1::GroupServiceListRequest {}).await?;
                 let coverage = response.metadata().get(COVERAGE_KEY);
                 let coverage = coverage.and_then(|value| Coverage::parse(value.to_str().ok()?));
                 Ok(response.map(|listed| (listed.listings, coverage)))
             })
-            .await
         };
-        (node.id, response.await)
+        (node.id, self.client.shared.connections.call_node(node, list).await)
     }
 
     /// Infers the coverage of older nodes, which do not report it, from the offsets partitions that

@@ -202,10 +202,8 @@ impl Session {
 
     fn apply_hint(&mut self, refusal: &Refusal) -> bool {
         let hint = refusal.leader_hint();
-        self.hint = hint.and_then(|hint| match hint.address.is_empty() {
-            true => self.client.shared.metadata.address_of(hint.node_id),
-            false => Some(Arc::from(hint.address)),
-        });
+        let metadata = &self.client.shared.metadata;
+        self.hint = hint.and_then(|hint| metadata.address_of(hint.node_id, &hint.address));
         self.hint.is_some()
     }
 

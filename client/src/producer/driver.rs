@@ -592,10 +592,8 @@ impl Driver {
         }
         self.resolve_tickets(number);
         self.rotate_keyless(number);
-        let address = hint.as_ref().and_then(|hint| {
-            let known = || self.shared.client.shared.metadata.address_of(hint.node_id);
-            if hint.address.is_empty() { known() } else { Some(Arc::from(hint.address.as_str())) }
-        });
+        let metadata = &self.shared.client.shared.metadata;
+        let address = hint.as_ref().and_then(|it| metadata.address_of(it.node_id, &it.address));
         if let (Some(hint), Some(address)) = (hint, address)
             && let Some(slot) = self.leaders.get_mut(number as usize)
         {

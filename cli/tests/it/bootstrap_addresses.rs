@@ -1,0 +1,258 @@
+//! Clients that reach the brokers through mapped ports or a load balancer, at addresses that no
+//! broker advertises.
+
+use std::net::SocketAddr;
+use std::process::Output;
+use std::time::Duration;
+
+use futures::future::join_all;
+use highwater_broker::Broker;
+use highwater_broker::config::Config;
+use highwater_client::{Client, GroupOffset, NewTopic};
+use highwater_testing::{free_address, soon, until};
+use rcgen::SanType;
+use tempfile::TempDir;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::certs::TestCa;
+use crate::{stderr, stdout};
+
+/// Forwards each connection to the next of its targets.
+struct Forwarder {
+    address: SocketAddr,
+    targets: watch::Sender<Vec<SocketAddr>>,
+    _task: JoinSet<()>,
+}
+
+impl Forwarder {
+    async fn start(targets: Vec<SocketAddr>) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let (targets, current) = watch::channel(targets);
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            let mut connections = JoinSet::new();
+            for turn in 0_usize.. {
+                let (client, _) = listener.accept().await.unwrap();
+                connections.spawn(forward(client, turn, current.clone()));
+            }
+        });
+        Self { address, targets, _task: task }
+    }
+
+    /// Closes all connections, and forwards new ones to `targets`.
+    fn reset(&self, targets: Vec<SocketAddr>) {
+        self.targets.send_replace(targets);
+    }
+}
+
+async fn forward(
+    mut client: TcpStream,
+    turn: usize,
+    mut targets: watch::Receiver<Vec<SocketAddr>>,
+) {
+    let target = targets.borrow_and_update().iter().copied().cycle().nth(turn);
+    let Some(target) = target else { return };
+    let Ok(mut broker) = TcpStream::connect(target).await else { return };
+    tokio::select! {
+        // No request passes after a reset.
+        biased;
+        _ = targets.changed() => {}
+        _ = tokio::io::copy_bidirectional(&mut client, &mut broker) => {}
+    }
+}
+
+struct Nodes {
+    brokers: Vec<Broker>,
+    dir: TempDir,
+}
+
+impl Nodes {
+    async fn start(count: usize, change: impl Fn(&mut Config)) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let seeds: Vec<String> = (0..count).map(|_| free_address()).collect();
+        let mut brokers = Vec::new();
+        for (index, seed) in seeds.iter().enumerate() {
+            let mut config = Config::in_process(dir.path().join(index.to_string()));
+            config.node.seeds.clone_from(&seeds);
+            config.listen.internal.clone_from(seed);
+            config.groups.offsets_partitions = 3;
+            change(&mut config);
+            brokers.push(Broker::start(config).await.unwrap());
+        }
+        soon("readiness", join_all(brokers.iter().map(Broker::wait_ready))).await;
+        Self { brokers, dir }
+    }
+
+    /// Starts nodes that all advertise one unreachable address, as containers of one image do.
+    async fn start_unreachable(count: usize) -> (Self, String) {
+        let dead = free_address();
+        (Self::start(count, |config| config.listen.advertise = Some(dead.clone())).await, dead)
+    }
+
+    fn addresses(&self) -> Vec<SocketAddr> {
+        self.brokers.iter().map(Broker::client_addr).collect()
+    }
+
+    /// Maps a port to each node. Returns the forwarders and their addresses as a list of servers.
+    async fn map_ports(&self) -> (Vec<Forwarder>, String) {
+        let starting = self.addresses().into_iter().map(|address| Forwarder::start(vec![address]));
+        let ports = join_all(starting).await;
+        let servers: Vec<String> = ports.iter().map(|port| port.address.to_string()).collect();
+        (ports, servers.join(","))
+    }
+
+    fn cli(&self, servers: &str, timeout: &str, arguments: &[&str]) -> Output {
+        let arguments = [&["--server", servers, "--timeout", timeout], arguments].concat();
+        tokio::task::block_in_place(|| {
+            crate::cluster::produce(self.dir.path(), &arguments, b"hello\n")
+        })
+    }
+
+    fn run_ok(&self, servers: &str, arguments: &[&str]) -> String {
+        let output = self.cli(servers, "60s", arguments);
+        assert!(output.status.success(), "{arguments:?}: {}", stderr(&output));
+        stdout(&output)
+    }
+
+    async fn stop(self) {
+        join_all(self.brokers.iter().map(Broker::stop)).await;
+    }
+}
+
+/// Creates `orders` with one partition on each of three nodes, so that no leader can move.
+async fn create_orders(client: &Client) {
+    let topic = NewTopic::new("orders").partitions(3).replication_factor(1);
+    client.admin().create_topic(topic).await.unwrap();
+}
+
+async fn publish_to_each_partition(client: &Client) {
+    let producer = client.producer("orders").topic_wait(Duration::from_secs(60)).build();
+    for partition in 0..3 {
+        producer.send_to_partition(partition, "hello").await.unwrap().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cli_works_through_a_mapped_port() {
+    let (nodes, _) = Nodes::start_unreachable(1).await;
+    let (_ports, servers) = nodes.map_ports().await;
+    nodes.run_ok(&servers, &["topic", "create", "orders"]);
+    nodes.run_ok(&servers, &["produce", "orders"]);
+    assert_eq!(nodes.run_ok(&servers, &["consume", "orders"]), "hello\n");
+    let in_group = ["consume", "orders", "--group", "billing", "-n", "1"];
+    assert_eq!(nodes.run_ok(&servers, &in_group), "hello\n");
+    assert!(nodes.run_ok(&servers, &["group", "list"]).contains("billing"));
+    nodes.run_ok(&servers, &["cluster", "health", "--wait"]);
+    nodes.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_mapped_port_is_used_for_its_node_even_if_it_opens_late() {
+    let (nodes, _) = Nodes::start_unreachable(3).await;
+    let (ports, servers) = nodes.map_ports().await;
+    nodes.run_ok(&servers, &["cluster", "health", "--wait"]);
+    ports[2].reset(Vec::new());
+    let client = Client::connect(&servers).await.unwrap();
+    create_orders(&client).await;
+    ports[2].reset(vec![nodes.addresses()[2]]);
+    publish_to_each_partition(&client).await;
+    let admin = client.admin();
+    let members = admin.cluster_info().await.unwrap().nodes;
+    let used: Vec<String> = members.iter().map(|node| admin.address_of(node)).collect();
+    assert_eq!(used.join(","), servers);
+    nodes.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unreachable_advertised_address_is_reported_with_its_setting() {
+    let (nodes, dead) = Nodes::start_unreachable(3).await;
+    let first = nodes.addresses()[0].to_string();
+    let client = Client::connect(&first).await.unwrap();
+    create_orders(&client).await;
+    let partitions = client.admin().get_topic("orders").await.unwrap().partitions;
+    let elsewhere = partitions.iter().find(|partition| partition.replicas != [1]).unwrap();
+    let partition = elsewhere.partition.to_string();
+    let output = nodes.cli(&first, "5s", &["produce", "orders", "-p", &partition]);
+    let message = stderr(&output);
+    assert_eq!(output.status.code(), Some(5), "{message}");
+    assert!(message.contains("published 0 records"), "{message}");
+    assert!(message.contains(&dead) && message.contains("listen.advertise"), "{message}");
+    assert!(!message.contains("node 1 advertises"), "{message}");
+    nodes.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn load_balancer_is_not_mistaken_for_one_node() {
+    let nodes = Nodes::start(3, |_| {}).await;
+    let addresses = nodes.addresses();
+    let direct = Client::connect(&addresses[0].to_string()).await.unwrap();
+    create_orders(&direct).await;
+    for number in 0..12 {
+        let offsets = [GroupOffset { topic: "orders".into(), partition: 0, offset: 0 }];
+        direct.admin().commit_group_offsets(&format!("group-{number}"), &offsets).await.unwrap();
+    }
+    let balancer = Forwarder::start(addresses.clone()).await;
+    let connect = async || Client::connect(&balancer.address.to_string()).await.unwrap();
+    for _ in 0..3 {
+        // Publishing opens a second connection, which reaches another node.
+        publish_to_each_partition(&connect().await).await;
+        // So does reconnecting.
+        let admin = connect().await.admin();
+        balancer.reset(addresses.clone());
+        assert_eq!(admin.list_groups().await.unwrap().len(), 12);
+    }
+    let client = connect().await;
+    balancer.reset(Vec::new());
+    publish_to_each_partition(&client).await;
+    assert_eq!(direct.admin().get_complete_topic("orders").await.unwrap().records(), Some(12));
+    nodes.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_cluster_at_the_advertised_address_is_never_used() {
+    let other = Nodes::start(1, |_| {}).await;
+    let taken = other.addresses()[0].to_string();
+    let nodes = Nodes::start(1, |config| config.listen.advertise = Some(taken.clone())).await;
+    let (ports, servers) = nodes.map_ports().await;
+    let client = Client::builder().servers(servers).request_timeout(Duration::from_secs(1));
+    let admin = client.connect().await.unwrap().admin();
+    ports[0].reset(Vec::new());
+    for _ in 0..2 {
+        admin.create_topic(NewTopic::new("orders")).await.unwrap_err();
+    }
+    assert!(other.brokers[0].node().view().topics.is_empty());
+    ports[0].reset(nodes.addresses());
+    until("the client reconnecting", || async { admin.cluster_info().await.is_ok() }).await;
+    other.stop().await;
+    nodes.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn certificate_must_match_the_address_in_use() {
+    let dir = tempfile::tempdir().unwrap();
+    let ca = TestCa::new(dir.path(), "ca");
+    // The node advertises 127.0.0.1, which this certificate does not cover.
+    let issued =
+        ca.issue(dir.path(), "broker", &[SanType::DnsName("localhost".try_into().unwrap())]);
+    let nodes = Nodes::start(1, |config| {
+        config.tls.cert_file = Some(issued.certificate.clone());
+        config.tls.key_file = Some(issued.key.clone());
+    })
+    .await;
+    let (ports, by_ip) = nodes.map_ports().await;
+    let by_name = format!("localhost:{}", ports[0].address.port());
+    let builder = |servers: &str| Client::builder().servers(servers).tls_ca_file(&ca.file);
+    let client = builder(&by_name).connect().await.unwrap();
+    create_orders(&client).await;
+    publish_to_each_partition(&client).await;
+
+    let brief = Duration::from_secs(1);
+    builder(&by_ip).connect_timeout(brief).connect().await.unwrap_err();
+    let client = builder(&by_name).request_timeout(brief).connect().await.unwrap();
+    ports[0].reset(Vec::new());
+    client.admin().cluster_info().await.unwrap_err();
+    nodes.stop().await;
+}

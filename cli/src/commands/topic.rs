@@ -2,6 +2,8 @@
 //!
 //! Names and values are validated by the broker, so that all clients get the same checks.
 
+mod starting;
+
 use std::collections::BTreeMap;
 
 use highwater_client::{Admin, FetchOptions, NewTopic, Start, reason};
@@ -33,8 +35,9 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
             let created = session.change_with_retry(&context, async |admin: Admin| {
                 admin.create_topic(topic.clone()).await
             });
-            let topic = TopicView::from(created.await.map_err(with_limit_hint)?);
+            let topic = created.await.map_err(with_limit_hint)?;
             notice(&format!("created topic {name}"));
+            let topic = starting::wait(session, topic, session.format(out)).await;
             report_adjusted_settings(requested, &topic);
             output::show(session.format(out), &topic, summarize)
         }
@@ -85,8 +88,11 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
                 Some(topic) => topic,
                 None => session.with_timeout(&context, admin.get_topic(&name)).await?,
             };
-            let topic = TopicView::from(topic);
             notice(&format!("changed topic {name}"));
+            let topic = match partitions {
+                Some(_) => starting::wait(session, topic, session.format(out)).await,
+                None => TopicView::from(topic),
+            };
             report_adjusted_settings(config, &topic);
             output::show(session.format(out), &topic, summarize)
         }

@@ -13,6 +13,7 @@ mod escapes;
 mod files;
 mod health;
 mod missing;
+mod new_topic;
 mod offline;
 mod online;
 mod positions;

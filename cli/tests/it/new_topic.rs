@@ -1,0 +1,32 @@
+//! The state in which `topic create` and `topic alter` show new partitions.
+
+use highwater_testing::Cluster;
+
+use crate::{cli, stderr, stdout};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_partitions_are_not_shown_as_under_replicated() {
+    let cluster = Cluster::start(3).await;
+    let (dir, servers) = (tempfile::tempdir().unwrap(), cluster.servers());
+    for topic in ["orders", "bills", "refunds"] {
+        for (command, partitions) in [("create", "4"), ("alter", "8")] {
+            let arguments = [
+                "--server",
+                &servers,
+                "--timeout",
+                "60s",
+                "topic",
+                command,
+                topic,
+                "-p",
+                partitions,
+            ];
+            let output = tokio::task::block_in_place(|| cli(dir.path(), &arguments));
+            assert!(output.status.success(), "{}", stderr(&output));
+            let table = stdout(&output);
+            let shown = table.matches("healthy").count() + table.matches("starting").count();
+            assert_eq!(shown.to_string(), partitions, "{table}");
+        }
+    }
+    cluster.stop().await;
+}

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::cluster::peer::PeerStreams;
-use crate::cluster::{FEATURE_LEVEL, Node, NodeDeps, NodeId, StartError};
+use crate::cluster::{FEATURE_LEVEL, Node, NodeConfig, NodeDeps, NodeId, StartError};
 use crate::config::{BoundAddresses, Config, DEFAULT_LISTENER, KAFKA_PREFIX, WEB_LISTENER};
 use crate::env::{Clock, SystemClock, Tasks, random_seed};
 use crate::metrics::Metrics;
@@ -168,6 +168,7 @@ impl Broker {
             feature_level: options.feature_level,
         };
         let node_config = config.to_node_config(&addresses);
+        log_advertised_addresses(&node_config);
         let confirmation = config.to_confirmation_policy();
         // Recovery blocks on file reads.
         let node =
@@ -368,6 +369,23 @@ async fn serve_administrators(servers: Servers, socket: UnixListener) {
     if let Err(error) = servers.serve_administrators(socket).await {
         tracing::error!(%error, "the admin socket listener stopped");
     }
+}
+
+/// Logs the addresses that others are told to use, before anything can wait for a wrong one.
+fn log_advertised_addresses(config: &NodeConfig) {
+    let describe = |(name, address): (&String, &String)| {
+        let (user, listener) = match name.strip_prefix(KAFKA_PREFIX) {
+            Some(listener) => ("Kafka clients", listener),
+            None if name == WEB_LISTENER => ("browsers", DEFAULT_LISTENER),
+            None => ("clients", name.as_str()),
+        };
+        match listener {
+            DEFAULT_LISTENER => format!("{address} to {user}"),
+            _ => format!("{address} to {user} of listener '{listener}'"),
+        }
+    };
+    let listeners: Vec<String> = config.listeners.iter().map(describe).collect();
+    tracing::info!("advertising {}, {} to nodes", listeners.join(", "), config.internal_advertise);
 }
 
 /// Runs a future until the broker closes.

@@ -25,6 +25,7 @@ use highwater_proto::typed::excerpt;
 use litemap::LiteMap;
 
 use crate::cluster::{ConfirmationPolicy, NodeConfig, NodeId};
+use crate::error::read_advice;
 
 use addresses::{check_reachable, is_unspecified};
 pub(crate) use addresses::{is_loopback, split_address};
@@ -91,7 +92,7 @@ pub enum ConfigError {
         why: String,
     },
     /// A file cannot be read.
-    #[error("cannot read {} ({place}): {source}", .path.display())]
+    #[error("cannot read {} ({place}): {source}{}", .path.display(), read_advice(.source))]
     Unreadable {
         /// The file.
         path: PathBuf,

@@ -3,11 +3,13 @@
 
 mod argument;
 mod capacity;
+mod file_access;
 
 use highwater_proto::batch::BatchError;
 
 pub(crate) use self::argument::Argument;
 pub(crate) use self::capacity::CapacityLimit;
+pub(crate) use self::file_access::{data_dir_advice, read_advice};
 use crate::ids::NodeId;
 
 /// A failed request. Clients branch on [`BrokerError::reason`].

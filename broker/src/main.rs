@@ -3,15 +3,18 @@
 //!
 //! Exit codes: 0 for a requested shutdown, 1 for a runtime failure, 2 for an invalid configuration.
 
-use std::io::{IsTerminal, Write};
+mod logging;
+
+use std::io::Write;
+use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use highwater_broker::config::{Command, Config, ConfigCommand, Invocation, LogFormat};
+use highwater_broker::config::{Command, Config, ConfigCommand, Invocation};
 use highwater_broker::{Broker, StartError, certificate_warnings, open_files, service_manager};
+use highwater_proto::escape;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tracing_subscriber::EnvFilter;
 
 /// The allocator. Each incoming batch is a large, short-lived allocation. The C library's allocator
 /// returns such blocks to the kernel, which zeroes them again for the next batch. That costs a
@@ -45,7 +48,7 @@ fn main() -> ExitCode {
 
 fn exit_with_error(code: u8, why: &str) -> ExitCode {
     // Not `eprintln!`, which panics if the log is on a full disk.
-    let _ = writeln!(std::io::stderr(), "broker: {why}");
+    let _ = writeln!(std::io::stderr(), "broker: {}", escape::lines(why));
     ExitCode::from(code)
 }
 
@@ -83,7 +86,7 @@ fn print(config: &Config) -> ExitCode {
 }
 
 fn run(config: Config) -> ExitCode {
-    start_logging(&config);
+    logging::start(&config);
     open_files::raise_limit();
     if let Err(error) = highwater_storage::exit_on_read_fault() {
         tracing::warn!(%error, "a failed read of a log will terminate this process without an error message");
@@ -110,10 +113,9 @@ async fn serve(config: Config) -> ExitCode {
             return exit_with_error(EXIT_FAULT, &format!("cannot wait for signals: {error}"));
         }
     };
-    let scheme = if config.tls.cert_file.is_some() { "https" } else { "http" };
     // Nothing is acknowledged during startup, so it can be interrupted at any point.
     let started = tokio::select! {
-        started = Broker::start(config) => started,
+        started = Broker::start(config.clone()) => started,
         name = signals.next() => {
             tracing::info!("{name}: stopping before startup finished");
             return ExitCode::SUCCESS;
@@ -137,16 +139,7 @@ async fn serve(config: Config) -> ExitCode {
             () = broker.wait_ready() => {}
             () = report_startup_status(&broker) => {}
         }
-        let console = broker.web_addr();
-        let console = console.map(|address| format!(", console on {scheme}://{address}"));
-        let ready = format!(
-            "ready: node {}, cluster {}, clients on {}, http on {}{}",
-            broker.node().id(),
-            broker.node().view().cluster_id,
-            broker.client_addr(),
-            broker.http_addr(),
-            console.unwrap_or_default()
-        );
+        let ready = ready_line(&broker, &config);
         tracing::info!("{ready}");
         service_manager::status(&ready);
         std::future::pending::<()>().await;
@@ -169,6 +162,33 @@ async fn serve(config: Config) -> ExitCode {
         why = broker.wait_fatal() => exit_with_error(EXIT_FAULT, &why),
         name = signals.next() => exit_with_error(EXIT_FAULT, &format!("second signal ({name}): exiting without finishing the graceful shutdown")),
     }
+}
+
+/// Describes the node and its main addresses.
+fn ready_line(broker: &Broker, config: &Config) -> String {
+    let describe = |bound: SocketAddr, advertised: Option<&str>| match advertised {
+        Some(advertised) => format!("{bound} (advertised as {advertised})"),
+        None => bound.to_string(),
+    };
+    let mut parts = vec![
+        format!("ready: node {}", broker.node().id()),
+        format!("cluster {}", broker.node().view().cluster_id),
+        format!(
+            "clients on {}",
+            describe(broker.client_addr(), config.listen.advertise.as_deref())
+        ),
+    ];
+    if let Some(bound) = broker.kafka_addr() {
+        parts.push(format!("Kafka on {}", describe(bound, config.kafka.advertise.as_deref())));
+    }
+    parts.push(format!("http on {}", broker.http_addr()));
+    if let Some(bound) = broker.web_addr() {
+        // A URL to open, which a wildcard address would not be.
+        let scheme = if config.tls.cert_file.is_some() { "https" } else { "http" };
+        let address = config.web.advertise.clone().unwrap_or_else(|| bound.to_string());
+        parts.push(format!("console on {scheme}://{address}"));
+    }
+    parts.join(", ")
 }
 
 /// Reports to the service manager what the node is waiting for, until dropped.
@@ -199,27 +219,5 @@ impl Signals {
             _ = self.terminate.recv() => "SIGTERM",
             _ = self.interrupt.recv() => "SIGINT",
         }
-    }
-}
-
-/// Sets up logging to standard error. `RUST_LOG` takes precedence over `log.level`.
-fn start_logging(config: &Config) {
-    let level = || EnvFilter::new(&config.log.level);
-    let filter = match std::env::var(EnvFilter::DEFAULT_ENV) {
-        Ok(directives) => EnvFilter::try_new(directives).unwrap_or_else(|_| level()),
-        Err(_) => level(),
-    };
-    let is_terminal = std::io::stderr().is_terminal();
-    let builder = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(std::io::stderr)
-        // Internal errors are reported with `eprintln!`, which panics if the log is on a full disk.
-        .log_internal_errors(false)
-        .with_ansi(is_terminal);
-    match (config.log.format, is_terminal) {
-        (LogFormat::Json, _) | (LogFormat::Auto, false) => {
-            builder.json().flatten_event(true).init();
-        }
-        (LogFormat::Pretty, _) | (LogFormat::Auto, true) => builder.init(),
     }
 }

@@ -21,6 +21,10 @@ use crate::error::BrokerError;
 /// Interval between checks that the metadata leader is still in contact with this node.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
+/// How long a member waits for the metadata group to decide on a join request. It is shorter than
+/// the call's timeout, so that the joining node receives the reason for the delay.
+const DECISION_TIMEOUT: Duration = Duration::from_secs(4);
+
 impl Node {
     /// Sends a join request to each member in turn, and becomes a member. The error is
     /// human-readable, and the caller should retry.
@@ -98,7 +102,12 @@ impl Node {
                 replica_id,
             }),
         };
-        self.propose_metadata(command(requested)).await?;
+        let decision = self.propose_metadata(command(requested));
+        tokio::time::timeout(DECISION_TIMEOUT, decision).await.map_err(|_| BrokerError::NotReady {
+            why: "this member is up, but its metadata group cannot accept a node; a majority of the \
+                  nodes must be up"
+                .into(),
+        })??;
         let metadata = self.metadata();
         let nodes = self.inner.addresses.nodes(&metadata);
         let joined = nodes.values().find(|node| node.incarnation == incarnation);

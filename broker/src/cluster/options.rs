@@ -9,6 +9,7 @@ use highwater_storage::{Disk, StorageError};
 use super::NodeId;
 use super::peer::{PeerCalls, PeerStreams};
 use crate::env::{Clock, Tasks};
+use crate::error::data_dir_advice;
 use crate::metrics::Metrics;
 
 /// A node's configuration.
@@ -97,7 +98,7 @@ pub enum StartError {
         why: String,
     },
     /// Storage failed or is corrupt: exit code 1.
-    #[error("cannot start from {}: {source}", .data_dir.display())]
+    #[error("cannot start from {}: {source}{}", .data_dir.display(), data_dir_advice(.source))]
     Storage {
         /// The data directory.
         data_dir: PathBuf,

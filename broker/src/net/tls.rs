@@ -25,6 +25,7 @@ use super::certificate_expiry::not_after;
 use crate::cluster::{NodeId, StartError};
 use crate::config::{Config, DEFAULT_LISTENER, InternalTlsSection, TlsSection};
 use crate::env::Tasks;
+use crate::error::read_advice;
 use crate::metrics::Metrics;
 
 /// The ALPN protocol ID of HTTP/2, which gRPC uses.
@@ -72,7 +73,8 @@ impl ConfiguredFile {
         std::fs::File::open(&self.path).and_then(highwater_proto::bounded::read_config).map_err(
             |error| {
                 self.unusable(format_args!(
-                    "cannot be read: {error}; specify a PEM file that the broker's user can read"
+                    "cannot be read: {error}{}; specify a PEM file that the broker's user can read",
+                    read_advice(&error)
                 ))
             },
         )

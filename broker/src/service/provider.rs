@@ -22,7 +22,7 @@ use crate::access::tokens::{ExpectedClaims, Identity, KeySet, Token, TokenError}
 use crate::cluster::StartError;
 use crate::config::{Config, OidcSection};
 use crate::env::Clock;
-use crate::error::BrokerError;
+use crate::error::{BrokerError, read_advice};
 use crate::net::{Fetcher, wait_until_set};
 
 /// Interval between refreshes while every token has a known key.
@@ -240,7 +240,7 @@ impl State {
 
 fn read_file(path: &Path) -> Result<Vec<u8>, String> {
     let content = std::fs::File::open(path).and_then(bounded::read_config);
-    content.map_err(|error| format!("{}: {error}", path.display()))
+    content.map_err(|error| format!("{}: {error}{}", path.display(), read_advice(&error)))
 }
 
 fn read_keys(path: &Path) -> Result<KeySet, String> {

@@ -39,6 +39,7 @@ mod revocation;
 mod rolling_replacement;
 mod services;
 mod stale_end_offset;
+mod startup_messages;
 mod tls;
 mod topic_lifecycle;
 mod topic_settings;

@@ -22,10 +22,10 @@ const DIRECTORIES: &[(&str, &str)] = &[
     // Shared by several layers.
     ("access", "error"),
     ("budget", "error metrics"),
-    ("config", "cluster groups metrics net"),
+    ("config", "cluster groups error metrics net"),
     ("error", ""),
     ("metrics", ""),
-    ("net", "access cluster config metrics"),
+    ("net", "access cluster config error metrics"),
     ("traces", "net"),
 ];
 

@@ -322,7 +322,7 @@ pub(crate) const STALE_DIRECTORY_REASON: &str = "OLD_COPY";
 pub(crate) fn removed_message(id: NodeId) -> String {
     format!(
         "node {id} was removed from the cluster, and its id is never used again; to join as a new node, start with an empty data \
-         directory and without that id"
+         directory and without that id (on Kubernetes, delete the pod's PersistentVolumeClaim, then the pod)"
     )
 }
 

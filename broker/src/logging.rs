@@ -1,0 +1,63 @@
+//! The `broker` binary's log, as text or JSON on standard error.
+//!
+//! Messages and fields quote names that clients choose. They are all escaped here, so that none can
+//! start a line of its own or send commands to a terminal.
+
+use std::fmt;
+use std::io::{self, IsTerminal, Write};
+
+use highwater_broker::config::{Config, LogFormat};
+use highwater_proto::escape;
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::FormatFields;
+use tracing_subscriber::fmt::format::{DefaultFields, Writer};
+
+/// Sets up logging. `RUST_LOG` takes precedence over `log.level`.
+pub(crate) fn start(config: &Config) {
+    let level = || EnvFilter::new(&config.log.level);
+    let filter = match std::env::var(EnvFilter::DEFAULT_ENV) {
+        Ok(directives) => EnvFilter::try_new(directives).unwrap_or_else(|_| level()),
+        Err(_) => level(),
+    };
+    let is_terminal = io::stderr().is_terminal();
+    let builder = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        // Internal errors are reported with `eprintln!`, which panics if the log is on a full disk.
+        .log_internal_errors(false)
+        .with_ansi(is_terminal);
+    match (config.log.format, is_terminal) {
+        (LogFormat::Json, _) | (LogFormat::Auto, false) => {
+            builder.with_writer(|| EscapedJson).json().flatten_event(true).init();
+        }
+        (LogFormat::Pretty, _) | (LogFormat::Auto, true) => {
+            builder.with_writer(io::stderr).fmt_fields(EscapedFields).init();
+        }
+    }
+}
+
+/// Formats the message and the fields of a text line.
+struct EscapedFields;
+
+impl<'writer> FormatFields<'writer> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut out: Writer<'writer>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        out.write_str(&escape::line(&text))
+    }
+}
+
+/// Writes JSON lines to standard error. JSON itself escapes only the controls below U+0020.
+struct EscapedJson;
+
+impl Write for EscapedJson {
+    /// The subscriber passes each line in one call.
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        io::stderr().write_all(escape::lines(&String::from_utf8_lossy(line)).as_bytes())?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
+    }
+}

@@ -14,7 +14,7 @@ use v1::ask_all_response::Message as AskAllMessage;
 
 use super::Web;
 use super::api::{duration_parameter, query};
-use super::body::declared_bytes;
+use super::body::EncodedBody;
 use super::caller::{Caller, PathParams};
 use super::http_error::HttpError;
 use super::parameters::Parameters;
@@ -36,12 +36,12 @@ pub(super) async fn ask(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let bytes = declared_bytes(request.body());
-    let permit = web.service.begin_ask(&caller.principal, &service, bytes).await?;
     let (head, body) = request.into_parts();
+    let body = EncodedBody::new(&head.headers, body)?;
+    let permit = web.service.begin_ask(&caller.principal, &service, body.bytes()).await?;
     let parameters = Parameters::read(query(&head.uri), &PARAMETERS)?;
     let timeout = duration_parameter(&parameters, "timeout")?;
-    let body = web.read_body(body).await?;
+    let body = web.decode_body(body, None).await?;
     let ask_request = v1::AskRequest {
         service,
         value: body.into_bytes(),

@@ -1,16 +1,18 @@
-//! Reads request bodies, with limits on their size, their arrival time and the memory that large
-//! ones use together.
+//! Reads and decompresses request bodies, with limits on their size, their arrival time and the
+//! memory that large ones use together.
 
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use highwater_proto::batch::LARGE_RECORD_BYTES_MAX;
+use serde::de::DeserializeOwned;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::Web;
+use super::content_coding::{ContentCoding, gunzip};
 use super::http_error::HttpError;
 use crate::error::BrokerError;
 use crate::service::PublishPermit;
@@ -35,7 +37,7 @@ const fn publish_bytes_max(record_bytes_max: usize) -> usize {
 /// A request body, which holds its share of the memory budget until it is dropped.
 pub(super) struct BufferedBody {
     pub(super) bytes: Bytes,
-    _permit: Option<OwnedSemaphorePermit>,
+    permit: Option<OwnedSemaphorePermit>,
 }
 
 impl BufferedBody {
@@ -57,26 +59,63 @@ pub(super) fn declared_bytes(body: &Body) -> Option<u64> {
     body.size_hint().exact().filter(|bytes| *bytes <= BODY_BYTES_MAX as u64)
 }
 
-impl Web {
-    /// Reads the whole body. Fails as soon as it exceeds the size limit, or on timeout.
-    pub(super) async fn read_body(&self, body: Body) -> Result<BufferedBody, HttpError> {
-        self.read_within(body, BODY_BYTES_MAX).await
+/// An unread body, which may be compressed.
+pub(super) struct EncodedBody {
+    body: Body,
+    coding: ContentCoding,
+}
+
+impl EncodedBody {
+    /// Fails if the request's `Content-Encoding` is not supported.
+    pub(super) fn new(headers: &HeaderMap, body: Body) -> Result<Self, HttpError> {
+        Ok(Self { body, coding: ContentCoding::of(headers)? })
     }
 
-    /// Reads a body with events, whose size limit follows the topic's `max.message.bytes`.
+    /// Like [`declared_bytes`]. Quotas count uncompressed bytes, which are not declared.
+    pub(super) fn bytes(&self) -> Option<u64> {
+        declared_bytes(&self.body).filter(|_| self.coding == ContentCoding::Identity)
+    }
+}
+
+impl Web {
+    /// Reads a whole form. Fails as soon as it exceeds the size limit, or on timeout.
+    pub(super) async fn read_body(&self, body: Body) -> Result<BufferedBody, HttpError> {
+        self.decode_body(EncodedBody { body, coding: ContentCoding::Identity }, None).await
+    }
+
+    /// Reads a form with an event, whose size limit follows the topic's `max.message.bytes`.
     pub(super) async fn read_events_body(
         &self,
         body: Body,
         permit: &PublishPermit<'_>,
     ) -> Result<BufferedBody, HttpError> {
-        let bytes_max = match body.size_hint().upper() {
-            Some(bytes) if bytes <= BODY_BYTES_MAX as u64 => 0,
-            _ => permit.record_bytes_max().map_or(0, publish_bytes_max),
-        };
-        self.read_within(body, bytes_max.max(BODY_BYTES_MAX)).await
+        self.decode_body(EncodedBody { body, coding: ContentCoding::Identity }, Some(permit)).await
     }
 
-    async fn read_within(&self, body: Body, bytes_max: usize) -> Result<BufferedBody, HttpError> {
+    /// Reads a body that is one JSON object.
+    pub(super) async fn read_json<T: DeserializeOwned>(
+        &self,
+        headers: &HeaderMap,
+        body: Body,
+    ) -> Result<T, HttpError> {
+        let body = self.decode_body(EncodedBody::new(headers, body)?, None).await?;
+        // Serde would also read a struct's fields from an array.
+        if !body.bytes.trim_ascii_start().starts_with(b"{") {
+            return Err(HttpError::invalid("body", "must be a JSON object"));
+        }
+        serde_json::from_slice(&body.bytes).map_err(|it| HttpError::invalid("body", it.to_string()))
+    }
+
+    /// Reads and decompresses a body. The size limit applies before and after decompression; for a
+    /// body with events, it follows the `max.message.bytes` of the topic in `permit`.
+    pub(super) async fn decode_body(
+        &self,
+        body: EncodedBody,
+        permit: Option<&PublishPermit<'_>>,
+    ) -> Result<BufferedBody, HttpError> {
+        let large_record_bytes_max =
+            permit.filter(|_| body.bytes().is_none()).and_then(PublishPermit::record_bytes_max);
+        let bytes_max = large_record_bytes_max.map_or(0, publish_bytes_max).max(BODY_BYTES_MAX);
         let timed_out = |_| {
             let detail = format!("the body did not arrive within {BODY_TIMEOUT:?}");
             HttpError::new(StatusCode::REQUEST_TIMEOUT, "TIMEOUT", detail)
@@ -86,28 +125,61 @@ impl Web {
             .map_err(timed_out)?
     }
 
-    async fn read_all(&self, body: Body, bytes_max: usize) -> Result<BufferedBody, HttpError> {
+    async fn read_all(
+        &self,
+        EncodedBody { body, coding }: EncodedBody,
+        bytes_max: usize,
+    ) -> Result<BufferedBody, HttpError> {
         let declared = body.size_hint().upper().and_then(|bytes| usize::try_from(bytes).ok());
-        let permit_bytes = declared.unwrap_or(bytes_max).clamp(BODY_BYTES_MAX, bytes_max);
+        let sent_bytes_max = declared.unwrap_or(bytes_max).min(bytes_max);
+        // One permit covers both forms: requests that held one and waited for a second could
+        // deadlock.
+        let permit_bytes = match coding {
+            ContentCoding::Identity => sent_bytes_max.max(BODY_BYTES_MAX),
+            ContentCoding::Gzip => sent_bytes_max + bytes_max,
+        };
         let (mut bytes, mut permit) = (BytesMut::new(), None);
         let mut parts = body.into_data_stream();
         while let Some(part) = parts.next().await {
             let part = part.map_err(|error| HttpError::invalid("body", error.to_string()))?;
             let length = bytes.len() + part.len();
             if length > bytes_max {
-                return Err(BrokerError::TooLarge {
-                    what: "request",
-                    bytes: length as u64,
-                    bytes_max: bytes_max as u64,
-                    setting: if bytes_max > BODY_BYTES_MAX { "max.message.bytes" } else { "fixed" },
-                }
-                .into());
+                return Err(too_large("request", length, bytes_max).into());
             }
             if length > SMALL_BYTES && permit.is_none() {
                 permit = self.bodies.acquire(permit_bytes).await;
             }
             bytes.extend_from_slice(&part);
         }
-        Ok(BufferedBody { bytes: bytes.freeze(), _permit: permit })
+        let body = BufferedBody { bytes: bytes.freeze(), permit };
+        match coding {
+            ContentCoding::Identity => Ok(body),
+            ContentCoding::Gzip => Ok(self.decompress(body, bytes_max).await?),
+        }
     }
+
+    async fn decompress(
+        &self,
+        BufferedBody { bytes: compressed, mut permit }: BufferedBody,
+        bytes_max: usize,
+    ) -> Result<BufferedBody, BrokerError> {
+        if permit.is_none() {
+            if let Some(bytes) = gunzip(&compressed, SMALL_BYTES)? {
+                return Ok(BufferedBody { bytes: bytes.into(), permit });
+            }
+            permit = self.bodies.acquire(bytes_max).await;
+        }
+        let decompressed = self.service.tasks.run_blocking(move || {
+            let bytes = gunzip(&compressed, bytes_max)?;
+            let exceeded = || too_large("decompressed request", bytes_max + 1, bytes_max);
+            Ok(BufferedBody { bytes: bytes.ok_or_else(exceeded)?.into(), permit })
+        });
+        let failed = |error| BrokerError::Internal(format!("decompressing a body failed: {error}"));
+        decompressed.await.map_err(failed)?
+    }
+}
+
+fn too_large(what: &'static str, bytes: usize, bytes_max: usize) -> BrokerError {
+    let setting = if bytes_max > BODY_BYTES_MAX { "max.message.bytes" } else { "fixed" };
+    BrokerError::TooLarge { what, bytes: bytes as u64, bytes_max: bytes_max as u64, setting }
 }

@@ -2,27 +2,31 @@
 //!
 //! Supports the binary, structured and batched modes of the CloudEvents HTTP binding 1.0.2. An
 //! event becomes the record that a client library would produce: attributes become headers as in
-//! the Kafka protocol binding, and the data becomes the value.
+//! the Kafka protocol binding, and the data becomes the value. In every mode, an event without data
+//! is a tombstone.
 
 use std::collections::BTreeMap;
 
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, header};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use highwater_proto::v1;
+use highwater_proto::{media_type, v1};
 use percent_encoding::percent_decode_str;
 use serde_json::value::RawValue;
 
+use super::batch::Framing;
 use super::http_error::HttpError;
 
 /// The prefix of all media types of the structured and batched modes.
 const MEDIA_TYPE_PREFIX: &str = "application/cloudevents";
-const STRUCTURED_JSON: &str = "application/cloudevents+json";
+pub(super) const STRUCTURED_JSON: &str = "application/cloudevents+json";
 const BATCH_JSON: &str = "application/cloudevents-batch+json";
 
 /// Attributes that every event has.
-const REQUIRED: [&str; 4] = ["specversion", "id", "source", "type"];
+pub(super) const REQUIRED: [&str; 4] = ["specversion", "id", "source", "type"];
+/// The headers of a W3C trace context.
+pub(super) const TRACE_HEADERS: [&str; 2] = ["traceparent", "tracestate"];
 
 /// The records in a request body.
 #[derive(Debug, PartialEq)]
@@ -38,35 +42,34 @@ pub(super) fn read(
     key: Option<&str>,
 ) -> Result<Records, HttpError> {
     let content_type = text(headers, header::CONTENT_TYPE.as_str())?.unwrap_or_default();
-    let kind = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-    let mut trace_context = Vec::new();
-    for name in ["traceparent", "tracestate"] {
-        trace_context.extend(text(headers, name)?.map(|value| header(name, value)));
-    }
+    let kind = media_type::essence(&content_type).to_ascii_lowercase();
+    let trace_context = trace_context(headers)?;
+    let key = key.map(|key| Bytes::copy_from_slice(key.as_bytes()));
     let keyed = |mut record: v1::Record| {
-        record.headers.extend(trace_context.iter().cloned());
-        record.key = key.map(|key| Bytes::copy_from_slice(key.as_bytes())).or(record.key);
+        record.headers.extend_from_slice(&trace_context);
+        record.key = key.clone().or(record.key);
         record
     };
     match kind.as_str() {
         STRUCTURED_JSON => Ok(Records::One(keyed(event(&body)?))),
         BATCH_JSON => {
-            let events: Vec<&RawValue> = serde_json::from_slice(&body).map_err(|error| {
-                HttpError::invalid("body", format!("is not a JSON array of events: {error}"))
-            })?;
-            let records = events.into_iter().map(|it| event(it.get().as_bytes()).map(keyed));
-            Ok(Records::Several(records.collect::<Result<_, _>>()?))
+            let records = Framing::Array.convert(&body, |it| event(it.get().as_bytes()).map(keyed));
+            records.map(Records::Several)
         }
-        other if other.starts_with(MEDIA_TYPE_PREFIX) => {
-            let detail = format!("{other} is not supported; use {STRUCTURED_JSON} or {BATCH_JSON}");
-            Err(HttpError::new(
-                StatusCode::UNSUPPORTED_MEDIA_TYPE,
-                "UNSUPPORTED_MEDIA_TYPE",
-                detail,
-            ))
-        }
+        other if other.starts_with(MEDIA_TYPE_PREFIX) => Err(HttpError::unsupported_media_type(
+            format!("{other} is not supported; use {STRUCTURED_JSON} or {BATCH_JSON}"),
+        )),
         _ => binary(headers, &content_type, body).map(keyed).map(Records::One),
     }
+}
+
+/// Returns a request's trace context as record headers.
+pub(super) fn trace_context(headers: &HeaderMap) -> Result<Vec<v1::Header>, HttpError> {
+    let mut trace_context = Vec::new();
+    for name in TRACE_HEADERS {
+        trace_context.extend(text(headers, name)?.map(|value| header(name, value)));
+    }
+    Ok(trace_context)
 }
 
 fn text(headers: &HeaderMap, name: &str) -> Result<Option<String>, HttpError> {
@@ -84,12 +87,13 @@ fn binary(headers: &HeaderMap, content_type: &str, body: Bytes) -> Result<v1::Re
         attributes.insert(attribute.to_owned(), unescaped(name.as_str(), &value)?);
     }
     let content_type = Some(content_type.to_owned()).filter(|it| !it.is_empty());
-    let mut record = match attributes.is_empty() {
-        true => v1::Record { headers: content_header(content_type), ..Default::default() },
-        false => record(attributes, content_type)?,
-    };
-    record.value = Some(body);
-    Ok(record)
+    if attributes.is_empty() {
+        let headers = content_header(content_type);
+        return Ok(v1::Record { value: Some(body), headers, ..Default::default() });
+    }
+    // In this mode, an empty body is the only way to send an event without data.
+    let value = Some(body).filter(|body| !body.is_empty());
+    Ok(v1::Record { value, ..record(attributes, content_type)? })
 }
 
 /// Decodes an attribute from a header value: removes quoting and percent-encoding.
@@ -110,9 +114,11 @@ fn event(object: &[u8]) -> Result<v1::Record, HttpError> {
     };
     let members: BTreeMap<String, &RawValue> = serde_json::from_slice(object).map_err(invalid)?;
     let (mut data, mut encoded, mut attributes) = (None, None, BTreeMap::new());
-    for (name, value) in members.into_iter().filter(|(_, value)| value.get() != "null") {
+    for (name, value) in members {
         match name.as_str() {
+            // Unlike a null attribute, null data is a payload (JSON format, section 3.1.1).
             "data" => data = Some(value),
+            _ if value.get() == "null" => {}
             "data_base64" => encoded = Some(value),
             _ => {
                 let value = attribute(value.get()).ok_or_else(|| {
@@ -123,13 +129,13 @@ fn event(object: &[u8]) -> Result<v1::Record, HttpError> {
         }
     }
     let mut content_type = attributes.remove("datacontenttype");
-    let is_json = content_type.as_ref().is_none_or(|it| it.contains("json"));
+    let is_json = content_type.as_deref().is_none_or(media_type::is_json);
     let value = match (data, encoded) {
-        (Some(_), Some(_)) => {
+        (Some(data), Some(_)) if data.get() != "null" => {
             return Err(HttpError::invalid("data", "cannot be combined with data_base64"));
         }
         (None, None) => None,
-        (None, Some(encoded)) => {
+        (_, Some(encoded)) => {
             let text: Option<String> = serde_json::from_str(encoded.get()).ok();
             let bytes = text.and_then(|text| STANDARD.decode(text).ok());
             Some(
@@ -195,13 +201,16 @@ fn record(
     headers.extend(content_header(content_type));
     let key = attributes.get("partitionkey").map(|key| Bytes::copy_from_slice(key.as_bytes()));
     for (name, value) in attributes {
-        if name.is_empty() || !name.bytes().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit())
-        {
+        if !is_attribute_name(&name) {
             return Err(HttpError::invalid(&name, "attribute names may contain only a-z and 0-9"));
         }
         headers.push(header(&format!("ce_{name}"), value));
     }
     Ok(v1::Record { key, headers, ..Default::default() })
+}
+
+pub(super) fn is_attribute_name(name: &str) -> bool {
+    !name.is_empty() && name.bytes().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit())
 }
 
 fn header(key: &str, value: String) -> v1::Header {
@@ -214,7 +223,7 @@ fn content_header(content_type: Option<String>) -> Vec<v1::Header> {
 
 #[cfg(test)]
 mod tests {
-    use axum::http::{HeaderName, HeaderValue};
+    use axum::http::{HeaderName, HeaderValue, StatusCode};
 
     use super::*;
 
@@ -276,7 +285,17 @@ mod tests {
         assert_eq!(text.as_deref(), Some(&br#"<a b="c"/>"#[..]));
         assert_eq!(value(r#","data":"text""#).unwrap().as_deref(), Some(&br#""text""#[..]));
         assert_eq!(value(r#","data_base64":"/wA=""#).unwrap().as_deref(), Some(&[0xff, 0][..]));
+        for (rest, expected) in [
+            (r#","datacontenttype":"application/x-ndjson","data":"1\n""#, "1\n"),
+            (r#","datacontenttype":"A/B+JSON; v=1","data":"a""#, r#""a""#),
+            (r#","data":null"#, "null"),
+            (r#","data":null,"data_base64":"YQ==""#, "a"),
+            (r#","datacontenttype":"text/plain","data":"""#, ""),
+        ] {
+            assert_eq!(value(rest).unwrap().as_deref(), Some(expected.as_bytes()), "{rest}");
+        }
         assert_eq!(value("").unwrap(), None, "a tombstone");
+        assert_eq!(one(&BINARY, "").value, None, "a tombstone in binary mode");
         for invalid in
             [r#","data_base64":"?""#, r#","data":1,"data_base64":"""#, r#","x":{}"#, r#","X":"y""#]
         {

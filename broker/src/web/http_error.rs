@@ -20,6 +20,9 @@ pub(super) struct HttpError {
     /// Whether a retry of the same request may succeed.
     retriable: bool,
     may_have_been_written: bool,
+    /// The position of the event that caused the error, among the events of a request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    index: Option<u32>,
     /// Additional fields that depend on the reason.
     #[serde(flatten)]
     extensions: BTreeMap<String, String>,
@@ -64,6 +67,7 @@ impl HttpError {
             reason: reason.to_owned(),
             retriable: false,
             may_have_been_written: false,
+            index: None,
             extensions: BTreeMap::new(),
         }
     }
@@ -82,6 +86,27 @@ impl HttpError {
     /// The argument that was rejected, if the error names one.
     pub(super) fn field(&self) -> Option<&str> {
         self.extensions.get("field").map(String::as_str)
+    }
+
+    pub(super) fn unsupported_media_type(detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "UNSUPPORTED_MEDIA_TYPE", detail)
+    }
+
+    /// Creates a `TOO_LARGE` error for a request with more than `events_max` events.
+    pub(super) fn too_many_events(events_max: usize) -> Self {
+        let detail = format!("a request may have at most {events_max} events");
+        Self::new(StatusCode::PAYLOAD_TOO_LARGE, "TOO_LARGE", detail)
+    }
+
+    /// Attributes the error to the request's event at `index`, counted from 0.
+    pub(super) fn in_event(self, index: usize) -> Self {
+        let detail = format!("event {index}: {}", self.detail);
+        Self { detail, index: u32::try_from(index).ok(), ..self }
+    }
+
+    /// Marks the error as one of a request that partly took effect, as `effect` describes.
+    pub(super) fn after(self, effect: &str) -> Self {
+        Self { detail: format!("{effect}: {}", self.detail), may_have_been_written: true, ..self }
     }
 
     /// Returns whether the records themselves were rejected: nothing was written, and a retry

@@ -5,10 +5,13 @@
 
 mod api;
 mod ask;
+mod batch;
 mod body;
 mod caller;
+mod cloud_event_view;
 mod cloud_events;
 mod console;
+mod content_coding;
 mod cors;
 mod filter;
 mod forwarded;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use axum::extract::Request;
 use axum::handler::Handler;
 use axum::response::Response;
-use axum::routing::{self, MethodRouter};
+use axum::routing::{self, MethodFilter, MethodRouter};
 use futures::future::BoxFuture;
 
 /// The future type of axum's handlers.
@@ -50,4 +50,13 @@ where
     S: Clone + Send + Sync + 'static,
 {
     routing::post(boxed(handler))
+}
+
+/// Routes the requests that `methods` selects to `handler`.
+pub(super) fn on<H, T, S>(methods: MethodFilter, handler: H) -> MethodRouter<S>
+where
+    H: Handler<T, S, Future = ResponseFuture>,
+    S: Clone + Send + Sync + 'static,
+{
+    routing::on(methods, boxed(handler))
 }

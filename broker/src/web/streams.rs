@@ -5,6 +5,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
@@ -13,10 +14,11 @@ use highwater_proto::v1;
 
 use super::Web;
 use super::caller::Caller;
+use super::filter::Filter;
 use super::http_error::HttpError;
 use super::json;
 use super::positions::format_cursor;
-use super::views::{JSON_EXPANSION_MAX, RecordView, ResetView};
+use super::views::{EventFormat, EventView, JSON_EXPANSION_MAX, ResetView};
 use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
 use crate::error::BrokerError;
 use crate::net::wait_until_set;
@@ -24,6 +26,10 @@ use crate::service::{CallError, Cursor, LogPosition, PartitionSlice, Service, Ta
 
 /// The JSON size up to which a record needs no reservation.
 const UNRESERVED_JSON_BYTES_MAX: usize = 2 * UNRESERVED_BYTES_MAX;
+/// How soon a stream reports its position after it has skipped records that do not match.
+const POSITION_DELAY: Duration = Duration::from_secs(1);
+/// Makes nginx pass each event on at once, instead of filling a buffer first.
+const NO_PROXY_BUFFERING: [(&str, &str); 1] = [("x-accel-buffering", "no")];
 
 impl Web {
     /// Streams a topic from `cursor` until the client disconnects or the broker stops.
@@ -31,6 +37,8 @@ impl Web {
         &self,
         caller: &Caller,
         cursor: Cursor,
+        filter: Filter,
+        format: EventFormat,
     ) -> Result<Response, HttpError> {
         let first = Event::default().id(format_cursor(&cursor));
         let (service, principal) = (Arc::clone(&self.service), caller.principal.clone());
@@ -40,7 +48,10 @@ impl Web {
         let event_stream = Box::new(EventStream {
             tail: self.service.tail(&caller.principal, cursor.clone()).await?,
             service: Arc::clone(&self.service),
+            filter,
+            format,
             sent: cursor,
+            position_due_at: None,
             unsent: PendingRecords::default(),
             json_memory: Reservation::default(),
         });
@@ -98,7 +109,7 @@ impl Web {
             let _open = (&permit, &guard);
             Ok::<_, Infallible>(event)
         });
-        Ok(Sse::new(events).keep_alive(KeepAlive::default()).into_response())
+        Ok((NO_PROXY_BUFFERING, Sse::new(events).keep_alive(KeepAlive::default())).into_response())
     }
 }
 
@@ -106,8 +117,13 @@ impl Web {
 struct EventStream {
     service: Arc<Service>,
     tail: Tail,
+    filter: Filter,
+    format: EventFormat,
     /// The position after the last event.
     sent: Cursor,
+    /// When to send an event with only an id, so that a client which reconnects does not have the
+    /// skipped records scanned again. `None` if none were skipped since the last event.
+    position_due_at: Option<Duration>,
     unsent: PendingRecords,
     /// The reservation for the last event. It is kept until the connection polls for the next
     /// event, by which time the last one is mostly written.
@@ -127,12 +143,21 @@ impl EventStream {
     async fn next(&mut self) -> Result<Event, CallError> {
         self.json_memory = Reservation::default();
         loop {
-            if let Some(record) = self.unsent.records.next() {
-                return self.event(&record).await;
+            for record in self.unsent.records.by_ref() {
+                if self.filter.matches(&record) {
+                    self.position_due_at = None;
+                    return self.event(&record).await;
+                }
+                self.position_due_at
+                    .get_or_insert_with(|| self.service.clock.monotonic() + POSITION_DELAY);
             }
             self.unsent = PendingRecords::default();
+            let Some(slice) = self.next_slice().await? else {
+                self.position_due_at = None;
+                return Ok(Event::default().id(format_cursor(self.tail.cursor())));
+            };
             let PartitionSlice { partition, from, records, next, is_gap: is_lost, memory, .. } =
-                self.tail.next().await?;
+                slice;
             self.sent.clone_from(self.tail.cursor());
             if is_lost {
                 let lost = ResetView { partition, from, to: next.offset };
@@ -146,11 +171,23 @@ impl EventStream {
         }
     }
 
+    /// Waits for the next slice. Returns `None` if the position is due first.
+    async fn next_slice(&mut self) -> Result<Option<PartitionSlice>, CallError> {
+        let Some(due_at) = self.position_due_at else { return self.tail.next().await.map(Some) };
+        // A long run of skipped records must not keep this thread from its other connections.
+        tokio::task::yield_now().await;
+        let left = due_at.saturating_sub(self.service.clock.monotonic());
+        if left.is_zero() {
+            return Ok(None);
+        }
+        tokio::time::timeout(left, self.tail.next()).await.ok().transpose()
+    }
+
     async fn event(&mut self, record: &v1::FetchedRecord) -> Result<Event, CallError> {
         let PendingRecords { partition, epoch, .. } = self.unsent;
         self.sent.set(partition, LogPosition { offset: record.offset + 1, epoch });
         let topic = &self.sent.topic;
-        let view = RecordView::new(topic, partition, record);
+        let view = EventView::new(self.format, &self.sent, partition, record);
         if memory_bytes(record) * JSON_EXPANSION_MAX <= UNRESERVED_JSON_BYTES_MAX {
             return Ok(with_json_data(Event::default(), &view).id(format_cursor(&self.sent)));
         }
@@ -162,13 +199,21 @@ impl EventStream {
             }
         };
         self.json_memory = memory;
-        Ok(Event::default().data(String::from_utf8_lossy(&text)).id(format_cursor(&self.sent)))
+        Ok(with_data(Event::default(), text).id(format_cursor(&self.sent)))
     }
+}
+
+/// Sets an event's data to one line of JSON. Line breaks occur only as whitespace in embedded JSON.
+fn with_data(event: Event, mut json: Vec<u8>) -> Event {
+    for byte in &mut json {
+        *byte = if matches!(*byte, b'\n' | b'\r') { b' ' } else { *byte };
+    }
+    event.data(String::from_utf8_lossy(&json))
 }
 
 pub(super) fn with_json_data(event: Event, data: &impl serde::Serialize) -> Event {
     // The data consists of strings and numbers, so serialization cannot fail.
-    event.data(serde_json::to_string(data).unwrap_or_default())
+    with_data(event, serde_json::to_vec(data).unwrap_or_default())
 }
 
 /// Returns the final event, which reports why the stream ends. A browser that reconnects gets the

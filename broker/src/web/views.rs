@@ -5,37 +5,110 @@ use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use highwater_proto::v1;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::value::RawValue;
 
-use crate::service::memory_bytes;
+use super::cloud_event_view::CloudEventView;
+use crate::service::{Cursor, memory_bytes};
 
 /// The largest JSON text of a record's strings. A record that escapes would enlarge beyond this is
 /// rendered as base64, so that it fits into one topic's share of the memory for JSON.
 const ESCAPED_BYTES_MAX: usize = 30 << 20;
 /// The maximum factor by which JSON escaping enlarges text: a control character takes six bytes.
 pub(super) const JSON_EXPANSION_MAX: usize = 6;
+/// The deepest nesting of a value that is embedded as JSON. Common parsers give up at 128 levels,
+/// and one such value would make a whole page unreadable.
+const JSON_DEPTH_MAX: usize = 100;
 
-/// Bytes as a string if they are UTF-8, otherwise as `{"base64": ...}`.
+/// The form in which a reader receives events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum EventFormat {
+    /// Values are strings.
+    Text,
+    /// Values that are JSON are embedded.
+    Json,
+    CloudEvents,
+}
+
+/// How the field `value` represents a record's bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum ValueFormat {
+    Json,
+    Text,
+    Base64,
+}
+
+/// Bytes as a string if they are UTF-8, otherwise as `{"base64": ...}`; or embedded JSON.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 enum Text<'a> {
     Utf8(&'a str),
-    Binary {
-        #[serde(serialize_with = "serialize_base64")]
-        base64: &'a [u8],
-    },
+    Binary { base64: Base64<'a> },
+    Json(&'a RawValue),
 }
 
-/// Encodes while it writes, so that the only copy is the one in the budgeted output.
-fn serialize_base64<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(&Base64Display::new(bytes, &STANDARD))
+/// Bytes that are encoded while they are written, so that the only copy is in the budgeted output.
+#[derive(Debug)]
+pub(super) struct Base64<'a>(pub(super) &'a [u8]);
+
+impl Serialize for Base64<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&Base64Display::new(self.0, &STANDARD))
+    }
 }
 
 impl<'a> From<&'a Bytes> for Text<'a> {
     fn from(bytes: &'a Bytes) -> Self {
         match std::str::from_utf8(bytes) {
             Ok(text) => Self::Utf8(text),
-            Err(_) => Self::Binary { base64: bytes },
+            Err(_) => Self::Binary { base64: Base64(bytes) },
+        }
+    }
+}
+
+/// Returns the bytes as JSON, unless they are invalid or nested too deeply. Numbers keep their
+/// digits, and objects the order of their members.
+pub(super) fn embeddable_json(bytes: &[u8]) -> Option<&RawValue> {
+    let json = serde_json::from_slice(bytes).ok()?;
+    let (mut depth, mut is_in_string, mut bytes) = (0, false, bytes.iter());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => is_in_string = !is_in_string,
+            _ if is_in_string => {}
+            b'[' | b'{' if depth == JSON_DEPTH_MAX => return None,
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth -= 1,
+            _ => {}
+        }
+    }
+    Some(json)
+}
+
+/// One record, in the format that the reader has chosen.
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+pub(super) enum EventView<'a> {
+    Record(RecordView<'a>),
+    CloudEvent(CloudEventView<'a>),
+}
+
+impl<'a> EventView<'a> {
+    /// Converts a record of the topic that `cursor` reads.
+    pub(super) fn new(
+        format: EventFormat,
+        cursor: &'a Cursor,
+        partition: u32,
+        record: &'a v1::FetchedRecord,
+    ) -> Self {
+        let view = || RecordView::new(&cursor.topic, partition, record);
+        match format {
+            EventFormat::Text => Self::Record(view()),
+            EventFormat::Json => Self::Record(view().with_json_value(record)),
+            EventFormat::CloudEvents => {
+                Self::CloudEvent(CloudEventView::new(cursor, partition, record))
+            }
         }
     }
 }
@@ -49,6 +122,9 @@ pub(super) struct RecordView<'a> {
     timestamp_ms: i64,
     key: Option<Text<'a>>,
     value: Option<Text<'a>>,
+    /// Tells text from a JSON string, and a tombstone from JSON's `null`, where values may be JSON.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_format: Option<ValueFormat>,
     headers: Vec<HeaderView<'a>>,
 }
 
@@ -62,7 +138,7 @@ impl<'a> RecordView<'a> {
     pub(super) fn new(topic: &'a str, partition: u32, record: &'a v1::FetchedRecord) -> Self {
         let as_base64 = is_too_large_as_text(record);
         let text = |bytes: &'a Bytes| match as_base64 {
-            true => Text::Binary { base64: bytes },
+            true => Text::Binary { base64: Base64(bytes) },
             false => Text::from(bytes),
         };
         let headers = record
@@ -76,12 +152,24 @@ impl<'a> RecordView<'a> {
             timestamp_ms: record.timestamp_ms,
             key: record.key.as_ref().map(text),
             value: record.value.as_ref().map(text),
+            value_format: None,
             headers: headers.collect(),
         }
     }
+
+    fn with_json_value(self, record: &'a v1::FetchedRecord) -> Self {
+        let value =
+            record.value.as_deref().and_then(embeddable_json).map(Text::Json).or(self.value);
+        let value_format = value.as_ref().map(|value| match value {
+            Text::Utf8(_) => ValueFormat::Text,
+            Text::Binary { .. } => ValueFormat::Base64,
+            Text::Json(_) => ValueFormat::Json,
+        });
+        Self { value, value_format, ..self }
+    }
 }
 
-fn is_too_large_as_text(record: &v1::FetchedRecord) -> bool {
+pub(super) fn is_too_large_as_text(record: &v1::FetchedRecord) -> bool {
     if memory_bytes(record) * JSON_EXPANSION_MAX <= ESCAPED_BYTES_MAX {
         return false;
     }
@@ -99,8 +187,14 @@ fn is_too_large_as_text(record: &v1::FetchedRecord) -> bool {
 /// The partition and offset of a published record.
 #[derive(Debug, Serialize)]
 pub(super) struct PublishedView {
-    pub(super) partition: u32,
-    pub(super) offset: i64,
+    partition: u32,
+    offset: i64,
+}
+
+impl From<(u32, i64)> for PublishedView {
+    fn from((partition, offset): (u32, i64)) -> Self {
+        Self { partition, offset }
+    }
 }
 
 /// A jump in a reader's position: forward after retention, or back after a recovery.
@@ -152,9 +246,28 @@ pub(super) struct UnresponsiveInstancesView<'a> {
 /// A page of records.
 #[derive(Debug, Serialize)]
 pub(super) struct PageView<'a> {
-    pub(super) events: Vec<RecordView<'a>>,
+    pub(super) events: Vec<EventView<'a>>,
     /// The value of `from` for the next page.
     pub(super) next: String,
+    /// Whether the page reaches the end of the topic. A filtered page can be empty before that.
+    pub(super) caught_up: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) reset: Vec<ResetView>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_valid_json_of_limited_depth_is_embedded() {
+        let nested = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
+        let brackets_in_a_string = format!(r#"["\"]]{}\\"]"#, "[".repeat(200));
+        for json in [" 1.10 ", "null", &nested(JSON_DEPTH_MAX), &brackets_in_a_string] {
+            assert_eq!(embeddable_json(json.as_bytes()).map(RawValue::get), Some(json.trim()));
+        }
+        for other in ["", "text", "1 2", "{", &nested(JSON_DEPTH_MAX + 1)] {
+            assert!(embeddable_json(other.as_bytes()).is_none(), "{other}");
+        }
+    }
 }

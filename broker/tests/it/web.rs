@@ -1,13 +1,18 @@
 //! Tests the HTTP API and the console over real connections.
 
+mod admin;
+mod batches;
 mod compressed;
 mod console;
+mod filters;
+mod origins;
 mod partitions;
 mod traces;
 
 use std::net::SocketAddr;
 
 use futures::StreamExt;
+use highwater_broker::config::Config;
 use highwater_client::ask::{Payload, ServiceError};
 use highwater_client::event::{Attributes, Event};
 use highwater_client::{Client, FetchOptions, Header, Record};
@@ -53,10 +58,22 @@ struct WebBroker {
 
 impl WebBroker {
     async fn start() -> Self {
-        let broker =
-            TestBroker::start_with(|config| config.web.listen = Some("127.0.0.1:0".into())).await;
-        let address = broker.broker.web_addr().unwrap();
+        Self::start_with(|_| {}).await
+    }
+
+    async fn start_with(change: impl FnOnce(&mut Config)) -> Self {
+        let broker = TestBroker::start_with(|config| {
+            config.web.listen = Some("127.0.0.1:0".into());
+            change(config);
+        })
+        .await;
+        let address = ([127, 0, 0, 1], broker.broker.web_addr().unwrap().port()).into();
         Self { broker, address }
+    }
+
+    async fn send_json(&self, method: &str, path: &str, body: &Value) -> HttpResponse {
+        self.send_request(method, path, "content-type: application/json\r\n", &body.to_string())
+            .await
     }
 
     /// Sends a request with the extra header lines in `head`.
@@ -106,13 +123,23 @@ pub(crate) async fn send_request(
     head: &str,
     body: &str,
 ) -> HttpResponse {
+    send_bytes(address, method, path, head, body.as_bytes()).await
+}
+
+async fn send_bytes(
+    address: SocketAddr,
+    method: &str,
+    path: &str,
+    head: &str,
+    body: &[u8],
+) -> HttpResponse {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let length = body.len();
     let request = format!(
-        "{method} {path} HTTP/1.1\r\n{head}connection: close\r\ncontent-length: {length}\r\n\r\n{body}"
+        "{method} {path} HTTP/1.1\r\n{head}connection: close\r\ncontent-length: {length}\r\n\r\n"
     );
     // The broker may reject the request and close the connection during the write.
-    let _ = stream.write_all(request.as_bytes()).await;
+    let _ = stream.write_all(&[request.as_bytes(), body].concat()).await;
     let mut response = Vec::new();
     let _ = soon("an HTTP response", stream.read_to_end(&mut response)).await;
     let response = String::from_utf8_lossy(&response);
@@ -174,6 +201,7 @@ struct OrderPlaced {
 }
 
 const EVENTS: &str = "/v1/topics/orders/events";
+const BATCH: &str = "/v1/topics/orders/batch";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn http_and_the_rust_client_publish_identical_events() {
@@ -343,7 +371,7 @@ async fn errors_are_problem_documents_with_grpc_reason_codes() {
     let mistyped = site.send_request("GET", &format!("{EVENTS}?form=start"), json, "").await.json();
     assert_eq!(
         mistyped["detail"],
-        "form: no such parameter; expected one of from, partition, group, max, wait"
+        "form: no such parameter; expected one of from, partition, group, filter, format, max, wait"
     );
     assert_eq!(site.page_of(EVENTS).await["events"], json!([]), "nothing was written");
 }
@@ -432,9 +460,10 @@ async fn openapi_document_matches_the_api() {
     let document = site.page_of("/v1/openapi.json").await;
     for (path, calls) in document["paths"].as_object().unwrap() {
         let path = path.replace("{topic}", "orders").replace("{service}", "pricing");
+        let path = path.replace("{group}", "billing");
         let methods: Vec<&String> =
             calls.as_object().unwrap().keys().filter(|key| *key != "parameters").collect();
-        let refused = site.send_request("PATCH", &path, "", "").await;
+        let refused = site.send_request("PUT", &path, "", "").await;
         let mut allowed: Vec<&str> = refused.header("allow").unwrap().split(',').collect();
         allowed.retain(|method| *method != "HEAD");
         allowed.sort_by_key(|method| method.to_lowercase());

@@ -1,0 +1,107 @@
+//! Publishing: one event, CloudEvents, or a batch of plain events.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use highwater_proto::v1;
+use prost::Message;
+
+use super::query;
+use crate::error::BrokerError;
+use crate::service::{PublishError, PublishPermit};
+use crate::web::Web;
+use crate::web::batch::{self, Framing};
+use crate::web::body::EncodedBody;
+use crate::web::caller::{Caller, PathParams};
+use crate::web::cloud_events::{self, Records};
+use crate::web::http_error::HttpError;
+use crate::web::parameters::Parameters;
+use crate::web::views::PublishedView;
+
+const PARAMETERS: [&str; 2] = ["key", "partition"];
+const BATCH_PARAMETERS: [&str; 3] = ["key", "partition", "envelope"];
+/// The most that a request's key and trace context may add when they are copied into each event.
+const COPIED_BYTES_MAX: usize = 16 << 20;
+
+/// Publishes the body as one event, or the CloudEvents in it, and responds once they are durable.
+pub(super) async fn publish(
+    State(web): State<Arc<Web>>,
+    PathParams(topic): PathParams<String>,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, HttpError> {
+    let (head, body) = request.into_parts();
+    let body = EncodedBody::new(&head.headers, body)?;
+    let permit = web.service.begin_publish(&caller.principal, &topic, body.bytes()).await?;
+    let parameters = Parameters::read(query(&head.uri), &PARAMETERS)?;
+    let partition = parameters.number("partition")?;
+    let body = web.decode_body(body, Some(&permit)).await?;
+    match cloud_events::read(&head.headers, body.bytes.clone(), parameters.text("key"))? {
+        Records::One(record) => {
+            let published = permit.publish(&caller.in_flight, partition, vec![record]).await?;
+            let position = published.into_iter().next().map(PublishedView::from);
+            Ok((StatusCode::CREATED, Json(position)).into_response())
+        }
+        Records::Several(records) => {
+            let records = records.into_iter().map(|record| (partition, record));
+            publish_each(permit, &caller, records.collect(), body.bytes.len()).await
+        }
+    }
+}
+
+/// Publishes the plain events in a JSON array or in NDJSON. The parameters `key` and `partition`
+/// apply to events that have none.
+pub(super) async fn publish_batch(
+    State(web): State<Arc<Web>>,
+    PathParams(topic): PathParams<String>,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, HttpError> {
+    let (head, body) = request.into_parts();
+    let body = EncodedBody::new(&head.headers, body)?;
+    // The quota is charged for the records, whose size does not follow from the body's.
+    let permit = web.service.begin_publish(&caller.principal, &topic, None).await?;
+    let parameters = Parameters::read(query(&head.uri), &BATCH_PARAMETERS)?;
+    let default_partition = parameters.number("partition")?;
+    let default_key = parameters.text("key").map(|key| Bytes::from(key.to_owned()));
+    let is_bare = parameters.non_empty("envelope").is_some() && !parameters.boolean("envelope")?;
+    let content_type = head.headers.get(header::CONTENT_TYPE).and_then(|it| it.to_str().ok());
+    let framing = Framing::of(content_type.unwrap_or_default())?;
+    let trace_context = cloud_events::trace_context(&head.headers)?;
+    let body = web.decode_body(body, Some(&permit)).await?;
+    let records = framing.convert(&body.bytes, |item| {
+        let (partition, mut record) =
+            if is_bare { (None, batch::bare(item)) } else { batch::enveloped(item)? };
+        record.key = record.key.or_else(|| default_key.clone());
+        if !record.headers.iter().any(|header| header.key == "traceparent") {
+            record.headers.extend_from_slice(&trace_context);
+        }
+        Ok((partition.or(default_partition), record))
+    })?;
+    publish_each(permit, &caller, records, body.bytes.len()).await
+}
+
+async fn publish_each(
+    permit: PublishPermit<'_>,
+    caller: &Caller,
+    records: Vec<(Option<u32>, v1::Record)>,
+    body_bytes: usize,
+) -> Result<Response, HttpError> {
+    let bytes = records.iter().map(|(_, record)| record.encoded_len() as u64).sum();
+    let bytes_max = (body_bytes + COPIED_BYTES_MAX) as u64;
+    if bytes > bytes_max {
+        let what = "request, with its key and trace context in each event,";
+        return Err(BrokerError::TooLarge { what, bytes, bytes_max, setting: "fixed" }.into());
+    }
+    let published = permit.publish_each(&caller.in_flight, records).await;
+    let published = published.map_err(|PublishError { index, error }| match index {
+        Some(index) => HttpError::from(error).in_event(index),
+        None => HttpError::from(error),
+    })?;
+    let positions: Vec<PublishedView> = published.into_iter().map(PublishedView::from).collect();
+    Ok((StatusCode::CREATED, Json(positions)).into_response())
+}

@@ -1,0 +1,230 @@
+//! Reading a topic as a stream or in pages, and committing a reader's position.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use highwater_proto::v1;
+use serde::Deserialize;
+
+use super::listing::page_size;
+use super::{WAIT_MAX, duration_parameter, query};
+use crate::service::{CallError, Cursor, Page, PageBounds, ScanDirection};
+use crate::web::caller::{Caller, PathParams};
+use crate::web::filter::Filter;
+use crate::web::http_error::HttpError;
+use crate::web::parameters::Parameters;
+use crate::web::positions::{self, StartPosition};
+use crate::web::views::{EventFormat, EventView, PageView, ResetView};
+use crate::web::{Web, json};
+
+const STREAM_PARAMETERS: [&str; 5] = ["from", "partition", "group", "filter", "format"];
+const PAGE_PARAMETERS: [&str; 7] =
+    ["from", "partition", "group", "filter", "format", "max", "wait"];
+
+/// The header in which a reconnecting SSE client sends the id of its last event.
+const LAST_EVENT_ID: &str = "last-event-id";
+
+/// A filtered page ends, even if it is empty, after scanning this many records or for this long.
+const SCANNED_MAX: u64 = 100_000;
+const SCAN_TIME_MAX: Duration = Duration::from_secs(2);
+/// The records that a filtered page reads from a partition at a time.
+const SCAN_STEP: u32 = 1_000;
+
+/// Reads events as an SSE stream, or as one page if the client accepts JSON.
+pub(super) async fn read(
+    State(web): State<Arc<Web>>,
+    PathParams(topic): PathParams<String>,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, HttpError> {
+    let (head, _) = request.into_parts();
+    if wants_page(&head.headers)? {
+        let parameters = Parameters::read(query(&head.uri), &PAGE_PARAMETERS)?;
+        return page(&web, &caller, &topic, &parameters).await;
+    }
+    let parameters = Parameters::read(query(&head.uri), &STREAM_PARAMETERS)?;
+    let (filter, format) = (filter(&parameters)?, event_format(&parameters)?);
+    let last = head.headers.get(LAST_EVENT_ID).filter(|last| !last.is_empty());
+    let cursor = match last {
+        None => web.cursor(&caller, &topic, &parameters, positions::end()).await?,
+        Some(last) => {
+            let cursor = last.to_str().ok().and_then(|last| positions::parse_cursor(&topic, last));
+            cursor.ok_or_else(|| HttpError::invalid(LAST_EVENT_ID, "is not a valid event id"))?
+        }
+    };
+    web.stream_topic(&caller, cursor, filter, format).await
+}
+
+/// Returns whether the `Accept` header selects a JSON page instead of a stream.
+fn wants_page(headers: &HeaderMap) -> Result<bool, HttpError> {
+    let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
+    let Some(accept) = accept else { return Ok(false) };
+    for kind in accept.split(',').map(|kind| kind.split(';').next().unwrap_or_default().trim()) {
+        match kind {
+            "text/event-stream" | "text/*" | "*/*" => return Ok(false),
+            "application/json" | "application/*" => return Ok(true),
+            _ => {}
+        }
+    }
+    let detail = "the Accept header must allow text/event-stream or application/json";
+    Err(HttpError::new(StatusCode::NOT_ACCEPTABLE, "NOT_ACCEPTABLE", detail))
+}
+
+fn filter(parameters: &Parameters) -> Result<Filter, HttpError> {
+    let filter = Filter::parse(parameters.text("filter").unwrap_or_default());
+    filter.map_err(|error| HttpError::invalid("filter", error.to_string()))
+}
+
+fn event_format(parameters: &Parameters) -> Result<EventFormat, HttpError> {
+    match parameters.non_empty("format") {
+        None | Some("text") => Ok(EventFormat::Text),
+        Some("json") => Ok(EventFormat::Json),
+        Some("cloudevents") => Ok(EventFormat::CloudEvents),
+        Some(_) => Err(HttpError::invalid("format", "must be text, json or cloudevents")),
+    }
+}
+
+async fn page(
+    web: &Arc<Web>,
+    caller: &Caller,
+    topic: &str,
+    parameters: &Parameters,
+) -> Result<Response, HttpError> {
+    let (filter, format) = (filter(parameters)?, event_format(parameters)?);
+    let records_max = page_size(parameters)?;
+    let wait = duration_parameter(parameters, "wait")?.unwrap_or_default();
+    let cursor = web.cursor(caller, topic, parameters, positions::start()).await?;
+    let page = web.wait_for_page(caller, cursor, &filter, records_max, wait).await?;
+    let events = page.records.iter().map(|(at, it)| EventView::new(format, &page.cursor, *at, it));
+    let lost = page.lost.iter().map(|&(partition, from, to)| ResetView { partition, from, to });
+    let view = PageView {
+        events: events.collect(),
+        next: positions::format_cursor(&page.cursor),
+        caught_up: page.is_exhausted,
+        reset: lost.collect(),
+    };
+    // The JSON text replaces the records and is usually less than twice their size, so the records'
+    // reservation also covers the text.
+    let covered_bytes = 2 * page.memory.bytes_max();
+    let (text, reserved) =
+        json::render(&web.service.read_limits.json, topic, &view, covered_bytes).await?;
+    let memory = if reserved.is_empty() { page.memory } else { reserved };
+    let body = Arc::new(memory).attach(Bytes::from(text));
+    Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
+}
+
+/// The body of a commit request.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CommitRequest {
+    group: String,
+    /// A page's `next`, or the id of the last event.
+    next: String,
+}
+
+/// Commits a group's offsets, so that its next reader resumes there.
+pub(super) async fn commit(
+    State(web): State<Arc<Web>>,
+    PathParams(topic): PathParams<String>,
+    caller: Caller,
+    request: Request,
+) -> Result<StatusCode, HttpError> {
+    let (head, body) = request.into_parts();
+    Parameters::read(query(&head.uri), &[])?;
+    let commit_request: CommitRequest = web.read_json(&head.headers, body).await?;
+    let cursor = positions::parse_cursor(&topic, &commit_request.next);
+    let cursor = cursor.ok_or_else(|| HttpError::invalid("next", "is not a valid cursor"))?;
+    web.service.commit_cursor(&caller.principal, &commit_request.group, &cursor).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+impl Web {
+    /// Reads a page. While it is empty, waits up to `wait` for records that match.
+    async fn wait_for_page(
+        &self,
+        caller: &Caller,
+        mut cursor: Cursor,
+        filter: &Filter,
+        records_max: usize,
+        wait: Duration,
+    ) -> Result<Page, CallError> {
+        let (service, principal) = (&self.service, &caller.principal);
+        let (step, scanned_max, time_max) = match filter.is_empty() {
+            true => (u32::try_from(records_max).unwrap_or(u32::MAX), u64::MAX, WAIT_MAX),
+            false => (SCAN_STEP, SCANNED_MAX, SCAN_TIME_MAX),
+        };
+        let mut bounds = PageBounds { records_max, step, scanned_max, time_max };
+        let matches = |record: &v1::FetchedRecord| filter.matches(record);
+        let give_up_at = service.clock.monotonic() + wait;
+        loop {
+            let page =
+                service.page(principal, &cursor, ScanDirection::Forward, bounds, &matches).await?;
+            bounds.scanned_max = bounds.scanned_max.saturating_sub(page.scanned);
+            let left = give_up_at.saturating_sub(service.clock.monotonic());
+            let is_empty = page.records.is_empty() && page.lost.is_empty();
+            let may_wait = is_empty && bounds.scanned_max > 0 && !left.is_zero();
+            if !may_wait || !service.wait_for_records(principal, &page.cursor, left).await? {
+                return Ok(page);
+            }
+            cursor = page.cursor;
+        }
+    }
+
+    /// Resolves the parameters `from`, `partition` and `group` to a cursor. Without `from` and
+    /// `group`, it starts at `default`.
+    async fn cursor(
+        &self,
+        caller: &Caller,
+        topic: &str,
+        parameters: &Parameters,
+        default: v1::Position,
+    ) -> Result<Cursor, HttpError> {
+        let partition = parameters.number("partition")?;
+        let now_ms = self.service.clock.wall_ms();
+        let group = parameters.text("group");
+        let start_position = match parameters.text("from") {
+            Some(from) => positions::parse_start(topic, from, now_ms)?,
+            // Without committed offsets, a group starts at the beginning so that it misses nothing.
+            None if group.is_some() => StartPosition::At(positions::start()),
+            None => StartPosition::At(default),
+        };
+        match (start_position, group) {
+            (StartPosition::At(position), Some(group)) => Ok(self
+                .service
+                .cursor_of_group(&caller.principal, group, topic, partition, position)
+                .await?),
+            (StartPosition::At(position), None) => {
+                Ok(self.service.cursor(&caller.principal, topic, partition, position).await?)
+            }
+            (StartPosition::Cursor(cursor), _)
+                if partition.is_none_or(|it| cursor.next.keys().eq([&it])) =>
+            {
+                Ok(cursor)
+            }
+            (StartPosition::Cursor(_), _) => {
+                Err(HttpError::invalid("partition", "does not match the cursor in 'from'"))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn accept_header_selects_page_or_stream() {
+        let wants = |accept: &'static str| {
+            wants_page(&HeaderMap::from_iter([(header::ACCEPT, accept.parse().unwrap())]))
+        };
+        assert!(!wants_page(&HeaderMap::new()).unwrap());
+        assert!(!wants("*/*").unwrap() && !wants("text/event-stream").unwrap());
+        assert!(wants("application/json").unwrap());
+        assert!(wants("text/html, application/json;q=0.9, */*;q=0.1").unwrap());
+        assert!(wants("image/png").is_err());
+    }
+}

@@ -1,0 +1,253 @@
+//! Creating, listing, describing, changing and deleting topics. The JSON keys match those of
+//! `broker-cli topic`.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU32;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::http::{StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
+use highwater_proto::deletion::Deletion;
+use highwater_proto::v1;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::listing::Selection;
+use super::{TOPICS_PATH, query};
+use crate::service::offset_range;
+use crate::web::caller::{Caller, PathParams};
+use crate::web::http_error::HttpError;
+use crate::web::parameters::Parameters;
+use crate::web::{Web, forwarded};
+
+const LIST_PARAMETERS: [&str; 4] = ["prefix", "from", "max", "internal"];
+/// The parameter that confirms a change which deletes records.
+const DELETE_RECORDS: &str = "delete_records";
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CreateRequest {
+    name: String,
+    partitions: Option<NonZeroU32>,
+    replication_factor: Option<NonZeroU32>,
+    #[serde(default)]
+    config: BTreeMap<String, Value>,
+}
+
+/// A JSON merge patch (RFC 7396): absent fields stay, and a `null` setting returns to its default.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ChangeRequest {
+    partitions: Option<NonZeroU32>,
+    replication_factor: Option<NonZeroU32>,
+    #[serde(default)]
+    config: BTreeMap<String, Value>,
+}
+
+#[derive(Serialize)]
+struct TopicListView {
+    topics: Vec<SummaryView>,
+    next: Option<String>,
+}
+
+#[derive(Serialize)]
+struct SummaryView {
+    name: String,
+    id: String,
+    partitions: u32,
+    replication_factor: u32,
+    config: BTreeMap<String, String>,
+}
+
+#[derive(Serialize)]
+struct TopicView {
+    name: String,
+    id: String,
+    replication_factor: u32,
+    partitions: Vec<PartitionView>,
+    config: BTreeMap<String, String>,
+}
+
+#[derive(Serialize)]
+struct PartitionView {
+    partition: u32,
+    state: &'static str,
+    leader: Option<u64>,
+    epoch: u64,
+    replicas: Vec<u64>,
+    /// Null if no leader responded, as are the fields below.
+    in_sync: Option<Vec<u64>>,
+    log_start_offset: Option<i64>,
+    high_watermark: Option<i64>,
+    size_bytes: Option<u64>,
+}
+
+impl From<v1::TopicSummary> for SummaryView {
+    fn from(topic: v1::TopicSummary) -> Self {
+        let v1::TopicSummary { name, id, partitions, replication_factor, config } = topic;
+        Self { name, id, partitions, replication_factor, config }
+    }
+}
+
+impl From<v1::Topic> for TopicView {
+    fn from(topic: v1::Topic) -> Self {
+        let v1::Topic { name, id, partitions, config, replication_factor } = topic;
+        let partitions = partitions.into_iter().map(PartitionView::from).collect();
+        Self { name, id, replication_factor, partitions, config }
+    }
+}
+
+impl From<v1::Partition> for PartitionView {
+    fn from(partition: v1::Partition) -> Self {
+        let offsets = offset_range(&partition);
+        let is_known = offsets.is_some();
+        Self {
+            partition: partition.partition,
+            state: match partition.state() {
+                v1::PartitionState::Unspecified => "unknown",
+                v1::PartitionState::Healthy => "healthy",
+                v1::PartitionState::UnderReplicated => "under-replicated",
+                v1::PartitionState::Leaderless => "leaderless",
+                v1::PartitionState::Quarantined => "quarantined",
+            },
+            leader: Some(partition.leader).filter(|leader| *leader != 0),
+            epoch: partition.epoch,
+            replicas: partition.replicas,
+            in_sync: is_known.then_some(partition.in_sync),
+            log_start_offset: offsets.as_ref().map(|offsets| offsets.start),
+            high_watermark: offsets.map(|offsets| offsets.end),
+            size_bytes: is_known.then_some(partition.size_bytes),
+        }
+    }
+}
+
+pub(super) async fn list(
+    State(web): State<Arc<Web>>,
+    caller: Caller,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    let parameters = Parameters::read(query(&uri), &LIST_PARAMETERS)?;
+    let selection = Selection::read(&parameters)?;
+    let topics = web.service.list_topics(&caller.principal, parameters.boolean("internal")?)?;
+    let (topics, next) = selection.page(topics, |topic| &topic.name);
+    let topics = topics.into_iter().map(SummaryView::from).collect();
+    Ok(Json(TopicListView { topics, next }).into_response())
+}
+
+pub(super) async fn describe(
+    State(web): State<Arc<Web>>,
+    PathParams(name): PathParams<String>,
+    caller: Caller,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    Parameters::read(query(&uri), &[])?;
+    let topic = web.service.get_topic(&caller.principal, &name).await?;
+    Ok(Json(TopicView::from(topic)).into_response())
+}
+
+pub(super) async fn create(
+    State(web): State<Arc<Web>>,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, HttpError> {
+    web.check_writable()?;
+    let (head, body) = request.into_parts();
+    Parameters::read(query(&head.uri), &[])?;
+    let CreateRequest { name, partitions, replication_factor, config } =
+        web.read_json(&head.headers, body).await?;
+    let request = v1::TopicServiceCreateRequest {
+        name,
+        partitions: partitions.map_or(0, NonZeroU32::get),
+        replication_factor: replication_factor.map_or(0, NonZeroU32::get),
+        config: settings(&config)?,
+    };
+    let topic = web.service.create_topic(&caller.principal, request).await?;
+    let location = format!("{}{TOPICS_PATH}/{}", forwarded::prefix(&head.headers), topic.name);
+    let headers = [(header::LOCATION, location)];
+    Ok((StatusCode::CREATED, headers, Json(TopicView::from(topic))).into_response())
+}
+
+/// Changes a topic's settings, partition count and replication factor, after validating all three.
+pub(super) async fn change(
+    State(web): State<Arc<Web>>,
+    PathParams(name): PathParams<String>,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, HttpError> {
+    web.check_writable()?;
+    let (head, body) = request.into_parts();
+    let parameters = Parameters::read(query(&head.uri), &[DELETE_RECORDS])?;
+    let may_delete_records = parameters.boolean(DELETE_RECORDS)?;
+    let ChangeRequest { partitions, replication_factor, config } =
+        web.read_json(&head.headers, body).await?;
+    let (service, principal) = (&web.service, &caller.principal);
+    let replication = replication_factor.map(|factor| v1::SetReplicationFactorRequest {
+        topic: name.clone(),
+        replication_factor: factor.get(),
+        validate_only: false,
+    });
+    let has_update = partitions.is_some() || !config.is_empty() || replication.is_none();
+    if has_update {
+        let request = v1::TopicServiceUpdateRequest {
+            name: name.clone(),
+            set: settings(&config)?,
+            unset: config.into_iter().filter(|(_, it)| it.is_null()).map(|(key, _)| key).collect(),
+            partitions: partitions.map_or(0, NonZeroU32::get),
+        };
+        let update = service.begin_topic_update(principal, request).await?;
+        if let Some(request) = replication.clone() {
+            let request = v1::SetReplicationFactorRequest { validate_only: true, ..request };
+            service.set_replication_factor(principal, request).await?;
+        }
+        if !may_delete_records {
+            check_keeps_records(&update.plan().await?.deletion)?;
+        }
+        update.apply().await?;
+    }
+    if let Some(request) = replication {
+        service.set_replication_factor(principal, request).await.map_err(|error| {
+            let error = HttpError::from(error);
+            if has_update { error.after("only replication_factor was not changed") } else { error }
+        })?;
+    }
+    // The permission to change a topic does not imply the permission to see it.
+    if service.visible_topic(principal, &name).is_none() {
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    }
+    Ok(Json(TopicView::from(service.get_topic(principal, &name).await?)).into_response())
+}
+
+pub(super) async fn delete(
+    State(web): State<Arc<Web>>,
+    PathParams(name): PathParams<String>,
+    caller: Caller,
+    uri: Uri,
+) -> Result<StatusCode, HttpError> {
+    web.check_writable()?;
+    Parameters::read(query(&uri), &[])?;
+    web.service.delete_topic(&caller.principal, &name).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Returns the settings that are not null, as text.
+fn settings(config: &BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, HttpError> {
+    let setting = |(key, value): (&String, &Value)| match value {
+        Value::Null => None,
+        Value::String(text) => Some(Ok((key.clone(), text.clone()))),
+        Value::Number(_) | Value::Bool(_) => Some(Ok((key.clone(), value.to_string()))),
+        Value::Array(_) | Value::Object(_) => {
+            Some(Err(HttpError::invalid(key, "must be a string, a number, a boolean or null")))
+        }
+    };
+    config.iter().filter_map(setting).collect()
+}
+
+fn check_keeps_records(deletion: &Deletion) -> Result<(), HttpError> {
+    let Some(summary) = deletion.summary().filter(|_| deletion.is_destructive()) else {
+        return Ok(());
+    };
+    let detail = format!("this change {summary}; to confirm, add {DELETE_RECORDS}=true to the URL");
+    Err(HttpError::new(StatusCode::CONFLICT, "WOULD_DELETE_RECORDS", detail))
+}

@@ -1,0 +1,198 @@
+//! Renders records as CloudEvents in the JSON format 1.0.2: the inverse of `cloud_events`.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use highwater_proto::{media_type, v1};
+use prost_types::Timestamp;
+use serde::Serialize;
+use serde_json::value::RawValue;
+
+use super::cloud_events::{REQUIRED, STRUCTURED_JSON, TRACE_HEADERS, is_attribute_name};
+use super::views::{Base64, embeddable_json, is_too_large_as_text};
+use crate::service::Cursor;
+
+/// The type of a record that was not published as a CloudEvent.
+const PLAIN_TYPE: &str = "highwater.record";
+/// The milliseconds that RFC 3339 can express: the years 1970 to 9999.
+const TIMES_MS: std::ops::Range<i64> = 0..253_402_300_800_000;
+
+type Attributes<'a> = BTreeMap<&'a str, Cow<'a, str>>;
+
+/// A record as a CloudEvent.
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+pub(super) enum CloudEventView<'a> {
+    /// The value is a structured-mode event already.
+    Stored(&'a RawValue),
+    Built {
+        #[serde(flatten)]
+        attributes: Attributes<'a>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        data: Option<Data<'a>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        data_base64: Option<Base64<'a>>,
+    },
+}
+
+/// The member `data`.
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+pub(super) enum Data<'a> {
+    Json(&'a RawValue),
+    Text(&'a str),
+}
+
+impl<'a> CloudEventView<'a> {
+    /// Converts a record of the topic that `cursor` reads.
+    pub(super) fn new(cursor: &Cursor, partition: u32, record: &'a v1::FetchedRecord) -> Self {
+        let value = record.value.as_deref();
+        let content_type =
+            text_headers(record).find(|(key, _)| key.eq_ignore_ascii_case("content-type"));
+        let mut content_type = content_type.map(|(_, value)| value).filter(|it| !it.is_empty());
+        let has_type = |name: &str| {
+            content_type.is_some_and(|it| media_type::essence(it).eq_ignore_ascii_case(name))
+        };
+        let json = value.filter(|_| content_type.is_none_or(media_type::is_json));
+        let json = json.and_then(embeddable_json);
+        if let Some(event) = json.filter(|json| has_type(STRUCTURED_JSON) && is_event(json)) {
+            return Self::Stored(event);
+        }
+        // Under a JSON type a string would read back with quotes, so invalid JSON becomes base64.
+        let may_be_text = !content_type.is_some_and(media_type::is_json)
+            && !has_type("application/octet-stream")
+            && !is_too_large_as_text(record);
+        let text = value.filter(|_| may_be_text).and_then(|it| std::str::from_utf8(it).ok());
+        let data = json.map(Data::Json).or(text.map(Data::Text));
+        if matches!(data, Some(Data::Text(_))) {
+            content_type.get_or_insert("text/plain");
+        }
+        let mut attributes = attributes(record);
+        attributes.extend(content_type.map(|it| ("datacontenttype", it.into())));
+        add_missing_attributes(&mut attributes, cursor, partition, record);
+        let data_base64 = value.filter(|_| data.is_none()).map(Base64);
+        Self::Built { attributes, data, data_base64 }
+    }
+}
+
+fn is_event(json: &RawValue) -> bool {
+    let members = serde_json::from_str::<BTreeMap<String, &RawValue>>(json.get());
+    members.is_ok_and(|members| REQUIRED.iter().all(|name| members.contains_key(*name)))
+}
+
+fn text_headers(record: &v1::FetchedRecord) -> impl Iterator<Item = (&str, &str)> {
+    record.headers.iter().filter_map(|header| {
+        Some((header.key.as_str(), std::str::from_utf8(header.value.as_ref()?).ok()?))
+    })
+}
+
+/// Returns the attributes in a record's headers. Of several with one name, the first counts.
+fn attributes(record: &v1::FetchedRecord) -> Attributes<'_> {
+    let mut attributes = Attributes::new();
+    for (key, value) in text_headers(record) {
+        let name = key.strip_prefix("ce_").or(TRACE_HEADERS.contains(&key).then_some(key));
+        let is_legal =
+            |name: &&str| is_attribute_name(name) && !["data", "datacontenttype"].contains(name);
+        if let Some(name) = name.filter(is_legal) {
+            attributes.entry(name).or_insert(value.into());
+        }
+    }
+    attributes
+}
+
+/// Adds the record's key, and derives missing required attributes from the record's position.
+fn add_missing_attributes<'a>(
+    attributes: &mut Attributes<'a>,
+    cursor: &Cursor,
+    partition: u32,
+    record: &'a v1::FetchedRecord,
+) {
+    if let Some(key) = record.key.as_ref().and_then(|key| std::str::from_utf8(key).ok()) {
+        attributes.entry("partitionkey").or_insert(key.into());
+    }
+    attributes.retain(|name, value| !value.is_empty() || !REQUIRED.contains(name));
+    if !attributes.contains_key("specversion") && TIMES_MS.contains(&record.timestamp_ms) {
+        let nanos = i32::try_from(record.timestamp_ms % 1_000 * 1_000_000).unwrap_or_default();
+        let time = Timestamp { seconds: record.timestamp_ms / 1_000, nanos };
+        attributes.entry("time").or_insert_with(|| time.to_string().into());
+    }
+    let Cursor { topic, topic_id, .. } = cursor;
+    let id = || format!("{topic_id}/{partition}/{}", record.offset).into();
+    attributes.entry("specversion").or_insert("1.0".into());
+    attributes.entry("id").or_insert_with(id);
+    attributes.entry("source").or_insert_with(|| format!("/topics/{topic}").into());
+    attributes.entry("type").or_insert(PLAIN_TYPE.into());
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::{HeaderMap, header};
+    use bytes::Bytes;
+    use proptest::prelude::*;
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::web::cloud_events::{self, Records};
+
+    fn record(headers: &[(&str, &str)], value: Option<&[u8]>) -> v1::FetchedRecord {
+        let header = |(key, value): &(&str, &str)| v1::Header {
+            key: (*key).to_owned(),
+            value: Some(Bytes::copy_from_slice(value.as_bytes())),
+        };
+        v1::FetchedRecord {
+            offset: 7,
+            timestamp_ms: 1_700_000_000_123,
+            value: value.map(Bytes::copy_from_slice),
+            headers: headers.iter().map(header).collect(),
+            ..Default::default()
+        }
+    }
+
+    fn render(record: &v1::FetchedRecord) -> String {
+        let view = CloudEventView::new(&Cursor::new("orders", "5b0c", true), 2, record);
+        serde_json::to_string(&view).unwrap()
+    }
+
+    fn rendered(record: &v1::FetchedRecord) -> Value {
+        serde_json::from_str(&render(record)).unwrap()
+    }
+
+    #[test]
+    fn plain_record_gets_attributes_from_its_position() {
+        let headers = [("ce_data", "x"), ("ce_Bad", "x"), ("ce_id", ""), ("other", "x")];
+        let plain = v1::FetchedRecord { key: Some("k".into()), ..record(&headers, Some(b"hi")) };
+        let expected = json!({"specversion": "1.0", "id": "5b0c/2/7", "source": "/topics/orders",
+            "type": PLAIN_TYPE, "time": "2023-11-14T22:13:20.123Z", "partitionkey": "k",
+            "datacontenttype": "text/plain", "data": "hi"});
+        assert_eq!(rendered(&plain), expected);
+    }
+
+    #[test]
+    fn structured_record_is_not_wrapped_again() {
+        let event = r#"{"specversion":"1.0","id":"1","source":"s","type":"t","n":5,"data":1.10}"#;
+        let headers = [("content-type", STRUCTURED_JSON)];
+        assert_eq!(render(&record(&headers, Some(event.as_bytes()))), event);
+        assert_eq!(rendered(&record(&headers, Some(b"{}")))["type"], PLAIN_TYPE);
+    }
+
+    proptest! {
+        #[test]
+        fn publishing_a_rendered_event_restores_its_value(
+            content_type in prop::sample::select(vec![
+                "", "application/json", "A/B+JSON", "text/plain", "application/x-ndjson",
+                "application/octet-stream",
+            ]),
+            value in prop::option::of(prop_oneof![
+                prop::collection::vec(any::<u8>(), 0..8),
+                r#"null|true|[0-9.]{0,3}|"[a\\n]{0,3}"|\{"a": ?\[1\]\}|[a-z"\n]{0,4}"#
+                    .prop_map(String::into_bytes),
+            ]),
+        ) {
+            let stored = record(&[("content-type", content_type)], value.as_deref());
+            let headers =
+                HeaderMap::from_iter([(header::CONTENT_TYPE, STRUCTURED_JSON.parse().unwrap())]);
+            let published = cloud_events::read(&headers, render(&stored).into(), None).unwrap();
+            prop_assert!(matches!(published, Records::One(it) if it.value == stored.value));
+        }
+    }
+}

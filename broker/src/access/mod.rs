@@ -30,6 +30,8 @@ pub(crate) struct Principal {
     call: &'static str,
     /// The name that the client gives itself. It selects a quota, and never a permission.
     client_id: Option<Arc<str>>,
+    /// The hash that identifies the console session, if the caller has one.
+    session: Option<Arc<[u8]>>,
 }
 
 /// How a principal authenticated. Its streams are closed when the credential becomes invalid.
@@ -58,7 +60,7 @@ impl Principal {
     /// Returns the principal of an authenticated user.
     pub(crate) fn authenticated(name: &str, auth_method: AuthMethod) -> Self {
         let qualified_name = [USER_PREFIX, name].concat().into();
-        Self { qualified_name, auth_method, host: "".into(), call: "", client_id: None }
+        Self { qualified_name, auth_method, host: "".into(), call: "", client_id: None, session: None }
     }
 
     /// Sets the client's address.
@@ -74,6 +76,15 @@ impl Principal {
     /// Sets the client ID. An empty one is the same as none.
     pub(crate) fn with_client_id(self, client_id: &str) -> Self {
         Self { client_id: (!client_id.is_empty()).then(|| client_id.into()), ..self }
+    }
+
+    /// Ties the principal to a console session.
+    pub(crate) fn with_session(self, secret_hash: &[u8]) -> Self {
+        Self { session: Some(secret_hash.into()), ..self }
+    }
+
+    pub(crate) fn session(&self) -> Option<&[u8]> {
+        self.session.as_deref()
     }
 
     /// The client ID; empty if the client sent none.

@@ -127,10 +127,20 @@ pub(crate) fn verify_password(user: &UserImage, password: &str) -> bool {
 /// Generates an API key, and returns it with the record to store.
 pub(crate) fn new_key(now_ms: i64, expires_at_ms: i64) -> (String, KeyImage) {
     let id: String = random::<6>().iter().map(|byte| format!("{byte:02x}")).collect();
-    let secret = BASE64_URL_SAFE_NO_PAD.encode(random::<SECRET_BYTES>());
-    let secret_hash = Hash::Sha256.digest(secret.as_bytes()).as_ref().to_vec().into();
+    let secret = new_secret();
+    let secret_hash = hash_secret(&secret);
     let key = format!("{KEY_PREFIX}{id}_{secret}");
     (key, KeyImage { id, secret_hash, created_at_ms: now_ms, expires_at_ms })
+}
+
+/// Returns a random secret that is safe in URLs and cookies.
+pub(crate) fn new_secret() -> String {
+    BASE64_URL_SAFE_NO_PAD.encode(random::<SECRET_BYTES>())
+}
+
+/// Hashes a random secret for storage. It cannot be guessed, so it needs no salt or slow hash.
+pub(crate) fn hash_secret(secret: &str) -> bytes::Bytes {
+    Hash::Sha256.digest(secret.as_bytes()).as_ref().to_vec().into()
 }
 
 /// Splits an API key into its ID and its secret.

@@ -6,9 +6,10 @@ mod edit;
 mod filter;
 mod quotas;
 mod recheck;
+mod sessions;
 mod users;
 
-use highwater_proto::internal::{AccessImage, ChangeAccess, UserImage};
+use highwater_proto::internal::{AccessImage, ChangeAccess, SessionImage, UserImage};
 use highwater_proto::v1::{AuthState, ClientQuota};
 
 pub(crate) use self::edit::MISSING_CREDENTIAL;
@@ -17,6 +18,7 @@ pub(crate) use self::quotas::{
     CLIENT_ID_BYTES_MAX, ClientScope, DEFAULT_QUOTA_NAME, QuotaScope, Quotas,
 };
 pub(crate) use self::recheck::{Revoked, authorization};
+use self::sessions::Sessions;
 use self::users::Users;
 use super::rights::AclRules;
 
@@ -27,6 +29,7 @@ pub(crate) struct Access {
     pub(crate) users: Users,
     pub(crate) acls: AclRules,
     pub(crate) quotas: Quotas,
+    pub(crate) sessions: Sessions,
 }
 
 impl Access {
@@ -60,6 +63,7 @@ impl Access {
             self.users.remove(name);
             self.acls.remove_principal(&format!("User:{name}"));
             self.quotas.remove_user(name);
+            self.sessions.end_all(|session| session.user == *name);
         }
         for user in &change.users {
             self.users.insert(user.clone());
@@ -69,7 +73,8 @@ impl Access {
         change.quotas.iter().for_each(|quota| self.quotas.set_for_user(quota.clone()));
     }
 
-    /// Returns everything except the quotas by client ID, which snapshots store separately.
+    /// Returns everything except sessions and the quotas by client ID, which snapshots store
+    /// separately.
     pub(crate) fn to_image(&self) -> Option<AccessImage> {
         let image = AccessImage {
             state: self.state.unwrap_or_default().into(),
@@ -88,7 +93,12 @@ impl Access {
         image.users.into_iter().for_each(|user| users.insert(user));
         let mut quotas = Quotas::default();
         image.quotas.into_iter().for_each(|quota| quotas.set_for_user(quota));
-        Self { state, users, acls, quotas }
+        Self { state, users, acls, quotas, sessions: Sessions::default() }
+    }
+
+    /// Adds a snapshot's sessions.
+    pub(crate) fn with_sessions(self, sessions: Vec<SessionImage>) -> Self {
+        Self { sessions: sessions.into_iter().collect(), ..self }
     }
 
     /// Adds a snapshot's quotas by client ID.

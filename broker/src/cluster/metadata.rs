@@ -430,6 +430,7 @@ impl Metadata {
             removed_node_addresses: self.removed_addresses.clone(),
             access: self.access.to_image(),
             client_quotas: self.access.quotas.by_client_id(),
+            sessions: self.access.sessions.values().cloned().collect(),
             log_history: self.log_history.to_image(),
             epoch_floors: self.epoch_floors.to_image(),
             replication_rates: self.replication_rates.to_image(),
@@ -459,7 +460,7 @@ impl Metadata {
             id_floor: image.id_floor,
             node_id_floor: image.node_id_floor,
             registry: Arc::new(Registry::from_image(image.leases)),
-            access: Arc::new(access.with_client_quotas(image.client_quotas)),
+            access: Arc::new(access.with_client_quotas(image.client_quotas).with_sessions(image.sessions)),
             log_history: Arc::new(
                 image.log_history.map(LogHistory::from_image).unwrap_or_default(),
             ),

@@ -59,7 +59,7 @@ impl Service {
     }
 
     /// Counts the connection against the principal's quota.
-    fn admit_connection(
+    pub(super) fn admit_connection(
         &self,
         connection: &Connection,
         principal: Principal,

@@ -35,7 +35,11 @@ impl Service {
         Err(error)
     }
 
-    fn is_credential_valid(&self, access: &Access, principal: &Principal) -> bool {
+    pub(super) fn is_credential_valid(&self, access: &Access, principal: &Principal) -> bool {
+        let has_ended = |session| access.sessions.get(session, self.clock.wall_ms()).is_none();
+        if principal.session().is_some_and(has_ended) {
+            return false;
+        }
         match principal.auth_method() {
             AuthMethod::Anonymous | AuthMethod::Certificate | AuthMethod::AdminSocket => true,
             AuthMethod::Token(expires_at_ms) => self.clock.wall_ms() < *expires_at_ms,

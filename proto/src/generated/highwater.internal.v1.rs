@@ -119,7 +119,7 @@ pub struct ChangeAccess {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EditAccess {
     /// Which change.
-    #[prost(oneof = "edit_access::Edit", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "edit_access::Edit", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub edit: ::core::option::Option<edit_access::Edit>,
 }
 /// Nested message and enum types in `EditAccess`.
@@ -157,6 +157,44 @@ pub mod edit_access {
         /// Sets some limits of a quota.
         #[prost(message, tag = "10")]
         AlterQuota(super::AlterQuota),
+        /// Starts a console session.
+        #[prost(message, tag = "11")]
+        StartSession(super::SessionImage),
+        /// Ends the console session with this `secret_hash`.
+        #[prost(bytes, tag = "12")]
+        EndSession(::prost::bytes::Bytes),
+    }
+}
+/// A user's session in the console.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SessionImage {
+    /// The SHA-256 hash of the secret that the browser holds.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub secret_hash: ::prost::bytes::Bytes,
+    /// The user's name.
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    /// When the user logged in, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "3")]
+    pub created_at_ms: i64,
+    /// When the session expires, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "4")]
+    pub expires_at_ms: i64,
+    /// The credential that the user logged in with. Not set for a token, which is not stored.
+    #[prost(oneof = "session_image::Credential", tags = "5, 6")]
+    pub credential: ::core::option::Option<session_image::Credential>,
+}
+/// Nested message and enum types in `SessionImage`.
+pub mod session_image {
+    /// The credential that the user logged in with. Not set for a token, which is not stored.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Credential {
+        /// The id of an API key.
+        #[prost(string, tag = "5")]
+        KeyId(::prost::alloc::string::String),
+        /// The stored key of a SCRAM credential.
+        #[prost(bytes, tag = "6")]
+        StoredKey(::prost::bytes::Bytes),
     }
 }
 /// Adds a user, or sets its password and adds rules.
@@ -1641,6 +1679,9 @@ pub struct MetadataImage {
     /// Quotas by client ID, sorted by user and client ID. Empty below feature level 6.
     #[prost(message, repeated, tag = "50")]
     pub client_quotas: ::prost::alloc::vec::Vec<super::super::v1::ClientQuota>,
+    /// Console sessions, sorted by hash. Empty below feature level 6.
+    #[prost(message, repeated, tag = "51")]
+    pub sessions: ::prost::alloc::vec::Vec<SessionImage>,
     /// Absent below feature level 6.
     #[prost(message, optional, tag = "35")]
     pub epoch_floors: ::core::option::Option<EpochFloorsImage>,

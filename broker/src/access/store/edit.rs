@@ -45,8 +45,8 @@ fn store_user(user: UserImage) -> ChangeAccess {
 
 impl Access {
     /// Returns the state after `edit`, and the change that produces it. The change's
-    /// `removed_rights` holds only rules that existed. A change cannot express a quota by client
-    /// ID, so only the state machine can apply such an edit.
+    /// `removed_rights` holds only rules that existed. A change cannot express a session or a quota
+    /// by client ID, so only the state machine can apply such an edit.
     pub(crate) fn edited(&self, edit: &Edit) -> Result<(Self, ChangeAccess), Rejection> {
         if let Edit::AlterQuota(alter) = edit
             && let Some(client_id) = &alter.client_id
@@ -56,6 +56,11 @@ impl Access {
         let change = self.plan(edit)?;
         let mut next = self.clone();
         next.apply(&change);
+        match edit {
+            Edit::StartSession(session) => next.sessions.start(session),
+            Edit::EndSession(secret_hash) => next.sessions.end(secret_hash),
+            _ => {}
+        }
         if next.state() == AuthState::On && !next.acls.has_administrator() {
             if change.state() == AuthState::On {
                 return reject(
@@ -103,6 +108,7 @@ impl Access {
                 change.removed_rights = self.acls.iter().filter(matches).cloned().collect();
             }
             Edit::AlterQuota(alter) => change.quotas.push(self.alter_quota(alter)),
+            Edit::StartSession(_) | Edit::EndSession(_) => {}
         }
         Ok(change)
     }

@@ -60,7 +60,14 @@ impl Principal {
     /// Returns the principal of an authenticated user.
     pub(crate) fn authenticated(name: &str, auth_method: AuthMethod) -> Self {
         let qualified_name = [USER_PREFIX, name].concat().into();
-        Self { qualified_name, auth_method, host: "".into(), call: "", client_id: None, session: None }
+        Self {
+            qualified_name,
+            auth_method,
+            host: "".into(),
+            call: "",
+            client_id: None,
+            session: None,
+        }
     }
 
     /// Sets the client's address.

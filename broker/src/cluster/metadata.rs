@@ -460,7 +460,9 @@ impl Metadata {
             id_floor: image.id_floor,
             node_id_floor: image.node_id_floor,
             registry: Arc::new(Registry::from_image(image.leases)),
-            access: Arc::new(access.with_client_quotas(image.client_quotas).with_sessions(image.sessions)),
+            access: Arc::new(
+                access.with_client_quotas(image.client_quotas).with_sessions(image.sessions),
+            ),
             log_history: Arc::new(
                 image.log_history.map(LogHistory::from_image).unwrap_or_default(),
             ),

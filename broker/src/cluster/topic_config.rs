@@ -237,6 +237,11 @@ fn effective<'a>(config: &'a BTreeMap<String, String>, name: &str) -> &'a str {
 }
 
 impl TopicKey {
+    /// The accepted values, if the key takes one of a fixed set of words.
+    pub(crate) fn words(&self) -> &'static [&'static str] {
+        if let Kind::Word(words) = self.kind { words } else { &[] }
+    }
+
     /// Converts user input to the stored form. The error is human-readable.
     fn read(&self, value: &str) -> Result<String, String> {
         if value.len() > VALUE_BYTES_MAX {

@@ -123,7 +123,7 @@ pub(crate) use throttle::{QueuePosition, Throttle};
 pub(crate) use topic_creation::NewTopic;
 pub(crate) use topic_lookup::TopicIdError;
 pub(crate) use topic_permissions::KAFKA_CALL;
-pub(crate) use topics::{TopicUpdate, UpdatePlan, summary};
+pub(crate) use topics::{UpdatePlan, summary};
 pub(crate) use users::INVALID_CREDENTIAL;
 pub(crate) use visible_cluster::VisibleCluster;
 

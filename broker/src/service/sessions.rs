@@ -77,7 +77,8 @@ impl Service {
         let session = SessionImage { secret_hash, user, created_at_ms, expires_at_ms, credential };
         self.node.edit_access(Edit::StartSession(session)).await?;
         self.audit_change(&principal, principal.to_string(), "logged in to the console".to_owned());
-        let lifetime = Duration::from_millis((expires_at_ms - created_at_ms).try_into().unwrap_or(0));
+        let lifetime =
+            Duration::from_millis((expires_at_ms - created_at_ms).try_into().unwrap_or(0));
         Ok(NewSession { principal, secret, lifetime })
     }
 

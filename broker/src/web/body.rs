@@ -83,6 +83,11 @@ impl Web {
         self.decode_body(EncodedBody { body, coding: ContentCoding::Identity }, None).await
     }
 
+    /// Reads the form of a caller that is not authenticated, and so may use no shared memory.
+    pub(super) async fn read_small_body(&self, body: Body) -> Result<BufferedBody, HttpError> {
+        self.read_within(EncodedBody { body, coding: ContentCoding::Identity }, SMALL_BYTES).await
+    }
+
     /// Reads a form with an event, whose size limit follows the topic's `max.message.bytes`.
     pub(super) async fn read_events_body(
         &self,
@@ -116,6 +121,14 @@ impl Web {
         let large_record_bytes_max =
             permit.filter(|_| body.bytes().is_none()).and_then(PublishPermit::record_bytes_max);
         let bytes_max = large_record_bytes_max.map_or(0, publish_bytes_max).max(BODY_BYTES_MAX);
+        self.read_within(body, bytes_max).await
+    }
+
+    async fn read_within(
+        &self,
+        body: EncodedBody,
+        bytes_max: usize,
+    ) -> Result<BufferedBody, HttpError> {
         let timed_out = |_| {
             let detail = format!("the body did not arrive within {BODY_TIMEOUT:?}");
             HttpError::new(StatusCode::REQUEST_TIMEOUT, "TIMEOUT", detail)

@@ -16,36 +16,62 @@ use crate::error::BrokerError;
 use crate::net::{Connection, InFlight};
 
 /// The authenticated sender of a request.
+#[derive(Clone)]
 pub(super) struct Caller {
     pub(super) principal: Principal,
     /// Limits the publishes in flight on the caller's connection.
     pub(super) in_flight: Arc<InFlight>,
 }
 
-impl FromRequestParts<Arc<Web>> for Caller {
-    type Rejection = HttpError;
-
-    async fn from_request_parts(parts: &mut Parts, web: &Arc<Web>) -> Result<Self, HttpError> {
+impl Caller {
+    /// Authenticates a request. The secret of a console `session` counts only if the request has
+    /// no other credentials.
+    pub(super) async fn authenticate(
+        web: &Web,
+        parts: &Parts,
+        session: Option<&str>,
+    ) -> Result<Self, HttpError> {
+        let authorization = parts.headers.get(AUTHORIZATION).map(|it| it.to_str()).transpose();
         let authorization =
-            parts.headers.get(AUTHORIZATION).map(|authorization| authorization.to_str());
-        let authorization = authorization
-            .transpose()
-            .map_err(|_| HttpError::invalid("authorization", "is not valid text"))?;
-        let connection = parts.extensions.get::<Connection>();
-        let missing =
-            || BrokerError::Internal("the request has no connection information".to_owned());
-        let connection = connection.ok_or_else(missing)?;
-        let principal = web.service.authenticate_request(connection, authorization, "HTTP").await?;
+            authorization.map_err(|_| HttpError::invalid("authorization", "is not valid text"))?;
+        let connection = connection(parts)?;
+        let logged_in = match session {
+            Some(secret) if authorization.is_none() && connection.user.is_none() => {
+                web.service.authenticate_session(connection, secret).await?
+            }
+            _ => None,
+        };
+        let principal = match logged_in {
+            Some(principal) => principal,
+            None => web.service.authenticate_request(connection, authorization, "HTTP").await?,
+        };
         let sent_id =
             parts.headers.get(client_id::HEADER).map(|it| client_id::decode(it.as_bytes()));
         let principal = principal.with_client_id(&sent_id.unwrap_or_default());
-        // Reject anonymous callers even where the response would be empty: browsers prompt for
-        // credentials only after a 401.
+        // Reject anonymous callers even where the response would be empty, so that they log in.
         web.service.check_authenticated(&principal)?;
         web.service.throttle_request(&principal, None).await?;
         let in_flight = Arc::clone(&connection.in_flight);
         Ok(Self { principal, in_flight })
     }
+}
+
+impl FromRequestParts<Arc<Web>> for Caller {
+    type Rejection = HttpError;
+
+    async fn from_request_parts(parts: &mut Parts, web: &Arc<Web>) -> Result<Self, HttpError> {
+        // The console authenticates before it calls a handler.
+        match parts.extensions.remove() {
+            Some(caller) => Ok(caller),
+            None => Self::authenticate(web, parts, None).await,
+        }
+    }
+}
+
+/// The connection on which a request arrived.
+pub(super) fn connection(parts: &Parts) -> Result<&Connection, BrokerError> {
+    let missing = || BrokerError::Internal("the request has no connection information".to_owned());
+    parts.extensions.get().ok_or_else(missing)
 }
 
 /// Like axum's `Path`, but rejects with an [`HttpError`].

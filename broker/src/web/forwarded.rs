@@ -17,6 +17,11 @@ pub(super) fn prefix(headers: &HeaderMap) -> &str {
     if is_valid && prefix.len() <= PREFIX_BYTES_MAX { prefix } else { "" }
 }
 
+/// Returns whether the client reached the proxy over HTTPS.
+pub(super) fn is_https(headers: &HeaderMap) -> bool {
+    headers.get("x-forwarded-proto").is_some_and(|scheme| scheme.as_bytes().starts_with(b"https"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

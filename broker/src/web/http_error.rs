@@ -169,7 +169,7 @@ impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
         let mut response = self.status().into_response();
         if self.status == 401 {
-            // Makes browsers prompt for a user name and password.
+            // Some clients send credentials only after this challenge.
             let challenge =
                 HeaderValue::from_static("Basic realm=\"Highwater\", charset=\"UTF-8\"");
             response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);

@@ -93,7 +93,7 @@ pub(crate) async fn serve(
 fn router(web: Arc<Web>) -> Router {
     Router::new()
         .merge(api::routes())
-        .merge(console::routes())
+        .merge(console::routes(&web))
         .fallback(boxed(http_error::unknown_path))
         .method_not_allowed_fallback(boxed(http_error::unknown_method))
         .layer(middleware::from_fn_with_state(Arc::clone(&web), guard::guard))

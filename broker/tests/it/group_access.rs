@@ -159,7 +159,7 @@ async fn responses_include_a_topic_only_if_the_caller_may_see_group_and_topic() 
         }
         let lists = [
             user.http("GET", "/groups", "").await.1,
-            user.http("GET", "/topics/orders", "").await.1,
+            user.http("GET", "/topics/orders/groups", "").await.1,
             format!("{:?}", user.client.admin().list_groups().await.unwrap()),
             format!("{:?}", user.kafka_list().await),
         ];

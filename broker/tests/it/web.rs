@@ -3,7 +3,7 @@
 mod admin;
 mod batches;
 mod compressed;
-mod console;
+pub(crate) mod console;
 mod filters;
 mod origins;
 mod partitions;

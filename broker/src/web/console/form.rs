@@ -3,12 +3,29 @@
 
 use std::cell::Cell;
 
+use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Response};
 use maud::{Markup, Render, html};
 
+use crate::web::Web;
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
+
+/// The field that a [`Confirmation`] adds, and without which a destructive request only asks.
+pub(super) const CONFIRMED: &str = "confirmed";
+
+impl Web {
+    /// Reads the fields of a form that makes a change.
+    pub(super) async fn read_form(
+        &self,
+        request: Request,
+        known: &[&str],
+    ) -> Result<Parameters, HttpError> {
+        self.check_writable()?;
+        Parameters::read(&self.read_body(request.into_body()).await?.bytes, known)
+    }
+}
 
 /// The state of a form: blank by default, or as it was submitted.
 ///
@@ -73,6 +90,8 @@ enum Control<'a> {
     Input(&'static str),
     /// A time, which the browser interprets in the zone that the user has chosen.
     Time,
+    /// Text that the browser may fill in, with the name of its purpose.
+    Known(&'a str),
     Password {
         autocomplete: &'a str,
     },
@@ -115,6 +134,10 @@ impl<'a> Field<'a> {
     /// Also shows the errors that the service reports for `argument`.
     pub(super) fn argument(self, argument: &'a str) -> Self {
         Self { argument, ..self }
+    }
+
+    pub(super) fn autocomplete(self, purpose: &'a str) -> Self {
+        Self { control: Control::Known(purpose), ..self }
     }
 
     pub(super) fn lines(self, lines: u8) -> Self {
@@ -163,6 +186,7 @@ impl Render for Field<'_> {
                 label for=(id) { (self.label) }
                 @match self.control {
                     Control::Input(kind) => (input(kind, Some(value), "off")),
+                    Control::Known(purpose) => (input("text", Some(value), purpose)),
                     Control::Time => {
                         (input("text", Some(value), "off"))
                         input type="hidden" name="zone" value="0";

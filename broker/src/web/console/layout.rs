@@ -5,6 +5,7 @@ use axum::response::{Html, IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
 
 use super::assets;
+use crate::access::AuthMethod;
 use crate::service::Action;
 use crate::web::Web;
 use crate::web::caller::Caller;
@@ -16,6 +17,7 @@ const SECTIONS: &[(&str, &str, Option<Action<'_>>)] = &[
     ("/topics", "Topics", None),
     ("/groups", "Groups", None),
     ("/nodes", "Nodes", Some(Action::SeeCluster)),
+    ("/quotas", "Quotas", Some(Action::SeeQuotas)),
     ("/users", "Users", Some(Action::SeeUsers)),
 ];
 
@@ -36,6 +38,7 @@ impl Web {
                     }
                 }
             }
+            (self.account(caller))
         };
         let main = html! {
             @if self.is_read_only() {
@@ -46,11 +49,32 @@ impl Web {
             }
             (main)
         };
-        self.document(title, navigation, main)
+        let home = if self.may(caller, Action::SeeCluster) { "/" } else { "/topics" };
+        self.document(title, home, navigation, main)
+    }
+
+    /// Renders the user's name, and the way to log in or out.
+    fn account(&self, Caller { principal, .. }: &Caller) -> Markup {
+        html! {
+            @if *principal.auth_method() != AuthMethod::Anonymous {
+                form.account method="post" action="/logout" {
+                    span id="user" { (principal.name()) }
+                    @if principal.session().is_some() { button.button { "Log out" } }
+                }
+            } @else if self.service.offers_sessions() {
+                a.account href="/login" { "Log in" }
+            }
+        }
     }
 
     /// Renders a page. `bar` follows the product's name in the header.
-    fn document(&self, title: &str, bar: Markup, main: Markup) -> Html<String> {
+    pub(super) fn document(
+        &self,
+        title: &str,
+        home: &str,
+        bar: Markup,
+        main: Markup,
+    ) -> Html<String> {
         let page = html! {
             (DOCTYPE)
             html lang="en" {
@@ -64,7 +88,7 @@ impl Web {
                 body {
                     a.skip href="#main" { "Skip to content" }
                     header {
-                        a.brand href="/" {
+                        a.brand href=(home) {
                             img src=(assets::url("icon.svg")) alt="" width="24" height="24";
                             "Highwater"
                         }
@@ -87,20 +111,30 @@ impl Web {
         Html(page.into_string())
     }
 
-    /// Renders an error page.
+    /// Renders an error for a request that has not been authenticated.
     pub(in crate::web) fn error_page(&self, error: &HttpError) -> Response {
-        let status = error.status();
-        let title = match status {
-            StatusCode::NOT_FOUND => "Not found",
-            StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED => "Not allowed",
-            _ if status.is_server_error() => "Request failed",
-            _ => "Request rejected",
-        };
-        let main = html! {
-            h1 { (title) }
-            p.notice.bad role="alert" { (error.detail) }
-            p { "Reason code: " code { (error.reason) } ". Use your browser's back button to return." }
-        };
-        (status, self.document(title, html! {}, main)).into_response()
+        let (title, main) = explain(error);
+        (error.status(), self.document(title, "/", html! {}, main)).into_response()
     }
+
+    pub(super) fn error_page_for(&self, caller: &Caller, error: &HttpError) -> Html<String> {
+        let (title, main) = explain(error);
+        self.page(caller, "", title, main)
+    }
+}
+
+/// Returns the title and the content of an error page.
+fn explain(error: &HttpError) -> (&'static str, Markup) {
+    let title = match error.status() {
+        StatusCode::NOT_FOUND => "Not found",
+        StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED => "Not allowed",
+        status if status.is_server_error() => "Request failed",
+        _ => "Request rejected",
+    };
+    let main = html! {
+        h1 { (title) }
+        p.notice.bad role="alert" { (error.detail) }
+        p { "Reason code: " code { (error.reason) } }
+    };
+    (title, main)
 }

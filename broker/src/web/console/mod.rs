@@ -5,6 +5,7 @@
 mod assets;
 mod browse;
 mod dead_letters;
+mod deletion;
 mod event;
 mod events;
 #[allow(dead_code, reason = "the pages that use the rest follow")]
@@ -13,28 +14,36 @@ mod group;
 mod groups;
 mod layout;
 mod live;
+mod new_topic;
 mod nodes;
 mod overview;
+mod partitions;
+mod quotas;
 mod rates;
-mod retention;
+mod rebalance;
+mod session;
+mod settings;
 mod sub_path;
 mod text;
 mod topic;
 mod topics;
+mod typed_time;
+mod units;
 mod user;
 mod users;
 
 use std::sync::Arc;
 
-use axum::Router;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Redirect, Response};
+use axum::{Router, middleware};
 use highwater_proto::v1::AuthState;
 use maud::{Markup, html};
 
 use super::Web;
 use super::caller::Caller;
 use super::http_error::HttpError;
+use super::parameters::Parameters;
 use super::route::{get, post};
 use crate::service::Action;
 pub(super) use rates::Rates;
@@ -43,14 +52,24 @@ pub(super) use sub_path::add_prefix;
 /// The result of a page handler.
 type PageResult = Result<Html<String>, HttpError>;
 
-pub(super) fn routes() -> Router<Arc<Web>> {
+pub(super) fn routes(web: &Arc<Web>) -> Router<Arc<Web>> {
     Router::new()
         .route("/", get(overview::show))
-        .route("/topics", get(topics::show).merge(post(topics::create)))
+        .route("/topics", get(topics::show).merge(post(new_topic::create)))
+        .route("/new-topic", get(new_topic::show))
         .route("/topics/{topic}", get(topic::show))
         .route("/topics/{topic}/live", get(live::show))
         .route("/topics/{topic}/publish", post(event::publish))
-        .route("/topics/{topic}/retention", get(retention::preview).merge(post(retention::change)))
+        .route(
+            "/topics/{topic}/retention",
+            get(settings::change_retention).merge(post(settings::change_retention)),
+        )
+        .route("/topics/{topic}/settings", get(settings::show).merge(post(settings::save)))
+        .route("/topics/{topic}/groups", get(topic::show_groups))
+        .route("/topics/{topic}/partitions", get(partitions::show).merge(post(partitions::add)))
+        .route("/topics/{topic}/replication", post(partitions::replicate))
+        .route("/topics/{topic}/trim", post(deletion::trim))
+        .route("/topics/{topic}/delete", get(deletion::ask_to_delete).merge(post(deletion::delete)))
         .route("/topics/{topic}/return", post(dead_letters::requeue_all))
         .route("/topics/{topic}/{partition}/{offset}", get(event::show))
         .route("/topics/{topic}/{partition}/{offset}/value", get(event::download))
@@ -62,6 +81,13 @@ pub(super) fn routes() -> Router<Arc<Web>> {
         .route("/nodes", get(nodes::show))
         .route("/users", get(users::show).merge(post(users::add)))
         .route("/users/{name}", get(user::show).merge(post(user::change)))
+        .route("/quotas", get(quotas::show).merge(post(quotas::save)))
+        .route("/quotas/edit", get(quotas::edit))
+        .route("/rebalance", get(rebalance::show).merge(post(rebalance::start)))
+        .route("/logout", post(session::log_out))
+        .route_layer(middleware::from_fn_with_state(Arc::clone(web), session::authenticate))
+        // These need no authentication.
+        .route("/login", get(session::show_login).merge(post(session::log_in)))
         .route("/assets/{name}", get(assets::serve))
 }
 
@@ -93,6 +119,13 @@ impl Web {
 /// Redirects after a change, so that reloading the page does not repeat it.
 fn redirect(path: &str) -> Response {
     Redirect::to(path).into_response()
+}
+
+/// Renders the message that the parameter `done` selects after such a redirect.
+fn done(uri: &Uri, messages: &[(&str, &str)]) -> Result<Markup, HttpError> {
+    let query = Parameters::read(uri.query().unwrap_or_default().as_bytes(), &["done"])?;
+    let message = messages.iter().find(|(name, _)| query.text("done") == Some(name));
+    Ok(html! { @if let Some((_, text)) = message { p.notice.good role="status" { (text) } } })
 }
 
 /// Renders the CLI command that is equivalent to the form above it.

@@ -1,27 +1,120 @@
-//! The page of a topic: its events, consumer groups, partitions and configuration.
+//! The frame of a topic's pages, and its tabs for events and consumer groups.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
+use axum::response::Html;
 use highwater_proto::v1;
 use maud::{Markup, html};
 
-use super::Column::{Number, Text};
-use super::text::{UNKNOWN, number_if_known, size};
+use super::text::url_encode;
 use super::topics::TopicTotals;
-use super::{PageResult, browse, groups, head, retention, table};
-use crate::service::{is_internal, offset_range, topic_config};
+use super::{PageResult, browse, groups, settings};
+use crate::service::{Action, TopicView, is_internal};
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
+use crate::web::http_error::HttpError;
 
-/// The page's sections: anchor and heading.
-const CONTENTS: [(&str, &str); 4] = [
-    ("events", "Events"),
-    ("readers", "Consumer groups"),
-    ("partitions", "Partitions"),
-    ("configuration", "Configuration"),
-];
+/// A tab of a topic's page: the end of its path, and its label.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Tab(&'static str, &'static str);
+
+impl Tab {
+    const EVENTS: Self = Self("", "Events");
+    const GROUPS: Self = Self("/groups", "Consumer groups");
+    pub(super) const PARTITIONS: Self = Self("/partitions", "Partitions");
+    pub(super) const SETTINGS: Self = Self("/settings", "Settings");
+
+    pub(super) fn path(self, topic: &str) -> String {
+        path(topic, self.0)
+    }
+}
+
+/// Returns the path of a page or form of a topic.
+pub(super) fn path(topic: &str, end: &str) -> String {
+    format!("/topics/{}{end}", url_encode(topic))
+}
+
+/// A topic as its pages show it to one caller.
+pub(super) struct TopicPage<'a> {
+    pub(super) web: &'a Web,
+    pub(super) caller: &'a Caller,
+    pub(super) view: Arc<TopicView>,
+    pub(super) described: v1::Topic,
+}
+
+impl<'a> TopicPage<'a> {
+    pub(super) async fn load(
+        web: &'a Web,
+        caller: &'a Caller,
+        topic: &str,
+    ) -> Result<Self, HttpError> {
+        let view = web.service.topic_for(&caller.principal, topic)?;
+        let described = web.service.get_topic(&caller.principal, topic).await?;
+        Ok(Self { web, caller, view, described })
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.view.name
+    }
+
+    pub(super) fn totals(&self) -> TopicTotals {
+        let mut totals = TopicTotals::default();
+        self.described.partitions.iter().for_each(|partition| totals.add(partition));
+        totals
+    }
+
+    /// Whether to offer a change of this topic. The broker manages its internal topics itself.
+    pub(super) fn may<'n>(&'n self, action: impl FnOnce(&'n str) -> Action<'n>) -> bool {
+        !is_internal(self.name()) && self.web.may(self.caller, action(self.name()))
+    }
+
+    pub(super) fn render(&self, current: Tab, content: Markup) -> Html<String> {
+        let (name, totals) = (self.name(), self.totals());
+        let main = html! {
+            p.crumbs { a href="/topics" { "Topics" } }
+            h1 { (name) }
+            dl.facts {
+                div { dt { "Events" } dd { (totals.events()) } }
+                div { dt { "Size" } dd { (totals.size()) } }
+                div { dt { "Partitions" } dd { (self.described.partitions.len()) } }
+                div { dt { "Replicas" } dd { (self.described.replication_factor) } }
+                @if let Some(retention) = settings::retention_summary(&self.described.config) {
+                    div { dt { "Retention" } dd { (retention) } }
+                }
+            }
+            nav.tabs aria-label="Topic" {
+                @for tab in [Tab::EVENTS, Tab::GROUPS, Tab::PARTITIONS, Tab::SETTINGS] {
+                    @if tab != Tab::EVENTS || self.has_events_tab() {
+                        a href=(tab.path(name)) aria-current=[(tab == current).then_some("page")] { (tab.1) }
+                    }
+                }
+            }
+            (content)
+        };
+        self.web.page(self.caller, "/topics", name, main)
+    }
+
+    fn has_events_tab(&self) -> bool {
+        self.web.may(self.caller, Action::Consume(self.name())) || self.may(Action::Publish)
+    }
+}
+
+/// Renders a page that asks `title` about a topic.
+pub(super) fn question(
+    web: &Web,
+    caller: &Caller,
+    topic: &str,
+    title: &str,
+    content: Markup,
+) -> Html<String> {
+    let main = html! {
+        p.crumbs { a href=(path(topic, "")) { (topic) } }
+        h1 { (title) }
+        (content)
+    };
+    web.page(caller, "/topics", title, main)
+}
 
 pub(super) async fn show(
     State(web): State<Arc<Web>>,
@@ -29,99 +122,18 @@ pub(super) async fn show(
     caller: Caller,
     request: Request,
 ) -> PageResult {
-    let view = web.service.topic_for(&caller.principal, &topic)?;
-    let described = web.service.get_topic(&caller.principal, &topic).await?;
-    let query = request.uri().query().unwrap_or_default();
-    let (groups_markup, events) = futures::join!(
-        groups::of_topic(&web, &caller, &topic),
-        browse::show(&web, &caller, &described, query)
-    );
-    let main = html! {
-        p.crumbs { a href="/topics" { "Topics" } }
-        h1 { (topic) }
-        (facts(&described))
-        nav.contents aria-label="On this page" {
-            @for (id, name) in CONTENTS { a href={ "#" (id) } { (name) } }
-        }
-        section id="events" { h2 { "Events" } (events?) }
-        section id="readers" { h2 { "Consumer groups" } (groups_markup?) }
-        section id="partitions" { h2 { "Partitions" } (table("Partitions", partitions(&described.partitions))) }
-        section id="configuration" {
-            h2 { "Configuration" }
-            @if described.config.is_empty() {
-                p.notice { "A deny rule for DESCRIBE_CONFIGS hides this topic's configuration from you." }
-            } @else {
-                (table("Configuration", configuration(&view.config, &described.config)))
-                @if !web.is_read_only() && !is_internal(&topic) { (retention::form(&topic, &view.config)) }
-            }
-        }
-    };
-    Ok(web.page(&caller, "/topics", &topic, main))
+    let page = TopicPage::load(&web, &caller, &topic).await?;
+    let query = request.uri().query().unwrap_or_default().to_owned();
+    let events = browse::show(&web, &caller, &page.described, &query).await?;
+    Ok(page.render(Tab::EVENTS, html! { section id="events" aria-label="Events" { (events) } }))
 }
 
-fn facts(topic: &v1::Topic) -> Markup {
-    let mut sum = TopicTotals::default();
-    topic.partitions.iter().for_each(|partition| sum.add(partition));
-    html! {
-        dl.facts {
-            div { dt { "Events" } dd { (sum.events()) } }
-            div { dt { "Size" } dd { (sum.size()) } }
-            div { dt { "Partitions" } dd { (topic.partitions.len()) } }
-            div { dt { "Replicas" } dd { (topic.replication_factor) } }
-        }
-    }
-}
-
-fn partitions(partitions: &[v1::Partition]) -> Markup {
-    let list = |nodes: &[u64]| nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
-    let state = |partition: &v1::Partition| match partition.state() {
-        v1::PartitionState::Healthy => "healthy",
-        v1::PartitionState::UnderReplicated => "under-replicated",
-        v1::PartitionState::Leaderless => "no leader",
-        v1::PartitionState::Quarantined => "a replica is quarantined",
-        v1::PartitionState::Unspecified => "leader not responding",
-    };
-    html! {
-        table {
-            (head(&[
-                Text("Partition"), Text("State"), Text("Leader"), Text("Replicas"), Text("In sync"),
-                Number("First offset"), Number("Next offset"), Number("Size"),
-            ]))
-            tbody {
-                @for it in partitions {
-                    @let offsets = offset_range(it);
-                    tr {
-                        th scope="row" { (it.partition) }
-                        td .bad[it.state() != v1::PartitionState::Healthy] { (state(it)) }
-                        td { @if it.leader == 0 { "-" } @else { "node " (it.leader) } }
-                        td { (list(&it.replicas)) }
-                        td { (list(&it.in_sync)) }
-                        td.number { (number_if_known(offsets.as_ref().map(|offsets| offsets.start))) }
-                        td.number { (number_if_known(offsets.as_ref().map(|offsets| offsets.end))) }
-                        td.number { @if offsets.is_some() { (size(it.size_bytes)) } @else { (UNKNOWN) } }
-                    }
-                }
-            }
-        }
-    }
-}
-
-fn configuration(set: &BTreeMap<String, String>, all: &BTreeMap<String, String>) -> Markup {
-    html! {
-        table {
-            (head(&[Text("Setting"), Text("Value"), Text("Meaning")]))
-            tbody {
-                @for key in topic_config::TOPIC_KEYS {
-                    tr {
-                        th scope="row" { code { (key.name) } }
-                        td {
-                            (all.get(key.name).map_or(key.default_value, String::as_str))
-                            @if !set.contains_key(key.name) { " " span.none { "(default)" } }
-                        }
-                        td { (key.description) }
-                    }
-                }
-            }
-        }
-    }
+pub(super) async fn show_groups(
+    State(web): State<Arc<Web>>,
+    PathParams(topic): PathParams<String>,
+    caller: Caller,
+) -> PageResult {
+    let page = TopicPage::load(&web, &caller, &topic).await?;
+    let groups = groups::of_topic(&web, &caller, &topic).await?;
+    Ok(page.render(Tab::GROUPS, html! { div id="readers" data-refresh { (groups) } }))
 }

@@ -1,20 +1,17 @@
-//! The topic list, with server-side filtering, sorting and pagination, and the form that creates a
-//! topic.
+//! The topic list, with server-side filtering, sorting and pagination.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::response::Response;
 use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::text::{number, partial_sum, size, url_encode};
-use super::{PageResult, command, field, pages, redirect, retention, table};
-use crate::service::{NewTopic, TopicView, is_internal, offset_range, replication_factor};
+use super::{PageResult, pages, table};
+use crate::service::{Action, TopicView, is_internal, offset_range, replication_factor};
 use crate::web::Web;
 use crate::web::caller::Caller;
-use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 
 const TOPICS_PER_PAGE: usize = 100;
@@ -102,7 +99,10 @@ pub(super) async fn show(
         )
     };
     let main = html! {
-        h1 { "Topics" }
+        div.title {
+            h1 { "Topics" }
+            @if web.may(&caller, Action::CreateSomeTopic) { a.button href="/new-topic" { "New topic" } }
+        }
         form.filter method="get" role="search" {
             label { "Name contains" input type="search" name="q" value=(name_filter); }
             label.check { input type="checkbox" name="internal" value="1" checked[with_internal]; "Include internal topics" }
@@ -111,7 +111,6 @@ pub(super) async fn show(
         p { (super::text::count(i64::try_from(count).unwrap_or(i64::MAX), "topic")) }
         (table("Topics", rows(&topics, &sums, sort, |sort| link(sort, 1))))
         (pages(page, page_count, |page| link(sort, page)))
-        @if !web.is_read_only() { (new_topic()) }
     };
     Ok(web.page(&caller, "/topics", "Topics", main))
 }
@@ -163,51 +162,4 @@ fn rows(
             }
         }
     }
-}
-
-fn new_topic() -> Markup {
-    html! {
-        section {
-            h2 { "New topic" }
-            form method="post" action="/topics" {
-                (field("Name", html! {
-                    input name="name" required maxlength="249" pattern="[A-Za-z0-9._\\-]+" autocomplete="off";
-                }, "Letters, digits, '.', '_' and '-'."))
-                (field("Partitions", html! {
-                    input name="partitions" inputmode="numeric" pattern="[0-9]*" placeholder="1" autocomplete="off";
-                }, "The maximum number of consumers in a group that can share the topic."))
-                label { "Old events"
-                    select name="policy" {
-                        option value="delete" { "are deleted after a time" }
-                        option value="compact" { "are compacted to the latest per key" }
-                    }
-                }
-                (field(
-                    "Retention",
-                    html! { input name="retention" placeholder="7d" autocomplete="off"; },
-                    "With a unit, such as 12h or 30d; -1 for no limit.",
-                ))
-                button { "Create" }
-            }
-            (command("broker-cli topic create NAME --partitions 1 -c cleanup.policy=delete -c retention.ms=7d"))
-        }
-    }
-}
-
-pub(super) async fn create(
-    State(web): State<Arc<Web>>,
-    caller: Caller,
-    request: Request,
-) -> Result<Response, HttpError> {
-    web.check_writable()?;
-    let body = web.read_body(request.into_body()).await?;
-    let fields = Parameters::read(&body.bytes, &["name", "partitions", "policy", "retention"])?;
-    let name = fields.non_empty("name").unwrap_or_default().to_owned();
-    let creation = web.service.begin_topic_creation(&caller.principal, &name).await?;
-    let mut config = retention::settings(&fields)?;
-    // The form always sends a policy; the default is not stored.
-    config.retain(|_, value| value != "delete");
-    let partitions = fields.number("partitions")?.unwrap_or(0);
-    creation.create(NewTopic { partitions, config, ..NewTopic::default() }).await?;
-    Ok(redirect(&format!("/topics/{}", url_encode(&name))))
 }

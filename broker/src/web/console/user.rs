@@ -12,10 +12,11 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::Column::Text;
+use super::form::Form;
 use super::text::{shell_quote, timestamp, url_encode};
-use super::{PageResult, command, field, head, redirect, table};
+use super::{command, head, quotas, redirect, table};
 use crate::access::rights;
-use crate::service::format_quota;
+use crate::service::{Action, format_quota};
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
@@ -41,13 +42,12 @@ pub(super) fn path(name: &str) -> String {
 }
 
 /// Renders the three form fields that specify a permission.
-pub(super) fn permission_fields() -> Markup {
+pub(super) fn permission_fields(form: &Form<'_>) -> Markup {
     html! {
-        label { "Action" select name="word" { @for (action, _) in ACTIONS { option { (action) } } } }
-        label { "Resource" select name="kind" { @for (kind, _) in KINDS { option { (kind) } } } }
-        (field("Name", html! {
-            input name="name" autocomplete="off" placeholder="orders, orders.* or *";
-        }, "Leave empty for the cluster."))
+        (form.select("word", "Action", &ACTIONS.map(|(action, _)| (action, action))))
+        (form.select("kind", "Resource", &KINDS.map(|(kind, _)| (kind, kind))))
+        (form.text("name", "Name").placeholder("orders, orders.* or *").argument("right")
+            .hint("Leave empty for the cluster."))
     }
 }
 
@@ -72,12 +72,16 @@ pub(super) async fn show(
     State(web): State<Arc<Web>>,
     PathParams(name): PathParams<String>,
     caller: Caller,
-) -> PageResult {
-    let (user, quotas) = web.service.user(&caller.principal, &name)?.ok_or_else(|| {
+) -> Result<Response, HttpError> {
+    render(&web, &caller, &name, &Form::default())
+}
+
+fn render(web: &Web, caller: &Caller, name: &str, form: &Form<'_>) -> Result<Response, HttpError> {
+    let (user, quotas) = web.service.user(&caller.principal, name)?.ok_or_else(|| {
         let detail = format!("there is no user '{name}'");
         HttpError::new(StatusCode::NOT_FOUND, "UNKNOWN_USER", detail)
     })?;
-    let may_change = !web.is_read_only();
+    let may_change = web.may(caller, Action::AlterCluster);
     let main = html! {
         p.crumbs { a href="/users" { "Users" } }
         h1 { (name) }
@@ -87,18 +91,17 @@ pub(super) async fn show(
         }
         @if may_change {
             form.filter method="post" {
-                (permission_fields())
+                (permission_fields(form))
                 button name="do" value="give" { "Grant permission" }
             }
-            (command(&format!("broker-cli user may {} publish topic orders", shell_quote(&name))))
+            (command(&format!("broker-cli user may {} publish topic orders", shell_quote(name))))
         }
         h2 { "API keys" }
         @if user.keys.is_empty() { p.none { "none" } } @else { (table("Keys", keys(&user, may_change))) }
         @if may_change {
             form.filter method="post" {
-                (field("Expires after", html! {
-                    input name="expires" autocomplete="off" placeholder="90d";
-                }, "Leave empty for a key that is valid until revoked."))
+                (form.text("expires", "Expires after").placeholder("90d")
+                    .hint("Leave empty for a key that is valid until revoked."))
                 button name="do" value="new-key" { "Create key" }
             }
         }
@@ -106,26 +109,26 @@ pub(super) async fn show(
         p { @if user.has_password { "A password is set." } @else { "none" } }
         @if may_change {
             form.filter method="post" {
-                (field("New password", html! {
-                    input type="password" name="password" minlength="8" autocomplete="new-password" required;
-                }, "At least 8 characters."))
+                (form.password("password", "New password", "new-password").required().hint("At least 8 characters."))
                 button name="do" value="password" { "Set password" }
             }
         }
         h2 { "Quota" }
-        p { (quotas.get(&name, "").map_or_else(|| "no quota of its own".to_owned(), format_quota)) }
+        p { (quotas.get(name, "").map_or_else(|| "no quota of its own".to_owned(), format_quota)) }
         @for (client_id, quota) in quotas.iter().filter(|(client_id, _)| !client_id.is_empty()) {
             p { "Client ID " code { (client_id) } ": " (format_quota(quota)) }
         }
+        @if web.may(caller, Action::AlterQuotas) { p { a href=(quotas::edit_path(name, "")) { "Edit the quota" } } }
+        (form.alert())
         @if may_change {
             details {
                 summary { "Remove this user" }
                 p { "The password, keys and permissions are deleted immediately, and open connections are closed." }
-                form method="post" { button name="do" value="remove" { "Remove " (name) } }
+                form method="post" { button.danger name="do" value="remove" { "Remove " (name) } }
             }
         }
     };
-    Ok(web.page(&caller, "/users", &name, main))
+    Ok(form.respond(web.page(caller, "/users", name, main)))
 }
 
 fn permissions_table(user: &v1::User, may_change: bool) -> Markup {
@@ -160,7 +163,7 @@ fn form_value<T: PartialEq>(options: &[(&'static str, T)], wanted: T) -> &'stati
 fn keys(user: &v1::User, may_change: bool) -> Markup {
     html! {
         table {
-            (head(&[Text("Key"), Text("Created (UTC)"), Text("Expires (UTC)"), Text("")]))
+            (head(&[Text("Key"), Text("Created"), Text("Expires"), Text("")]))
             tbody {
                 @for key in &user.keys {
                     tr {
@@ -187,45 +190,56 @@ pub(super) async fn change(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    web.check_writable()?;
-    let body = web.read_body(request.into_body()).await?;
-    let fields = Parameters::read(&body.bytes, &FIELDS)?;
+    let fields = web.read_form(request, &FIELDS).await?;
+    let changed = try_change(&web, &caller, &name, &fields).await;
+    changed.or_else(|error| {
+        render(&web, &caller, &name, &Form::submitted(&fields, Some(&error)))
+            .map_err(|_| error.clone())
+    })
+}
+
+async fn try_change(
+    web: &Web,
+    caller: &Caller,
+    name: &str,
+    fields: &Parameters,
+) -> Result<Response, HttpError> {
     let (service, principal) = (&web.service, &caller.principal);
     match fields.non_empty("do").unwrap_or_default() {
         verb @ ("give" | "take") => {
-            let right = parse_permission(&fields)?;
+            let right = parse_permission(fields)?;
             let right =
                 right.ok_or_else(|| HttpError::invalid("name", "must specify a topic or group"))?;
-            service.change_right(principal, &name, &right, verb == "take").await?;
-            if matches!(service.user(principal, &name), Ok(None)) {
+            service.change_right(principal, name, &right, verb == "take").await?;
+            if matches!(service.user(principal, name), Ok(None)) {
                 // The user had no record apart from the withdrawn permission, so its page is gone.
                 return Ok(redirect("/users"));
             }
         }
         "new-key" => {
             let lifetime = fields.non_empty("expires").map(lifetime).transpose()?;
-            let created = service.create_key(principal, &name, lifetime.unwrap_or(0)).await?;
-            return Ok(new_key(&web, &caller, &name, &created.key));
+            let created = service.create_key(principal, name, lifetime.unwrap_or(0)).await?;
+            return Ok(new_key(web, caller, name, &created.key));
         }
         "revoke" => {
             let id = fields.non_empty("key").unwrap_or_default();
-            service.revoke_key(principal, &name, id).await?;
+            service.revoke_key(principal, name, id).await?;
         }
         "password" => {
             let password = fields.text("password").unwrap_or_default().to_owned();
             if password.is_empty() {
                 return Err(HttpError::invalid("password", "is missing"));
             }
-            let user = v1::PutUserRequest { name: name.clone(), password, ..Default::default() };
+            let user = v1::PutUserRequest { name: name.to_owned(), password, ..Default::default() };
             service.put_user(principal, user).await?;
         }
         "remove" => {
-            service.remove_user(principal, &name).await?;
+            service.remove_user(principal, name).await?;
             return Ok(redirect("/users"));
         }
         _ => return Err(HttpError::invalid("do", "is not a known action")),
     }
-    Ok(redirect(&path(&name)))
+    Ok(redirect(&path(name)))
 }
 
 fn lifetime(text: &str) -> Result<i64, HttpError> {

@@ -8,14 +8,23 @@ use highwater_proto::v1::{self, AuthState};
 use maud::{Markup, html};
 
 use super::Column::Text;
-use super::{PageResult, command, field, head, redirect, table, user};
+use super::form::Form;
+use super::{command, head, redirect, table, user};
 use crate::access::rights;
+use crate::service::Action;
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 
-pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> PageResult {
+pub(super) async fn show(
+    State(web): State<Arc<Web>>,
+    caller: Caller,
+) -> Result<Response, HttpError> {
+    render(&web, &caller, &Form::default())
+}
+
+fn render(web: &Web, caller: &Caller, form: &Form<'_>) -> Result<Response, HttpError> {
     let users = web.service.users(&caller.principal)?;
     let rows = html! {
         table {
@@ -44,23 +53,22 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> PageRes
             _ => p.notice { "Access control is off: any client that can connect has full access." },
         }
         @if users.is_empty() { p { "There are no users yet." } } @else { (table("Users", rows)) }
-        @if !web.is_read_only() { (new_user()) }
+        @if web.may(caller, Action::AlterCluster) { (new_user(form)) }
     };
-    Ok(web.page(&caller, "/users", "Users", main))
+    Ok(form.respond(web.page(caller, "/users", "Users", main)))
 }
 
-fn new_user() -> Markup {
+fn new_user(form: &Form<'_>) -> Markup {
     html! {
         section {
             h2 { "New user" }
-            form method="post" action="/users" {
-                (field("User", html! {
-                    input name="user" required maxlength="128" autocomplete="off";
-                }, "The name that a service logs in with, or the name in its certificate."))
-                (field("Password", html! {
-                    input type="password" name="password" minlength="8" autocomplete="new-password";
-                }, "Optional. You can create an API key afterwards."))
-                (user::permission_fields())
+            form.card method="post" action="/users" {
+                (form.text("user", "User").required()
+                    .hint("The name that a service logs in with, or the name in its certificate."))
+                (form.password("password", "Password", "new-password")
+                    .hint("Optional. You can create an API key afterwards."))
+                (user::permission_fields(form))
+                (form.alert())
                 button { "Add" }
             }
             (command("broker-cli user add NAME --may 'publish topic orders'"))
@@ -73,11 +81,14 @@ pub(super) async fn add(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    web.check_writable()?;
-    let body = web.read_body(request.into_body()).await?;
-    let fields = Parameters::read(&body.bytes, &["user", "password", "word", "kind", "name"])?;
+    let fields = web.read_form(request, &["user", "password", "word", "kind", "name"]).await?;
+    let added = try_add(&web, &caller, &fields).await;
+    added.or_else(|error| render(&web, &caller, &Form::submitted(&fields, Some(&error))))
+}
+
+async fn try_add(web: &Web, caller: &Caller, fields: &Parameters) -> Result<Response, HttpError> {
     let name = fields.non_empty("user").unwrap_or_default().to_owned();
-    let right = user::parse_permission(&fields)?;
+    let right = user::parse_permission(fields)?;
     let password = fields.text("password").unwrap_or_default().to_owned();
     let request = v1::PutUserRequest {
         name: name.clone(),

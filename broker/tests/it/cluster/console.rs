@@ -87,7 +87,7 @@ async fn console_does_not_show_unavailable_partitions_and_coordinators_as_empty(
         three.brokers.pop().unwrap().stop().await;
     }
     for (path, present, hidden) in [
-        ("/topics/orders", "<dt>Events</dt><dd>unknown</dd>", "No consumer group reads"),
+        ("/topics/orders/groups", "<dt>Events</dt><dd>unknown</dd>", "No consumer group reads"),
         ("/groups", "no coordinator responded", "No groups found"),
     ] {
         until(path, || async {

@@ -15,6 +15,7 @@ use tonic_health::pb::health_client::HealthClient;
 
 use self::test_cluster::*;
 use crate::harness::*;
+use crate::web::console::sessions::Browser;
 
 /// Creates "orders" with one replica, and returns the index of its node.
 async fn create_unreplicated(rig: &mut TestCluster) -> usize {
@@ -184,6 +185,37 @@ async fn users_are_managed_during_a_rolling_upgrade() {
             let revoked = Credential { user: "ada".into(), secret: key.key.clone() };
             rig.until(index, &revoked, Outcome::Denied).await;
         }
+    }
+    rig.nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn console_session_is_valid_on_every_node_and_through_restarts_until_the_logout() {
+    // Long enough that no node stops serving on a busy machine.
+    let mut rig = TestCluster::start(|config| config.auth_metadata_age_ms_max = 20_000).await;
+    let ada = rig.enable_auth("ada").await;
+    let console = |rig: &TestCluster, index| rig.nodes.broker(index).web_addr().unwrap();
+    let login_page = async |address| {
+        crate::web::send_request(address, "GET", "/login", "host: localhost\r\n", "").await
+    };
+    for index in 0..3 {
+        rig.until(index, &ada, Outcome::Accepted).await;
+        until("sessions", || async { login_page(console(&rig, index)).await.code == 200 }).await;
+    }
+    let browser = Browser::log_in(console(&rig, 0), "ada", &ada.secret).await;
+    for index in 0..3 {
+        assert!(!browser.is_logged_out(console(&rig, index)).await, "{index}");
+    }
+    rig.nodes.stop_all().await;
+    rig.nodes.run_all().await;
+    until("the session", || async { browser.get(console(&rig, 1), "/users").await.code == 200 })
+        .await;
+    until("the logout", || async {
+        browser.post(console(&rig, 1), "/logout", "").await.code == 303
+    })
+    .await;
+    for index in 0..3 {
+        until("the session's end", || browser.is_logged_out(console(&rig, index))).await;
     }
     rig.nodes.stop_all().await;
 }

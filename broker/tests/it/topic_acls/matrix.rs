@@ -522,7 +522,7 @@ impl Call {
         let page = format!("/topics/{topic}");
         let (path, wanted) = match self {
             Self::ConsoleTopic => (page, topic),
-            Self::ConsoleConfig => (page, "retention.ms"),
+            Self::ConsoleConfig => (format!("{page}/settings"), "retention.ms"),
             Self::ConsoleTopics => ("/topics".to_owned(), topic),
             Self::ConsolePreviewRetention => (format!("{page}/retention?retention=2d"), topic),
             Self::ConsoleOverview => ("/".to_owned(), "Nodes alive"),

@@ -1,6 +1,8 @@
 //! The console's pages: content, forms and escaping of user input.
 
 mod groups;
+mod manage;
+pub(crate) mod sessions;
 
 use highwater_client::{Client, NewTopic, Record};
 use highwater_proto::v1;
@@ -57,10 +59,10 @@ async fn retention_needs_a_unit_and_a_change_that_deletes_needs_confirmation() {
             confirmation.code == 200 && confirmation.body.contains("deletes 1 of 1 records"),
             "{confirmation:?}"
         );
-        assert!(text(&site.page("/topics/orders").await).contains("retention.ms -1"));
+        assert!(text(&site.page("/topics/orders").await).contains("Retention unlimited"));
     }
     site.submit(path, "retention=30s&confirmed=delete").await;
-    assert!(text(&site.page("/topics/orders").await).contains("retention.ms 30000"));
+    assert!(text(&site.page("/topics/orders").await).contains("Retention 30s"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -70,7 +72,7 @@ async fn console_creates_a_topic_and_publishes_and_republishes_an_event() {
     let topic =
         site.submit("/topics", "name=orders&partitions=2&policy=delete&retention=12h").await;
     assert_eq!(topic, "/topics/orders");
-    assert!(text(&site.page(&topic).await).contains("retention.ms 43200000"));
+    assert!(text(&site.page(&topic).await).contains("Retention 12h"));
     let event = site
         .submit(
             "/topics/orders/publish",
@@ -176,7 +178,7 @@ async fn group_page_explains_lag_and_resets_offsets_after_a_preview() {
     let group = text(&site.page("/groups/billing").await);
     assert!(group.contains("2 events behind; the oldest was published"), "{group}");
     assert!(
-        text(&site.page("/topics/orders").await).contains("billing 1 2"),
+        text(&site.page("/topics/orders/groups").await).contains("billing 1 2"),
         "the topic page lists the group"
     );
     // The console uses the same wording as the CLI.
@@ -337,6 +339,9 @@ async fn user_input_is_escaped_on_every_page() {
     let mut paths: Vec<String> = PAGES.map(str::to_owned).to_vec();
     paths.extend([
         "/topics/orders".to_owned(),
+        "/topics/orders/groups".to_owned(),
+        "/topics/orders/delete".to_owned(),
+        format!("/quotas/edit?user={hostile_query}&client_id={hostile_query}"),
         "/topics/orders/0/0".to_owned(),
         "/topics/orders/0/1".to_owned(),
         "/topics/billing.dead-letter".to_owned(),

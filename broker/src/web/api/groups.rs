@@ -1,7 +1,7 @@
 //! Listing and describing consumer groups with their lag. The JSON keys match those of
 //! `broker-cli group`.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::Json;
@@ -27,7 +27,7 @@ struct GroupListView<'a> {
     next: Option<String>,
     /// False if groups may be missing, for the reasons in `errors`.
     complete: bool,
-    errors: BTreeSet<String>,
+    errors: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -143,7 +143,7 @@ pub(super) async fn list(
         members: listing.members,
         lag: by_name.get(listing.group.as_str()).map(|it| LagView::from(*it)).unwrap_or_default(),
     });
-    let errors: BTreeSet<String> = listed.failures.into_iter().chain(reports.failures).collect();
+    let errors = if listed.failures.is_empty() { reports.failures } else { listed.failures };
     let view =
         GroupListView { groups: groups.collect(), next, complete: errors.is_empty(), errors };
     Ok(Json(view).into_response())

@@ -19,6 +19,7 @@ mod options;
 mod pattern;
 mod records;
 mod rejected_joins;
+mod returned;
 mod shard;
 mod state;
 
@@ -37,3 +38,4 @@ pub(crate) use engine::{
 };
 pub(crate) use offsets::{CommittedOffset, NewOffset};
 pub(crate) use options::{GroupOptions, OFFSETS_TOPIC};
+pub(crate) use returned::{RETURNED_BYTES_MAX, ReturnedOffsets};

@@ -21,13 +21,14 @@ use super::commands::{
 };
 use super::consumer_protocol::JoinRejection;
 use super::context::Context;
-use super::dead_letters::is_exempt_from_expiry;
+use super::dead_letters::{dead_letter_topic_of, is_exempt_from_expiry};
 use super::engine::{Group, JoinSpec, OwnedPartition, TopicPartition};
 use super::loader::Loader;
 use super::offsets::{CommittedOffset, NewOffset};
 use super::options::{GroupOptions, LEADERSHIP_LEASE, METADATA_BYTES_MAX, PROGRESS_TIMEOUT_MAX};
 use super::records::{self, EncodedRecord};
 use super::rejected_joins::RejectedJoins;
+use super::returned;
 use super::state::{GroupState, Message, PendingOutput};
 use crate::cluster::{Node, SharedView};
 use crate::env::Clock;
@@ -364,7 +365,8 @@ impl Shard {
                 let result = self.commit_as_non_member(&group, offsets, GroupState::advance);
                 self.respond(reply_to, result);
             }
-            Command::Reset { group, offsets, dry_run, reply_to } => {
+            Command::Reset { group, mut offsets, dry_run, reply_to } => {
+                self.merge_returned_letters(&group, &mut offsets);
                 let result = match dry_run {
                     true => self.check_non_member_commit(&group, &offsets),
                     false => self.commit_as_non_member(&group, offsets, GroupState::reset),
@@ -609,6 +611,16 @@ impl Shard {
             store(state, group, topic_partition, committed, &mut self.output);
         }
         Ok(())
+    }
+
+    fn merge_returned_letters(&self, group: &str, offsets: &mut [NewOffset]) {
+        let state = self.groups.get(group).filter(|_| dead_letter_topic_of(group).is_some());
+        let Some(state) = state else { return };
+        for new in offsets {
+            if let Some(known) = state.offsets.get(&(new.topic.clone(), new.partition)) {
+                returned::merge(new, known);
+            }
+        }
     }
 
     fn delete(&mut self, group: String) -> Result<(), BrokerError> {

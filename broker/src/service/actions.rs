@@ -25,6 +25,7 @@ pub(crate) enum Action<'a> {
     AddPartitions(&'a str),
     TrimTopic(&'a str),
     DeleteTopic(&'a str),
+    CommitOffsets(&'a str),
     ResetGroup(&'a str),
     DeleteGroup(&'a str),
 }
@@ -59,6 +60,7 @@ impl Service {
             Action::AddPartitions(topic) => has(Op::ALTER, Topic(topic)),
             Action::TrimTopic(topic) => has(Op::DELETE, Topic(topic)),
             Action::DeleteTopic(topic) => has(Op::DELETE, Topic(topic)) || has(Op::DELETE, Cluster),
+            Action::CommitOffsets(group) => has(Op::READ, Group(group)),
             Action::ResetGroup(group) => has(Op::ALTER, Group(group)),
             Action::DeleteGroup(group) => has(Op::DELETE, Group(group)),
         }

@@ -17,7 +17,7 @@ use crate::budget::Reservation;
 use crate::error::BrokerError;
 
 /// The most partitions that a new cursor may have: every event carries the whole cursor.
-const CURSOR_PARTITIONS_MAX: usize = 256;
+pub(crate) const CURSOR_PARTITIONS_MAX: usize = 256;
 /// The most partitions that a cursor may grow to. It must still fit into an HTTP request head.
 const GROWN_CURSOR_PARTITIONS_MAX: u32 = 2_048;
 

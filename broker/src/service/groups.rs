@@ -83,15 +83,14 @@ impl Service {
         .await
     }
 
-    /// Fails unless `principal` may requeue dead letters to all of `origins`. Callers check this
-    /// before they publish the first one: a page that is only partly requeued is not committed, so
-    /// the next attempt would duplicate events.
-    pub(crate) fn check_dead_letter_origins<'a>(
+    /// Fails unless `principal` may publish to all of `topics`, for a caller that must know before
+    /// it publishes to the first.
+    pub(crate) fn check_may_publish<'a>(
         &self,
         principal: &Principal,
-        mut origins: impl Iterator<Item = &'a String>,
+        mut topics: impl Iterator<Item = &'a String>,
     ) -> Result<(), BrokerError> {
-        origins.try_for_each(|it| self.authorize(principal, Right::Publish, Resource::Topic(it)))
+        topics.try_for_each(|it| self.authorize(principal, Right::Publish, Resource::Topic(it)))
     }
 
     async fn authorize_reset(
@@ -236,6 +235,14 @@ impl Service {
         };
         let offsets = cursor.next.iter().map(offset).collect();
         let request = v1::CommitOffsetsRequest { group: group.to_owned(), offsets };
+        self.commit_offsets_anywhere(request).await
+    }
+
+    /// Like [`Self::commit_offsets_here`], wherever the coordinator is.
+    pub(super) async fn commit_offsets_anywhere(
+        &self,
+        request: v1::CommitOffsetsRequest,
+    ) -> Result<(), CallError> {
         let forwarded = request.clone();
         let stored = self.at_coordinator(
             async { Ok(self.commit_offsets_here(request).await?) },

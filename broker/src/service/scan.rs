@@ -65,8 +65,8 @@ pub(crate) struct Page {
     pub(crate) memory: Reservation,
 }
 
-/// Selects the records of a page.
-type Filter<'a> = &'a (dyn Fn(&v1::FetchedRecord) -> bool + Sync);
+/// Selects the records of a page, given each with its partition.
+type Filter<'a> = &'a (dyn Fn(u32, &v1::FetchedRecord) -> bool + Sync);
 
 /// The state of one partition while a page is assembled.
 #[derive(Default)]
@@ -135,6 +135,18 @@ impl Service {
         cursor: &Cursor,
         direction: ScanDirection,
         bounds: PageBounds,
+        matches: &(dyn Fn(&v1::FetchedRecord) -> bool + Sync),
+    ) -> Result<Page, CallError> {
+        self.page_where(principal, cursor, direction, bounds, &|_, record| matches(record)).await
+    }
+
+    /// Like [`Self::page`], for a filter that also depends on the partition.
+    pub(crate) async fn page_where(
+        &self,
+        principal: &Principal,
+        cursor: &Cursor,
+        direction: ScanDirection,
+        bounds: PageBounds,
         matches: Filter<'_>,
     ) -> Result<Page, CallError> {
         let topic = Resource::Topic(&cursor.topic);
@@ -146,8 +158,8 @@ impl Service {
         let prepaid = self.prepay_read(principal, (rate / 4).max(PAGE_BYTES_MAX as u64)).await?;
         self.reauthorize(principal, Right::Consume, topic)?;
         let meter = Meter::new(prepaid.cap(u64::MAX));
-        let counted = |record: &v1::FetchedRecord| {
-            let is_match = matches(record);
+        let counted = |partition: u32, record: &v1::FetchedRecord| {
+            let is_match = matches(partition, record);
             meter.count(record, is_match);
             is_match
         };
@@ -293,7 +305,7 @@ impl Service {
             scanned: records.len() as u64,
             // A gap in the offsets may follow the last record, and skipping it takes another step.
             is_exhausted: records.is_empty() && !is_gap && next.offset == from.offset,
-            matched: records.into_iter().filter(|record| matches(record)).collect(),
+            matched: records.into_iter().filter(|record| matches(partition, record)).collect(),
             next,
             lost: is_gap.then_some((from.offset, next.offset)),
         })
@@ -327,7 +339,7 @@ impl Service {
             at = slice.next.offset;
             for record in slice.records.into_iter().filter(|record| record.offset < end) {
                 scanned += 1;
-                if matches(&record) {
+                if matches(partition, &record) {
                     matched_bytes += memory_bytes(&record);
                     matched.push_front(record);
                 }

@@ -56,6 +56,8 @@ struct Web {
     rates: console::Rates,
     /// Held while a topic's dead letters are requeued.
     requeue_locks: TopicLocks,
+    waiting_counts: console::WaitingCounts,
+    downloads: console::Downloads,
     /// Whether other machines can reach the listener without a client certificate.
     is_exposed: bool,
 }
@@ -76,6 +78,8 @@ pub(crate) async fn serve(
         closing: closing.clone(),
         rates: console::Rates::default(),
         requeue_locks: TopicLocks::default(),
+        waiting_counts: console::WaitingCounts::default(),
+        downloads: console::Downloads::default(),
         is_exposed: service.config.is_web_exposed(),
         service,
     });

@@ -16,6 +16,7 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const ASSETS: &[(&str, &str, &str)] = &[
     ("console.css", CSS, include_str!("console.css")),
     ("console.js", SCRIPT, include_str!("console.js")),
+    ("events.css", CSS, include_str!("events.css")),
     ("events.js", SCRIPT, include_str!("events.js")),
     ("icon.svg", "image/svg+xml", include_str!("icon.svg")),
 ];

@@ -1,254 +1,248 @@
-//! The events of a topic: browsing, searching and publishing.
+//! The events of a topic: the search form, the list, and the tools around it.
 
-use std::time::Duration;
+mod download;
+mod query;
 
 use axum::http::StatusCode;
 use highwater_proto::v1;
 use maud::{Markup, html};
 
+use super::dead_letters::{self, LetterState};
 use super::events::EventTable;
-use super::text::{count, number, url_encode};
-use super::{dead_letters, event, field, table};
-use crate::service::{Cursor, Page, PageBounds, ScanDirection, is_internal, offset_range};
+use super::form::Form;
+use super::text::{count, number, size, timestamp};
+use super::{events, requeue, table, topic};
+use crate::service::{
+    Action, CURSOR_PARTITIONS_MAX, Cursor, Page, ReturnedLetters, ScanDirection, is_internal,
+    offset_range,
+};
 use crate::web::caller::Caller;
-use crate::web::filter::Filter;
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 use crate::web::{Web, positions};
+pub(in crate::web) use download::Downloads;
+pub(super) use download::download;
+use query::{EventQuery, PARAMETERS, Start};
+pub(super) use query::{parse_position, read_cursor, read_search};
 
-const EVENTS_PER_PAGE: usize = 50;
-
-/// A search stops after this many events or `SEARCH_TIME_MAX`, and offers to continue.
-const SEARCH_EVENTS_MAX: u64 = 100_000;
-const SEARCH_TIME_MAX: Duration = Duration::from_secs(3);
-/// Events per fetch and partition when browsing.
-const BROWSE_STEP: u32 = 50;
-/// Events per fetch and partition when searching.
-const SEARCH_STEP: u32 = 1_000;
+const EVENTS_PER_PAGE: u32 = 50;
 
 /// The values of the `view` parameter, and their labels.
 const VIEWS: [(&str, &str); 4] = [
     ("newest", "newest first"),
     ("oldest", "oldest first"),
     ("offset", "from an offset"),
-    ("time", "from a time (UTC)"),
+    ("time", "from a time"),
 ];
 
-/// The page's query parameters.
-struct TopicQuery {
-    view: String,
-    at: String,
-    partition: Option<u32>,
-    search: String,
-    /// The cursor at which the previous page ended.
-    next: Option<String>,
-    /// The result of "Requeue all".
-    returned: String,
-}
+/// Examples of searches, and what they find.
+const EXAMPLES: [(&str, &str); 7] = [
+    ("refund \"green tea\"", "text in the key, the value or a header, in any case"),
+    ("key=customer-7", "a whole key; also value and header.NAME"),
+    ("value~tea value!~green", "contains, and does not contain"),
+    ("json.total>=100", "a field of a JSON value, with =, !=, <, <=, > or >="),
+    ("json.items.*.sku=\"42\"", "any element. Quotes make a string, which never equals a number"),
+    ("\"status\": \"paid\"", "JSON pasted from an event, at any depth"),
+    ("key=a OR key=b", "either side. Without OR, every term must match"),
+];
 
-impl TopicQuery {
-    fn read(query: &str) -> Result<Self, HttpError> {
-        let known = ["view", "at", "partition", "search", "next", "returned"];
-        let parameters = Parameters::read(query.as_bytes(), &known)?;
-        let text = |name: &str| parameters.non_empty(name).unwrap_or_default().to_owned();
-        let view = parameters.non_empty("view").unwrap_or("newest").to_owned();
-        if !VIEWS.iter().any(|(known, _)| *known == view) {
-            return Err(HttpError::invalid("view", "must be newest, oldest, offset or time"));
-        }
-        let next = parameters.non_empty("next").map(str::to_owned);
-        Ok(Self {
-            view,
-            at: text("at"),
-            partition: parameters.number("partition")?,
-            search: text("search"),
-            next,
-            returned: text("returned"),
-        })
-    }
-
-    /// Whether the request covers a partition whose leader did not respond.
-    fn needs_unavailable(&self, partitions: &[v1::Partition]) -> bool {
-        let is_requested =
-            |it: &v1::Partition| self.partition.is_none_or(|only| only == it.partition);
-        partitions.iter().any(|it| is_requested(it) && offset_range(it).is_none())
-    }
-
-    fn direction(&self) -> ScanDirection {
-        if self.view == "newest" { ScanDirection::Backward } else { ScanDirection::Forward }
-    }
-
-    async fn cursor(&self, web: &Web, caller: &Caller, topic: &str) -> Result<Cursor, HttpError> {
-        if let Some(next) = &self.next {
-            let cursor = positions::parse_cursor(topic, next);
-            return cursor.ok_or_else(|| HttpError::invalid("next", "is not a valid cursor"));
-        }
-        let position = match self.view.as_str() {
-            "newest" => positions::end(),
-            "oldest" => positions::start(),
-            "offset" => {
-                let offset = self.at.parse().ok().filter(|offset| *offset >= 0);
-                positions::offset(offset.ok_or_else(|| {
-                    HttpError::invalid("at", "must be an offset (a non-negative integer)")
-                })?)
-            }
-            _ => {
-                let text = self.at.trim_start_matches('@');
-                let time_ms = positions::parse_time(text, web.service.clock.wall_ms());
-                positions::at_time(time_ms.map_err(|why| HttpError::invalid("at", why))?)
-            }
-        };
-        Ok(web.service.cursor(&caller.principal, topic, self.partition, position).await?)
-    }
-
-    /// Returns the URL that continues this query at `next`.
-    fn link(&self, topic: &str, next: &Cursor) -> String {
-        let partition = self.partition.map(|it| format!("&partition={it}")).unwrap_or_default();
-        let (view, search) = (&self.view, url_encode(&self.search));
-        let next = positions::format_cursor(next);
-        format!(
-            "/topics/{}?view={view}{partition}&search={search}&next={next}#events",
-            url_encode(topic)
-        )
-    }
-}
-
-/// Renders the events that `query` selects.
+/// Renders the events that `query` selects. The status reports a mistake in the search form.
 pub(super) async fn show(
     web: &Web,
     caller: &Caller,
-    described: &v1::Topic,
+    topic: &v1::Topic,
     query: &str,
-) -> Result<Markup, HttpError> {
-    let (topic, partitions) = (&described.name, described.partitions.len());
-    let topic_query = TopicQuery::read(query)?;
-    let events = if topic_query.needs_unavailable(&described.partitions) {
-        // A failed read would fail the whole page, and the user needs it to diagnose the outage.
-        html! {
-            (filter(topic, &topic_query, partitions))
-            p.notice { "Events cannot be shown while a partition is unavailable. Select another partition, or reload the page." }
+) -> Result<(StatusCode, Markup), HttpError> {
+    let known = [&PARAMETERS[..], &["returned"]].concat();
+    let parameters = Parameters::read(query.as_bytes(), &known)?;
+    let publish = html! {
+        @if web.may(caller, Action::Publish(&topic.name)) && !is_internal(&topic.name) {
+            a.button.publish href=(topic::path(&topic.name, "/publish")) { "Publish an event" }
         }
+    };
+    if !web.may(caller, Action::Consume(&topic.name)) {
+        let denied = html! {
+            p.notice { "Reading this topic's events needs the permission " code { "consume topic " (topic.name) } "." }
+            (publish)
+        };
+        return Ok((StatusCode::OK, denied));
+    }
+    let query = match EventQuery::read(topic, &parameters, web.service.clock.wall_ms()) {
+        Ok(query) => query,
+        Err(mistake) => {
+            let form = search_form(topic, &parameters, Err(&mistake));
+            return Ok((mistake.status(), form));
+        }
+    };
+    let returned = dead_letters::look_up(web, caller, &topic.name).await;
+    let returned = returned.as_ref();
+    // The page must not fail with a read, because the user needs it to diagnose the outage.
+    let list = if let Some(it) = query.partitions().find(|it| offset_range(it).is_none()) {
+        html! { p.notice.bad {
+            "Events cannot be shown while a partition is unavailable, as partition " (it.partition)
+            " is. Select another partition, or reload the page."
+        } }
+    } else if query.state.is_some() && returned.is_none() {
+        html! {}
     } else {
-        match events(web, caller, topic, &topic_query, partitions).await {
-            // Permission to see a topic does not include its events.
-            Err(denial) if denial.status() == StatusCode::FORBIDDEN => {
-                html! { p.notice { (denial.detail) } }
-            }
-            events => events?,
-        }
+        list(web, caller, &query, returned, publish).await?
     };
-    Ok(html! {
-        @if dead_letters::is_topic(topic) {
-            @if let Some(report) = dead_letters::report(&topic_query.returned) { (report) }
-            p { "This topic holds events that a service failed to process. " strong { "Requeue" } " delivers an event to its group again." }
-            @if !web.is_read_only() { (dead_letters::button_for_all(topic)) }
+    let markup = html! {
+        @if dead_letters::is_topic(&topic.name) {
+            (requeue::report(parameters.text("returned").unwrap_or_default()))
+            (dead_letters::tabs(topic, returned, query.state, &query.selection()))
         }
-        (events)
-        @if !web.is_read_only() && !is_internal(topic) {
-            section { h2 { "Publish" } details { summary { "New event" } (event::form(topic)) } }
-        }
-    })
+        (search_form(topic, &parameters, Ok(&query)))
+        (list)
+    };
+    Ok((StatusCode::OK, markup))
 }
 
-async fn events(
-    web: &Web,
-    caller: &Caller,
-    topic: &str,
-    topic_query: &TopicQuery,
-    partitions: usize,
-) -> Result<Markup, HttpError> {
-    let cursor = topic_query.cursor(web, caller, topic).await?;
-    let search = Filter::parse(&topic_query.search)
-        .map_err(|why| HttpError::invalid("search", why.to_string()))?;
-    let bounds = PageBounds {
-        records_max: EVENTS_PER_PAGE,
-        step: if search.is_empty() { BROWSE_STEP } else { SEARCH_STEP },
-        scanned_max: SEARCH_EVENTS_MAX,
-        time_max: SEARCH_TIME_MAX,
-    };
-    let page = web
-        .service
-        .page(&caller.principal, &cursor, topic_query.direction(), bounds, &|record| {
-            search.matches(record)
-        })
-        .await?;
-    let rows = EventTable { topic, may_change: !web.is_read_only() };
-    Ok(html! {
-        (filter(topic, topic_query, partitions))
-        div.live hidden data-live={ "/topics/" (url_encode(topic)) "/live" } data-partition=[topic_query.partition] {
-            button type="button" { "Show new events live" }
-            span role="status" {}
-        }
-        noscript { p { "JavaScript is disabled. Reload the page to see new events." } }
-        @if !search.is_empty() { (search_summary(&cursor, &page)) }
-        (table("Events", html! {
-            table.events {
-                thead { (rows.head()) }
-                tbody {
-                    @for (partition, record) in &page.records { (rows.row(*partition, record)) }
-                }
-            }
-        }))
-        @if page.records.is_empty() && search.is_empty() { p.none { "There are no events here." } }
-        @if !page.is_exhausted {
-            nav.pages aria-label="More events" {
-                a rel="next" href=(topic_query.link(topic, &page.cursor)) {
-                    @match (topic_query.direction(), search.is_empty()) {
-                        (ScanDirection::Backward, true) => "Older events",
-                        (ScanDirection::Forward, true) => "Newer events",
-                        (ScanDirection::Backward, false) => "Search further back",
-                        (ScanDirection::Forward, false) => "Continue searching",
-                    }
-                }
-            }
-        }
-    })
-}
-
-fn filter(topic: &str, topic_query: &TopicQuery, partitions: usize) -> Markup {
+fn search_form(
+    topic: &v1::Topic,
+    parameters: &Parameters,
+    query: Result<&EventQuery<'_>, &HttpError>,
+) -> Markup {
+    let typed = Form::submitted(parameters, query.err());
+    // The choices show how the typed text was understood.
+    let understood = Form::default();
+    let choices = if query.is_ok() { &understood } else { &typed };
+    let view = query.map_or("", |query| query.view);
+    let selected = query.ok().and_then(|query| query.partition);
+    let selected = selected.map(|partition| partition.to_string()).unwrap_or_default();
+    let count = topic.partitions.len();
+    let numbers: Vec<String> =
+        (0..count.min(CURSOR_PARTITIONS_MAX)).map(|it| it.to_string()).collect();
+    let numbers = numbers.iter().map(|number| (number.as_str(), number.as_str()));
+    let partitions: Vec<(&str, &str)> = [("", "all")].into_iter().chain(numbers).collect();
     html! {
-        form.filter method="get" action={ "/topics/" (url_encode(topic)) "#events" } role="search" {
-            label { "Show" select name="view" {
-                @for (name, label) in VIEWS { option value=(name) selected[name == topic_query.view] { (label) } }
-            } }
-            (field("Offset or time", html! {
-                input name="at" value=(topic_query.at) placeholder="2026-01-31 12:00, or -15m" autocomplete="off";
-            }, ""))
-            @if partitions > 1 {
-                label { "Partition" select name="partition" {
-                    option value="" { "all" }
-                    @for partition in 0..partitions.min(1_000) {
-                        @let is_selected = topic_query.partition.is_some_and(|it| it as usize == partition);
-                        option value=(partition) selected[is_selected] { (partition) }
-                    }
-                } }
+        form.filter.event-search method="get" action=(topic::path(&topic.name, "")) role="search" {
+            (typed.text("search", "Search").search().placeholder("text, key=customer-7, json.total>=100, or pasted JSON"))
+            (choices.select("view", "Show", &VIEWS).value(view))
+            (typed.text("at", "Offset or time").time().placeholder("1200, -15m, 2026-01-31 12:00"))
+            @if count > CURSOR_PARTITIONS_MAX {
+                (choices.text("partition", "Partition").value(&selected))
+            } @else if count > 1 {
+                (choices.select("partition", "Partition", &partitions).value(&selected))
             }
-            label.wide {
-                "Search"
-                input type="search" name="search" value=(topic_query.search) spellcheck="false"
-                    placeholder="refund key=customer-7 json.total>100 header.ce_type=order.placed.v1";
+            @if let Some(state) = query.map_or(parameters.non_empty("state"), |it| it.state.map(LetterState::name)) {
+                input type="hidden" name="state" value=(state);
             }
             button { "Show" }
         }
+        (typed.alert())
+        details.search-help {
+            summary { "How to search" }
+            dl { @for (example, meaning) in EXAMPLES { dt { code { (example) } } dd { (meaning) } } }
+        }
+    }
+}
+
+async fn list(
+    web: &Web,
+    caller: &Caller,
+    query: &EventQuery<'_>,
+    returned: Option<&ReturnedLetters>,
+    publish: Markup,
+) -> Result<Markup, HttpError> {
+    let from = query.cursor(web, caller).await?;
+    let page = query.page(web, caller, &from, EVENTS_PER_PAGE, returned).await?;
+    let (topic, path) = (&query.topic.name, topic::path(&query.topic.name, ""));
+    let rows =
+        EventTable { web, caller, topic, search: query.search, filter: &query.filter, returned };
+    let is_search = !query.filter.is_empty();
+    Ok(html! {
+        (notices(query, &page))
+        @if is_search { (search_summary(query, &from, &page)) }
+        div.event-tools {
+            @if query.start == Start::Newest && query.state != Some(LetterState::Returned) {
+                div.live hidden data-url={ (path) "/live?" (query.selection()) } data-from=(positions::format_cursor(&from)) {
+                    button type="button" { "Show new events live" }
+                    span role="status" {}
+                    button.button type="button" name="skip" hidden { "Skip to the newest" }
+                    a hidden href={ (path) "?" (query.continued_at(&from)) } {}
+                }
+            }
+            (publish)
+            span.downloads title={ "Up to " (number(download::EVENTS_MAX)) " events or " (size(download::BYTES_MAX as u64)) ", from this page on" } {
+                "Download"
+                @for (format, label) in [("ndjson", "NDJSON"), ("csv", "CSV")] {
+                    " " a href={ (path) "/download?format=" (format) "&" (query.continued_at(&from)) } { (label) }
+                }
+            }
+        }
+        p.notice.download-status role="status" hidden {}
+        @if let Some(returned) = returned { (requeue::buttons(web, caller, query.topic, returned, &page)) }
+        (table("Events", html! {
+            table.events {
+                thead { (rows.head()) }
+                tbody { @for (partition, record) in &page.records { (rows.row(*partition, record)) } }
+            }
+        }))
+        @if page.records.is_empty() && !is_search && page.is_exhausted {
+            p.none.no-events {
+                @match query.state {
+                    Some(state) => { "There are no " (state.name()) " dead letters here." }
+                    None => "There are no events here.",
+                }
+            }
+        }
+        @if !page.is_exhausted {
+            nav.pages aria-label="More events" {
+                a rel="next" href={ (path) "?" (query.continued_at(&page.cursor)) } {
+                    @match (query.direction(), is_search) {
+                        (ScanDirection::Backward, false) => "Older events",
+                        (ScanDirection::Forward, false) => "Newer events",
+                        (ScanDirection::Backward, true) => "Search further back",
+                        (ScanDirection::Forward, true) => "Continue searching",
+                    }
+                }
+            }
+        }
+    })
+}
+
+/// Renders where the list starts, if that may differ from what the user expects.
+fn notices(query: &EventQuery<'_>, page: &Page) -> Markup {
+    let end = query.partitions().map(|it| it.high_watermark).max().unwrap_or(0);
+    html! {
+        @if query.topic.partitions.len() > CURSOR_PARTITIONS_MAX {
+            p.none { "A topic with more than " (CURSOR_PARTITIONS_MAX) " partitions is shown one partition at a time." }
+        }
+        @match query.start {
+            Start::TimeMs(time_ms) => p.none { "From " (timestamp(time_ms)) " on." },
+            Start::Offset(offset) if offset >= end => p.notice {
+                "There is no event at offset " (number(offset)) " yet: the next offset is " (number(end)) "."
+            },
+            _ => {}
+        }
+        @for (partition, from, to) in &page.lost { p.notice { (events::describe_gap(*partition, *from, *to)) } }
     }
 }
 
 /// Renders the number of matches and the range that was searched.
-fn search_summary(from: &Cursor, page: &Page) -> Markup {
+fn search_summary(query: &EventQuery<'_>, from: &Cursor, page: &Page) -> Markup {
     let range = |(partition, start): (&u32, &i64)| {
         let end = page.cursor.next.get(partition).unwrap_or(start);
         (start.min(end) < start.max(end)).then(|| (*partition, *start.min(end), *start.max(end)))
     };
     let ranges: Vec<(u32, i64, i64)> = from.next.iter().filter_map(range).collect();
+    // Events that were read beyond the end of the page do not count: the next page has their matches.
+    let covered: i64 = ranges.iter().map(|(_, start, end)| end - start).sum();
+    let searched = covered.min(i64::try_from(page.scanned).unwrap_or(i64::MAX));
     html! {
-        p role="status" {
+        p.search-summary role="status" {
             strong { (count(page.records.len() as i64, "event")) " found" }
-            " in " (count(i64::try_from(page.scanned).unwrap_or(i64::MAX), "event")) " searched"
+            " in " (count(searched, "event")) " searched"
             @if let [(partition, start, end)] = ranges[..] {
                 ": offsets " (number(start)) " to " (number(end)) " of partition " (partition)
             } @else if !ranges.is_empty() {
                 ", in " (ranges.len()) " partitions"
             }
             @if page.is_exhausted { ". The search is complete." } @else { ". More events remain to be searched." }
+            @if page.records.is_empty() {
+                @for hint in query.filter.type_hints() { " " span.none { (hint) } }
+            }
         }
     }
 }

@@ -1,32 +1,30 @@
-//! Shows and requeues dead letters.
+//! Dead letters as a work list: where each came from, and whether it is waiting or was returned.
 //!
 //! Workers publish failed events to `GROUP.dead-letter`, with the reason and the origin in headers.
-//! A requeued event is published to its original topic with those headers, which make the workers
-//! of other groups skip it. "Requeue all" commits its position as a group's offsets, so that a
-//! second click does not requeue the same events.
 
-use std::sync::Arc;
+use std::cmp::Reverse;
+use std::collections::HashMap;
 use std::time::Duration;
 
-use axum::extract::{Request, State};
-use axum::response::Response;
 use highwater_proto::v1;
-use litemap::LiteMap;
 use maud::{Markup, html};
+use parking_lot::Mutex;
 
-use super::text::{count, url_encode};
-use super::{event, events, redirect};
+use super::{events, topic};
+use super::text::{UNKNOWN, excerpt, number};
 pub(super) use crate::service::is_dead_letter_topic as is_topic;
-use crate::service::{PageBounds, ScanDirection, requeue_group_of};
+use crate::service::{Action, ReturnedLetters};
 use crate::web::Web;
-use crate::web::caller::{Caller, PathParams};
+use crate::web::caller::Caller;
 use crate::web::http_error::HttpError;
-use crate::web::positions;
 
-/// The number of events after which "Requeue all" stops, because the browser is waiting.
-const REQUEUE_MAX: usize = 2_000;
-/// Events requeued between commits. If a batch is interrupted, the next click requeues it again.
-const REQUEUE_BATCH_EVENTS: usize = 50;
+/// How long a page waits for the state of its letters.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
+/// With more dead-letter topics than this, a count is reused for [`COUNT_AGE_MAX`].
+const UNCACHED_TOPICS_MAX: usize = 16;
+const COUNT_AGE_MAX: Duration = Duration::from_secs(15);
+/// How much of a header is read. The Rust client truncates a reason to the same length.
+const HEADER_CHARS_MAX: usize = 4 << 10;
 
 /// A dead letter's original position and failure reason.
 #[derive(Debug, PartialEq)]
@@ -45,142 +43,137 @@ impl Origin {
     pub(super) fn from_headers(record: &v1::FetchedRecord) -> Option<Self> {
         let header_value = |name: &str| {
             let header = record.headers.iter().find(|header| header.key == name)?;
-            Some(String::from_utf8_lossy(header.value.as_deref()?).into_owned())
+            Some(excerpt(&String::from_utf8_lossy(header.value.as_deref()?), HEADER_CHARS_MAX))
         };
+        let or_unknown = |name: &str| header_value(name).unwrap_or_else(|| UNKNOWN.to_owned());
         Some(Self {
             topic: header_value("dead-letter-topic")?,
             partition: header_value("dead-letter-partition")?.parse().ok()?,
             offset: header_value("dead-letter-offset")?.parse().ok()?,
-            group: header_value("dead-letter-group").unwrap_or_default(),
-            reason: header_value("dead-letter-reason").unwrap_or_else(|| "unknown".to_owned()),
-            attempts: header_value("dead-letter-attempts").unwrap_or_else(|| "?".to_owned()),
+            group: or_unknown("dead-letter-group"),
+            reason: or_unknown("dead-letter-reason"),
+            attempts: or_unknown("dead-letter-attempts"),
         })
     }
+
+    /// Renders a link to the original event.
+    pub(super) fn link(&self) -> Markup {
+        let Self { topic, partition, offset, .. } = self;
+        html! { a href=(events::path(topic, *partition, *offset)) { (topic) " " (partition) ":" (offset) } }
+    }
+
+    /// Whether to offer to return a letter of `topic` to this origin.
+    pub(super) fn may_return(&self, web: &Web, caller: &Caller, topic: &str) -> bool {
+        self.topic != topic && web.may(caller, Action::Publish(&self.topic))
+    }
 }
 
-/// Renders the button that requeues one event.
-pub(super) fn button(topic: &str, partition: u32, offset: i64, origin: &Origin) -> Markup {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LetterState {
+    Waiting,
+    Returned,
+}
+
+impl LetterState {
+    pub(super) fn of(returned: &ReturnedLetters, partition: u32, offset: i64) -> Self {
+        if returned.contains(partition, offset) { Self::Returned } else { Self::Waiting }
+    }
+
+    pub(super) fn parse(text: &str) -> Result<Self, HttpError> {
+        let state = [Self::Waiting, Self::Returned].into_iter().find(|it| it.name() == text);
+        state.ok_or_else(|| HttpError::invalid("state", "must be waiting or returned"))
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Waiting => "waiting",
+            Self::Returned => "returned",
+        }
+    }
+}
+
+/// Renders a letter's state, which may be unknown.
+pub(super) fn badge(state: Option<LetterState>) -> Markup {
+    let name = state.map_or(UNKNOWN, LetterState::name);
+    html! { span.letter-state data-state=(name) { (name) } }
+}
+
+/// Returns the state of a topic's letters. Returns `None` if the topic is not a dead-letter topic,
+/// or if the state is unavailable, which must not keep the user from reading them.
+pub(super) async fn look_up(web: &Web, caller: &Caller, topic: &str) -> Option<ReturnedLetters> {
+    if !is_topic(topic) {
+        return None;
+    }
+    let returned = web.service.returned_letters(&caller.principal, topic);
+    tokio::time::timeout(LOOKUP_TIMEOUT, returned).await.ok()?.ok()
+}
+
+/// Renders the links that select letters by state. `selection` is the query string that they keep.
+pub(super) fn tabs(
+    topic: &v1::Topic,
+    returned: Option<&ReturnedLetters>,
+    current: Option<LetterState>,
+    selection: &str,
+) -> Markup {
+    let waiting = returned.and_then(|returned| returned.count_waiting(&topic.partitions));
+    let logs = topic.partitions.iter().map(|it| it.high_watermark - it.log_start_offset);
+    let total = waiting.and(u64::try_from(logs.sum::<i64>()).ok());
+    let tabs = [
+        (None, "All", total),
+        (Some(LetterState::Waiting), "Waiting", waiting),
+        (Some(LetterState::Returned), "Returned", total.zip(waiting).map(|(all, it)| all - it)),
+    ];
     html! {
-        form method="post" action={ (events::path(topic, partition, offset)) "/return" } {
-            button aria-label={ "Requeue to " (origin.topic) } { "Requeue" }
+        p { "A service failed to process these events. Returning one publishes it to its original partition, where its group processes it again." }
+        @if returned.is_none() {
+            p.notice.busy { "It is unknown which letters were returned, because their coordinator did not respond. Reload the page." }
         }
-    }
-}
-
-pub(super) async fn requeue(
-    State(web): State<Arc<Web>>,
-    PathParams((topic, partition, offset)): PathParams<(String, u32, i64)>,
-    caller: Caller,
-    _: Request,
-) -> Result<Response, HttpError> {
-    web.check_writable()?;
-    let record = event::find(&web, &caller, &topic, partition, offset).await?;
-    let missing_origin =
-        || HttpError::invalid("event", "has no headers that identify its original topic");
-    let origin = Origin::from_headers(&record).ok_or_else(missing_origin)?;
-    let (partition, offset) = event::copy(&web, &caller, &origin.topic, record).await?;
-    Ok(redirect(&format!("{}?done=returned", events::path(&origin.topic, partition, offset))))
-}
-
-/// Renders the button that requeues all events that it has not requeued before.
-pub(super) fn button_for_all(topic: &str) -> Markup {
-    html! {
-        form method="post" action={ "/topics/" (url_encode(topic)) "/return" } {
-            button { "Requeue all" }
-            small { " Skips events that this button has already requeued." }
-        }
-    }
-}
-
-/// Renders the result of "Requeue all" from the redirect's `returned` parameter.
-pub(super) fn report(parameter: &str) -> Option<Markup> {
-    let numbers: Option<Vec<i64>> = parameter.split('-').map(|it| it.parse().ok()).collect();
-    let [requeued, failed, more] = numbers?[..] else { return None };
-    Some(html! {
-        p.notice.good role="status" {
-            (count(requeued, "event")) " requeued."
-            @if failed > 0 {
-                " " (count(failed, "event")) " could not be requeued: the original topic is unknown, was deleted or rejected them."
-            }
-            @if more > 0 { " More events remain: click the button again." }
-        }
-    })
-}
-
-/// Publishes events to their original topic, and returns how many were rejected.
-async fn requeue_records(
-    web: &Web,
-    caller: &Caller,
-    topic: &str,
-    records: Vec<v1::FetchedRecord>,
-) -> Result<usize, HttpError> {
-    match event::copy_all(web, caller, topic, records.clone()).await {
-        Ok(_) => return Ok(0),
-        Err(error) if error.reason == "UNKNOWN_TOPIC" => return Ok(records.len()),
-        Err(error) if !error.is_invalid_record() => return Err(error),
-        Err(_) => {}
-    }
-    // Some records are invalid. Retry one at a time to find them.
-    let mut rejected = 0;
-    for record in records {
-        match event::copy(web, caller, topic, record).await {
-            Ok(_) => {}
-            Err(error) if error.is_invalid_record() => rejected += 1,
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(rejected)
-}
-
-pub(super) async fn requeue_all(
-    State(web): State<Arc<Web>>,
-    PathParams(topic): PathParams<String>,
-    caller: Caller,
-    _: Request,
-) -> Result<Response, HttpError> {
-    web.check_writable()?;
-    let group = requeue_group_of(&topic);
-    // Of two concurrent requests, the second finds nothing left to requeue.
-    let _guard = web.requeue_locks.lock(&topic).await;
-    let mut cursor = web
-        .service
-        .cursor_of_group(&caller.principal, &group, &topic, None, positions::start())
-        .await?;
-    let bounds = PageBounds {
-        records_max: REQUEUE_BATCH_EVENTS,
-        step: 50,
-        scanned_max: u64::MAX,
-        time_max: Duration::from_secs(5),
-    };
-    let (mut requeued, mut failed) = (0, 0);
-    let is_complete = loop {
-        let page = web
-            .service
-            .page(&caller.principal, &cursor, ScanDirection::Forward, bounds, &|_| true)
-            .await?;
-        let mut by_topic: LiteMap<String, Vec<v1::FetchedRecord>> = LiteMap::new();
-        for (_, record) in page.records {
-            match Origin::from_headers(&record) {
-                // Requeueing into the topic that is being read would loop forever.
-                Some(origin) if origin.topic != topic => {
-                    by_topic.entry(origin.topic).or_default().push(record);
+        nav.letter-tabs aria-label="Dead letters by state" {
+            @for (state, label, count) in tabs {
+                a href={ (topic::path(&topic.name, "?")) (selection) @if let Some(state) = state { "&state=" (state.name()) } }
+                    aria-current=[(state == current).then_some("true")] {
+                    (label) " " strong { (count.map_or_else(|| UNKNOWN.to_owned(), number)) }
                 }
-                _ => failed += 1,
             }
         }
-        web.service.check_dead_letter_origins(&caller.principal, by_topic.keys())?;
-        for (origin, records) in by_topic {
-            let count = records.len();
-            let rejected = requeue_records(&web, &caller, &origin, records).await?;
-            requeued += count - rejected;
-            failed += rejected;
-        }
-        cursor = page.cursor;
-        web.service.commit_cursor(&caller.principal, &group, &cursor).await?;
-        if page.is_exhausted || requeued + failed >= REQUEUE_MAX {
-            break page.is_exhausted;
-        }
-    };
-    let more = u8::from(!is_complete);
-    Ok(redirect(&format!("/topics/{}?returned={requeued}-{failed}-{more}", url_encode(&topic))))
+    }
+}
+
+/// A dead-letter topic, and how many of its letters are waiting.
+pub(super) struct WaitingLetters {
+    pub(super) topic: String,
+    /// `None` if a leader or a coordinator did not respond.
+    pub(super) count: Option<u64>,
+}
+
+/// Recent counts of waiting letters by topic ID, each with the time at which it was taken.
+#[derive(Default)]
+pub(in crate::web) struct WaitingCounts(Mutex<HashMap<String, (Option<u64>, Duration)>>);
+
+impl WaitingCounts {
+    pub(super) fn forget(&self, topic_id: &str) {
+        self.0.lock().remove(topic_id);
+    }
+}
+
+/// Returns the visible topics in which letters are or may be waiting, the most letters first.
+pub(super) async fn waiting(web: &Web, caller: &Caller) -> Vec<WaitingLetters> {
+    let topics = web.service.dead_letter_topics(&caller.principal);
+    let now = web.service.clock.monotonic();
+    let mut outdated = topics.clone();
+    {
+        let mut recent = web.waiting_counts.0.lock();
+        recent.retain(|_, (_, taken_at)| now < *taken_at + COUNT_AGE_MAX);
+        outdated.retain(|it| topics.len() <= UNCACHED_TOPICS_MAX || !recent.contains_key(&it.id));
+    }
+    let counted = web.service.count_waiting_letters(&caller.principal, &outdated).await;
+    let mut recent = web.waiting_counts.0.lock();
+    recent.extend(counted.into_iter().map(|(id, count)| (id, (count, now))));
+    let counts = topics.iter().map(|it| (it, recent.get(&it.id).and_then(|(count, _)| *count)));
+    let mut waiting: Vec<WaitingLetters> = counts
+        .filter(|(_, count)| *count != Some(0))
+        .map(|(topic, count)| WaitingLetters { topic: topic.name.clone(), count })
+        .collect();
+    waiting.sort_by_key(|it| Reverse(it.count));
+    waiting
 }

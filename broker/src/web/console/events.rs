@@ -4,71 +4,134 @@ use bytes::Bytes;
 use highwater_proto::v1;
 use maud::{Markup, html};
 
-use super::dead_letters::{self, Origin};
-use super::text::{excerpt, size, timestamp};
+use super::dead_letters::{self, LetterState, Origin};
+use super::payload::highlight;
+use super::{requeue, topic};
+use super::text::{excerpt, number, size, timestamp, url_encode};
+use crate::service::ReturnedLetters;
+use crate::web::Web;
+use crate::web::caller::Caller;
+use crate::web::filter::{Filter, Part};
 
-/// How many characters of a key or value a row shows.
-const EXCERPT_CHARS: usize = 160;
+/// How much of a key, a value or a reason a row shows.
+const EXCERPT_BYTES: usize = 160;
+/// How much text precedes a match that is too far in for an excerpt from the start.
+const CONTEXT_BYTES: usize = 40;
+/// How many matching headers a row shows.
+const HEADERS_MAX: usize = 3;
 
 /// Renders the event table of one topic.
 #[derive(Clone, Copy)]
 pub(super) struct EventTable<'a> {
+    pub(super) web: &'a Web,
+    pub(super) caller: &'a Caller,
     pub(super) topic: &'a str,
-    /// Whether to show buttons that change state.
-    pub(super) may_change: bool,
+    /// The text of `filter`, whose matches are highlighted.
+    pub(super) search: &'a str,
+    pub(super) filter: &'a Filter,
+    /// The state of the topic's dead letters, if it has any and the state is known.
+    pub(super) returned: Option<&'a ReturnedLetters>,
 }
 
 impl EventTable<'_> {
     pub(super) fn head(self) -> Markup {
+        let has_letters = dead_letters::is_topic(self.topic);
         html! {
             tr {
-                th scope="col" { "Time (UTC)" }
-                th scope="col" { "Event" }
-                th scope="col" { "Key" }
+                @if has_letters { th.state scope="col" { "State" } }
+                th.position scope="col" { "Event" }
+                th.time scope="col" { "Time" }
+                th.key scope="col" { "Key" }
                 th scope="col" { "Value" }
-                @if dead_letters::is_topic(self.topic) {
-                    th scope="col" { "Failure reason" }
-                    th scope="col" { "Origin" }
-                }
+                @if has_letters { th.failure scope="col" { "Failure" } }
             }
         }
     }
 
     pub(super) fn row(self, partition: u32, record: &v1::FetchedRecord) -> Markup {
-        let offset = record.offset;
+        let (offset, has_letters) = (record.offset, dead_letters::is_topic(self.topic));
+        let origin = if has_letters { Origin::from_headers(record) } else { None };
         html! {
             tr {
+                @if has_letters { td.state { (self.state(partition, offset, origin.as_ref())) } }
+                td.position {
+                    a href={ (path(self.topic, partition, offset)) @if !self.search.is_empty() { "?search=" (url_encode(self.search)) } } {
+                        (partition) ":" (offset)
+                    }
+                }
                 td.time { (timestamp(record.timestamp_ms)) }
-                td { a href=(path(self.topic, partition, offset)) { (partition) ":" (offset) } }
-                td.key { (excerpt_cell(record.key.as_ref())) }
-                td.value { (excerpt_cell(record.value.as_ref())) }
-                @if dead_letters::is_topic(self.topic) {
-                    @let origin = Origin::from_headers(record);
-                    td { (origin.as_ref().map_or("unknown", |it| it.reason.as_str())) }
-                    td {
+                td.key { (self.excerpt(Part::Key, record.key.as_ref())) }
+                td.value { (self.excerpt(Part::Value, record.value.as_ref())) (self.matching_headers(record)) }
+                @if has_letters {
+                    td.failure {
                         @if let Some(origin) = &origin {
-                            a href=(path(&origin.topic, origin.partition, origin.offset)) {
-                                (origin.topic) " " (origin.partition) ":" (origin.offset)
-                            }
-                            @if self.may_change { (dead_letters::button(self.topic, partition, offset, origin)) }
+                            (excerpt(&origin.reason, EXCERPT_BYTES))
+                            small { "from " (origin.link()) }
+                        } @else {
+                            span.none { "Its origin is unknown, so it cannot be returned." }
                         }
                     }
                 }
             }
         }
     }
+
+    /// Renders a dead letter's state, and a checkbox if the caller may return it.
+    fn state(self, partition: u32, offset: i64, origin: Option<&Origin>) -> Markup {
+        let state = self.returned.map(|returned| LetterState::of(returned, partition, offset));
+        let is_selectable = state == Some(LetterState::Waiting)
+            && origin.is_some_and(|it| it.may_return(self.web, self.caller, self.topic));
+        html! {
+            @if is_selectable { (requeue::checkbox(partition, offset)) }
+            (dead_letters::badge(state))
+        }
+    }
+
+    /// Renders the start of a key, value or header, or else the text around its first match.
+    fn excerpt(self, part: Part<'_>, bytes: Option<&Bytes>) -> Markup {
+        let Some(bytes) = bytes else { return html! { span.none { "none" } } };
+        let Ok(text) = std::str::from_utf8(bytes) else {
+            return html! { span.none { (size(bytes.len() as u64)) " of binary data" } };
+        };
+        let marks = self.filter.marks(part, text);
+        let distant = marks.first().filter(|first| first.end > EXCERPT_BYTES - CONTEXT_BYTES);
+        let start = distant.map_or(0, |first| first.start.saturating_sub(CONTEXT_BYTES));
+        let [start, end] = [start, start + EXCERPT_BYTES].map(|at| floor_to_character(text, at));
+        html! {
+            code { @if start > 0 { "…" } (highlight(text, start..end, &marks)) @if end < text.len() { "…" } }
+        }
+    }
+
+    /// Renders the headers that the search matches, which a row does not show otherwise.
+    fn matching_headers(self, record: &v1::FetchedRecord) -> Markup {
+        let is_marked = |header: &&v1::Header| {
+            let text = header.value.as_deref().and_then(|it| std::str::from_utf8(it).ok());
+            text.is_some_and(|text| !self.filter.marks(Part::Header(&header.key), text).is_empty())
+        };
+        html! {
+            @for header in record.headers.iter().filter(is_marked).take(HEADERS_MAX) {
+                small {
+                    (excerpt(&header.key, CONTEXT_BYTES)) ": "
+                    (self.excerpt(Part::Header(&header.key), header.value.as_ref()))
+                }
+            }
+        }
+    }
+}
+
+/// Returns the last character boundary of `text` that is not after `index`.
+pub(super) fn floor_to_character(text: &str, index: usize) -> usize {
+    (0..=index.min(text.len())).rfind(|at| text.is_char_boundary(*at)).unwrap_or(0)
+}
+
+/// Describes a jump in a reader's position.
+pub(super) fn describe_gap(partition: u32, from: i64, to: i64) -> String {
+    let (first, last) = (number(from.min(to)), number(from.max(to) - 1));
+    let cause = if from < to { "have been deleted" } else { "were lost in a recovery" };
+    format!("Offsets {first} to {last} of partition {partition} {cause}.")
 }
 
 /// Returns the path of an event's page.
 pub(super) fn path(topic: &str, partition: u32, offset: i64) -> String {
-    format!("/topics/{}/{partition}/{offset}", super::text::url_encode(topic))
-}
-
-/// Renders an excerpt of a key or value.
-fn excerpt_cell(bytes: Option<&Bytes>) -> Markup {
-    let Some(bytes) = bytes else { return html! { span.none { "none" } } };
-    match std::str::from_utf8(bytes) {
-        Ok(text) => html! { code { (excerpt(text, EXCERPT_CHARS)) } },
-        Err(_) => html! { span.none { (size(bytes.len() as u64)) " of binary data" } },
-    }
+    topic::path(topic, &format!("/{partition}/{offset}"))
 }

@@ -1,6 +1,8 @@
-//! The live view of the topic page: streams new events as table rows.
+//! The live view of the topic page: streams the new events that match a search, as table rows.
 //!
-//! Events above the rate limit are skipped and counted.
+//! Each message's id is a cursor, from which a browser continues after a pause or a lost connection.
+//! It then receives every event that it has missed. Only if the topic outpaces the stream after
+//! that are events skipped, and counted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,18 +11,30 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use axum::response::sse::Event;
 use futures::stream::{self, StreamExt};
+use highwater_proto::v1;
 
-use super::events::EventTable;
-use crate::access::Principal;
-use crate::service::{Service, Tail};
+use super::browse::{read_cursor, read_search};
+use super::dead_letters;
+use super::events::{EventTable, describe_gap};
+use crate::service::{CallError, Cursor, Page, PageBounds, ScanDirection};
 use crate::web::caller::{Caller, PathParams};
+use crate::web::filter::Filter;
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
+use crate::web::streams::with_json_data;
 use crate::web::{Web, positions};
 
-/// The rate limit: about as many rows as a user can follow.
-const EVENTS_PER_SECOND: usize = 50;
-const SECOND: Duration = Duration::from_secs(1);
+/// The most rows in one update, and the most events that are searched for them.
+const ROWS_MAX: u32 = 100;
+const SEARCHED_MAX: u32 = 2_500;
+/// The bounds of the interval between updates. Within them, the interval is [`IDLE_FACTOR`] times
+/// as long as the last update took, so that a live view leaves the node to its clients.
+const INTERVAL_MIN: Duration = Duration::from_millis(250);
+const INTERVAL_MAX: Duration = Duration::from_secs(2);
+const IDLE_FACTOR: u32 = 50;
+/// The stream skips to the end once it would need more updates than this to catch up.
+const UPDATES_BEHIND_MAX: i64 = 40;
+const WAIT_MAX: Duration = Duration::from_secs(20);
 
 pub(super) async fn show(
     State(web): State<Arc<Web>>,
@@ -29,69 +43,120 @@ pub(super) async fn show(
     request: Request,
 ) -> Result<Response, HttpError> {
     let query = request.uri().query().unwrap_or_default();
-    let partition = Parameters::read(query.as_bytes(), &["partition"])?.number("partition")?;
-    let cursor = web.service.cursor(&caller.principal, &topic, partition, positions::end()).await?;
-    let service = Arc::clone(&web.service);
+    let parameters = Parameters::read(query.as_bytes(), &["partition", "search", "from"])?;
+    let (search, filter) = read_search(&parameters)?;
+    let partition = parameters.number("partition")?;
+    let last_id = request.headers().get("last-event-id").and_then(|id| id.to_str().ok());
+    let from = last_id.or(parameters.non_empty("from"));
+    let from = from.map(|text| read_cursor(&topic, "from", text)).transpose()?;
+    let end = web.service.cursor(&caller.principal, &topic, partition, positions::end()).await?;
+    let caller = Arc::new(caller);
     let live = LiveStream {
-        window_start: service.clock.monotonic(),
-        tail: service.tail(&caller.principal, cursor).await?,
-        principal: caller.principal.clone(),
-        service,
+        web: Arc::clone(&web),
+        caller: Arc::clone(&caller),
         partition,
-        sent_in_window: 0,
-        may_change: !web.is_read_only(),
+        search: search.to_owned(),
+        filter,
+        cursor: from.unwrap_or_else(|| end.clone()),
+        missed_until: end,
+        interval: Duration::ZERO,
     };
-    web.stream(&caller, stream::unfold(live, LiveStream::next).flat_map(stream::iter))
+    let first = live.event("behind", distance(&live.cursor, &live.missed_until).to_string());
+    let updates = stream::unfold(Some(Box::new(live)), |live| async {
+        let mut live = live?;
+        Some(match live.update().await {
+            Ok(events) => (events, Some(live)),
+            Err(error) => {
+                let problem = Event::default().event("problem");
+                (vec![with_json_data(problem, &HttpError::from(error))], None)
+            }
+        })
+    });
+    web.stream(&caller, stream::iter([first]).chain(updates.flat_map(stream::iter)))
 }
 
 /// The state of one live stream.
 struct LiveStream {
-    service: Arc<Service>,
-    principal: Principal,
-    tail: Tail,
+    web: Arc<Web>,
+    caller: Arc<Caller>,
     /// The selected partition, or `None` for all.
     partition: Option<u32>,
-    /// When the current second started, and how many events were sent in it.
-    window_start: Duration,
-    sent_in_window: usize,
-    may_change: bool,
+    search: String,
+    filter: Filter,
+    /// The position after the last update.
+    cursor: Cursor,
+    /// The end of the topic when the browser connected. Nothing before it is skipped.
+    missed_until: Cursor,
+    /// The time until the next update.
+    interval: Duration,
 }
 
 impl LiveStream {
-    /// Returns the next rows, or `None` once the topic can no longer be read.
-    async fn next(mut self) -> Option<(Vec<Event>, Self)> {
-        let piece = self.tail.next().await.ok()?;
-        let now = self.service.clock.monotonic();
-        if now >= self.window_start + SECOND {
-            (self.window_start, self.sent_in_window) = (now, 0);
+    /// Waits for new events, and returns the messages for them.
+    async fn update(&mut self) -> Result<Vec<Event>, CallError> {
+        let (service, principal) = (Arc::clone(&self.web.service), self.caller.principal.clone());
+        tokio::time::sleep(self.interval).await;
+        while !service.wait_for_records(&principal, &self.cursor, WAIT_MAX).await? {}
+        let started_at = service.clock.monotonic();
+        let step = if self.filter.is_empty() { ROWS_MAX } else { SEARCHED_MAX };
+        let bounds = PageBounds {
+            records_max: ROWS_MAX as usize,
+            step,
+            scanned_max: step.into(),
+            time_max: INTERVAL_MIN,
+        };
+        let filter = &self.filter;
+        let matches = |record: &v1::FetchedRecord| filter.matches(record);
+        let page = service
+            .page(&principal, &self.cursor, ScanDirection::Forward, bounds, &matches)
+            .await?;
+        let mut events = self.render(&page).await;
+        self.cursor.clone_from(&page.cursor);
+        // Where matches are frequent, the rows limit the progress.
+        let progress = if page.records.len() < ROWS_MAX as usize { step } else { ROWS_MAX };
+        drop(page);
+
+        let end = service.cursor(&principal, &self.cursor.topic, self.partition, positions::end());
+        // The rows must be sent even if the end is unknown.
+        if let Ok(end) = end.await {
+            let behind = distance(&self.cursor, &end);
+            let has_caught_up = distance(&self.cursor, &self.missed_until) == 0;
+            if has_caught_up && behind > UPDATES_BEHIND_MAX * i64::from(progress) {
+                self.cursor.clone_from(&end);
+                events.push(self.event("left-out", behind.to_string()));
+            }
+            events.push(self.event("behind", distance(&self.cursor, &end).to_string()));
         }
-        let remaining = EVENTS_PER_SECOND.saturating_sub(self.sent_in_window);
-        let table = EventTable { topic: &self.tail.cursor().topic, may_change: self.may_change };
-        let row = |record| Event::default().data(table.row(piece.partition, record).into_string());
-        let mut events: Vec<Event> = piece.records.iter().take(remaining).map(row).collect();
-        self.sent_in_window += events.len();
-        let excess = piece.records.len().saturating_sub(remaining);
-        drop(piece);
-        if excess > 0 {
-            tokio::time::sleep((self.window_start + SECOND).saturating_sub(now)).await;
-            let skipped = excess as u64 + self.skip_to_the_end().await?;
-            events.push(Event::default().event("left-out").data(skipped.to_string()));
-        }
-        Some((events, self))
+        let elapsed = service.clock.monotonic().saturating_sub(started_at);
+        self.interval = (elapsed * IDLE_FACTOR).clamp(INTERVAL_MIN, INTERVAL_MAX);
+        Ok(events)
     }
 
-    /// Seeks to the end of the topic, and returns the number of events skipped.
-    async fn skip_to_the_end(&mut self) -> Option<u64> {
-        let topic = self.tail.cursor().topic.clone();
-        let now = self
-            .service
-            .cursor(&self.principal, &topic, self.partition, positions::end())
-            .await
-            .ok()?;
-        let current_offsets = &self.tail.cursor().next;
-        let skipped = now.next.iter().map(|(at, end)| end - current_offsets.get(at).unwrap_or(&0));
-        let skipped = u64::try_from(skipped.sum::<i64>()).unwrap_or(0);
-        self.tail = self.service.tail(&self.principal, now).await.ok()?;
-        Some(skipped)
+    /// Renders a page's gaps, and then its rows as one message, the newest first.
+    async fn render(&self, page: &Page) -> Vec<Event> {
+        let Self { web, caller, search, filter, cursor: Cursor { topic, .. }, .. } = self;
+        let returned = dead_letters::look_up(web, caller, topic).await;
+        let table = EventTable { web, caller, topic, search, filter, returned: returned.as_ref() };
+        let gaps =
+            page.lost.iter().map(|(partition, from, to)| describe_gap(*partition, *from, *to));
+        let mut events: Vec<Event> =
+            gaps.map(|gap| Event::default().event("gap").data(gap)).collect();
+        if !page.records.is_empty() {
+            let rows = page.records.iter().rev();
+            let rows: String =
+                rows.map(|(at, record)| table.row(*at, record).into_string()).collect();
+            let id = positions::format_cursor(&page.cursor);
+            events.push(Event::default().id(id).data(rows.replace(['\r', '\n'], " ")));
+        }
+        events
     }
+
+    fn event(&self, kind: &str, data: String) -> Event {
+        Event::default().event(kind).id(positions::format_cursor(&self.cursor)).data(data)
+    }
+}
+
+/// Counts the offsets from `cursor` to `end`.
+fn distance(cursor: &Cursor, end: &Cursor) -> i64 {
+    end.next.iter().map(|(partition, end)| (end - cursor.position(*partition).offset).max(0)).sum()
 }

@@ -18,9 +18,12 @@ mod new_topic;
 mod nodes;
 mod overview;
 mod partitions;
+mod payload;
+mod publish;
 mod quotas;
 mod rates;
 mod rebalance;
+mod requeue;
 mod session;
 mod settings;
 mod sub_path;
@@ -46,6 +49,8 @@ use super::http_error::HttpError;
 use super::parameters::Parameters;
 use super::route::{get, post};
 use crate::service::Action;
+pub(super) use browse::Downloads;
+pub(super) use dead_letters::WaitingCounts;
 pub(super) use rates::Rates;
 pub(super) use sub_path::add_prefix;
 
@@ -58,8 +63,9 @@ pub(super) fn routes(web: &Arc<Web>) -> Router<Arc<Web>> {
         .route("/topics", get(topics::show).merge(post(new_topic::create)))
         .route("/new-topic", get(new_topic::show))
         .route("/topics/{topic}", get(topic::show))
+        .route("/topics/{topic}/download", get(browse::download))
         .route("/topics/{topic}/live", get(live::show))
-        .route("/topics/{topic}/publish", post(event::publish))
+        .route("/topics/{topic}/publish", get(publish::show).merge(post(publish::submit)))
         .route(
             "/topics/{topic}/retention",
             get(settings::change_retention).merge(post(settings::change_retention)),
@@ -70,11 +76,11 @@ pub(super) fn routes(web: &Arc<Web>) -> Router<Arc<Web>> {
         .route("/topics/{topic}/replication", post(partitions::replicate))
         .route("/topics/{topic}/trim", post(deletion::trim))
         .route("/topics/{topic}/delete", get(deletion::ask_to_delete).merge(post(deletion::delete)))
-        .route("/topics/{topic}/return", post(dead_letters::requeue_all))
+        .route("/topics/{topic}/return", get(requeue::ask).merge(post(requeue::many)))
         .route("/topics/{topic}/{partition}/{offset}", get(event::show))
         .route("/topics/{topic}/{partition}/{offset}/value", get(event::download))
         .route("/topics/{topic}/{partition}/{offset}/again", post(event::publish_again))
-        .route("/topics/{topic}/{partition}/{offset}/return", post(dead_letters::requeue))
+        .route("/topics/{topic}/{partition}/{offset}/return", post(requeue::one))
         .route("/groups", get(groups::show))
         .route("/groups/{group}", get(group::show))
         .route("/groups/{group}/reset", get(group::preview).merge(post(group::reset)))

@@ -1,4 +1,4 @@
-//! Human-readable formatting of numbers, sizes, times and JSON, and escaping for URLs and shells.
+//! Human-readable formatting of numbers, sizes and times, and escaping for URLs and shells.
 //!
 //! HTML escaping is left to the templates.
 
@@ -115,58 +115,6 @@ pub(super) fn excerpt(text: &str, chars_max: usize) -> String {
     }
 }
 
-/// Pretty-prints JSON, preserving number literals and member order. Returns other text unchanged.
-pub(super) fn pretty_json(text: &str) -> String {
-    if serde_json::from_str::<serde::de::IgnoredAny>(text).is_err() {
-        return text.to_owned();
-    }
-    let (mut lines, mut depth, mut is_in_string, mut is_escaped) =
-        (String::new(), 0_usize, false, false);
-    let mut characters = text.chars();
-    let break_line = |lines: &mut String, depth: usize| {
-        lines.push('\n');
-        lines.extend(std::iter::repeat_n("  ", depth));
-    };
-    while let Some(character) = characters.next() {
-        if is_in_string {
-            lines.push(character);
-            is_in_string = is_escaped || character != '"';
-            is_escaped = character == '\\' && !is_escaped;
-            continue;
-        }
-        match character {
-            '"' => {
-                lines.push(character);
-                is_in_string = true;
-            }
-            '{' | '[' => {
-                lines.push(character);
-                let rest = characters.as_str().trim_start();
-                if rest.starts_with(['}', ']']) {
-                    continue;
-                }
-                depth += 1;
-                break_line(&mut lines, depth);
-            }
-            '}' | ']' => {
-                if !lines.ends_with(['{', '[']) {
-                    depth = depth.saturating_sub(1);
-                    break_line(&mut lines, depth);
-                }
-                lines.push(character);
-            }
-            ',' => {
-                lines.push(character);
-                break_line(&mut lines, depth);
-            }
-            ':' => lines.push_str(": "),
-            character if character.is_whitespace() => {}
-            character => lines.push(character),
-        }
-    }
-    lines
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -193,13 +141,5 @@ mod tests {
             [shell_quote("orders"), shell_quote(""), shell_quote("$(id) it's")],
             ["orders", "''", r"'$(id) it'\''s'"]
         );
-    }
-
-    #[test]
-    fn indenting_json_changes_only_whitespace() {
-        let text = r#"{"b":1.10,"a":[1, {"x":"{,:\"}"}],"e":{},"f":[ ]}"#;
-        let expected = "{\n  \"b\": 1.10,\n  \"a\": [\n    1,\n    {\n      \"x\": \"{,:\\\"}\"\n    }\n  ],\n  \"e\": {},\n  \"f\": []\n}";
-        assert_eq!(pretty_json(text), expected);
-        assert_eq!(pretty_json("{not: json}"), "{not: json}");
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
+use axum::http::StatusCode;
 use axum::response::Html;
 use highwater_proto::v1;
 use maud::{Markup, html};
@@ -121,11 +122,12 @@ pub(super) async fn show(
     PathParams(topic): PathParams<String>,
     caller: Caller,
     request: Request,
-) -> PageResult {
+) -> Result<(StatusCode, Html<String>), HttpError> {
     let page = TopicPage::load(&web, &caller, &topic).await?;
     let query = request.uri().query().unwrap_or_default().to_owned();
-    let events = browse::show(&web, &caller, &page.described, &query).await?;
-    Ok(page.render(Tab::EVENTS, html! { section id="events" aria-label="Events" { (events) } }))
+    let (status, events) = browse::show(&web, &caller, &page.described, &query).await?;
+    let events = html! { section id="events" aria-label="Events" { (events) } };
+    Ok((status, page.render(Tab::EVENTS, events)))
 }
 
 pub(super) async fn show_groups(

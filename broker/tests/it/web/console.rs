@@ -1,5 +1,7 @@
 //! The console's pages: content, forms and escaping of user input.
 
+mod dead_letters;
+mod events;
 mod groups;
 mod manage;
 pub(crate) mod sessions;
@@ -81,7 +83,10 @@ async fn console_creates_a_topic_and_publishes_and_republishes_an_event() {
         .await;
     assert_eq!(event, "/topics/orders/1/0?done=published");
     let content = site.page(&event).await;
-    assert!(content.contains("&quot;a&quot;: 1") && text(&content).contains("note x"), "{content}");
+    assert!(
+        text(&content).contains("&quot;a&quot; : 1") && text(&content).contains("note x"),
+        "{content}"
+    );
     assert!(content.contains(
         "broker-cli consume orders -p 1 -o 0 -n 1 -o json | broker-cli produce orders --input json"
     ));
@@ -131,35 +136,6 @@ async fn events_are_found_by_offset_and_content() {
             400
         );
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn live_view_streams_events_and_drops_the_excess() {
-    let site = WebBroker::start().await;
-    let clients = site.broker.clients();
-    clients.create_topic("orders", 1).await;
-    let mut live = site.follow("/topics/orders/live", "").await;
-    // The stream starts at the end of the topic, so keep publishing until a row arrives.
-    let first = async {
-        loop {
-            clients.publish("orders", 0, &["<b>one</b>"]).await;
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        }
-    };
-    let row = tokio::select! { row = live.next() => row, () = first => unreachable!() };
-    assert!(row.data.starts_with("<tr>") && row.data.contains("&lt;b&gt;one&lt;/b&gt;"), "{row:?}");
-    clients.publish("orders", 0, &["many"; 500]).await;
-    let (mut content, left_out) = (
-        0,
-        loop {
-            let sent = live.next().await;
-            if sent.event == "left-out" {
-                break sent.data.parse::<u32>().unwrap();
-            }
-        },
-    );
-    content += left_out;
-    assert!((450..500).contains(&content), "{content}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -278,7 +254,7 @@ async fn dead_letters_are_returned_once() {
     publish(&client, "billing.dead-letter", Record::new("says nothing").with_key("o-1")).await;
     let done = site.submit("/topics/billing.dead-letter/return", "").await;
     let page = text(&site.page(&done).await);
-    assert!(page.contains("120 events requeued. 2 events could not be requeued"), "{done}: {page}");
+    assert!(page.contains("120 events returned. 2 events could not be returned"), "{done}: {page}");
     let returned = site.page_of("/v1/topics/orders/events?max=1000").await;
     let values =
         returned["events"].as_array().unwrap().iter().map(|event| event["value"].as_str().unwrap());
@@ -294,10 +270,13 @@ async fn dead_letters_are_returned_once() {
         publish(&client, "billing.dead-letter", dead(topic, value)).await;
     }
     let done = site.submit("/topics/billing.dead-letter/return", "").await;
-    assert_eq!(done, "/topics/billing.dead-letter?returned=1-2-0", "one fits");
+    assert_eq!(
+        done, "/topics/billing.dead-letter?returned=1-4-0",
+        "one fits, and the rest still wait"
+    );
     publish(&client, "billing.dead-letter", dead("orders", "one more".to_owned())).await;
     let done = site.submit("/topics/billing.dead-letter/return", "").await;
-    assert_eq!(done, "/topics/billing.dead-letter?returned=1-0-0");
+    assert_eq!(done, "/topics/billing.dead-letter?returned=1-4-0");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,0 +1,186 @@
+//! Reads and stores whether dead letters are waiting or were returned to their original topic.
+//!
+//! The state is the committed offsets of the group `TOPIC.returned`. It describes the topic, so the
+//! permissions on the topic apply to it.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::{self, StreamExt};
+use highwater_proto::v1;
+
+use super::error::CallError;
+use super::{LEADER_WAIT_MAX, LEADER_WAIT_STEP, Service, TopicView, offset_range};
+use crate::access::{Principal, Resource, Right};
+use crate::error::BrokerError;
+use crate::groups::{RETURNED_BYTES_MAX, ReturnedOffsets, is_dead_letter_topic, requeue_group_of};
+
+/// Topics whose state is fetched concurrently.
+const LOOKUP_CONCURRENCY: usize = 32;
+/// How long a count of waiting letters waits for coordinators.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The returned letters of one topic. All others are waiting.
+#[derive(Clone, Debug)]
+pub(crate) struct ReturnedLetters {
+    topic: String,
+    topic_id: String,
+    by_partition: BTreeMap<u32, ReturnedOffsets>,
+}
+
+impl ReturnedLetters {
+    pub(crate) fn topic_id(&self) -> &str {
+        &self.topic_id
+    }
+
+    pub(crate) fn contains(&self, partition: u32, offset: i64) -> bool {
+        self.next_waiting(partition, offset) != offset
+    }
+
+    /// Returns the offset of the first waiting letter from `offset` on.
+    pub(crate) fn next_waiting(&self, partition: u32, offset: i64) -> i64 {
+        self.by_partition.get(&partition).map_or(offset, |it| it.next_waiting(offset))
+    }
+
+    pub(crate) fn insert(&mut self, partition: u32, offsets: Range<i64>) {
+        self.by_partition.entry(partition).or_default().insert(offsets);
+    }
+
+    /// Counts the waiting letters. Returns `None` if the leader of a partition did not respond.
+    pub(crate) fn count_waiting(&self, partitions: &[v1::Partition]) -> Option<u64> {
+        let none = ReturnedOffsets::default();
+        let count = |it: &v1::Partition| {
+            let returned = self.by_partition.get(&it.partition).unwrap_or(&none);
+            Some(returned.count_waiting(&offset_range(it)?))
+        };
+        partitions.iter().map(count).sum()
+    }
+
+    /// Fails if the state could not be stored with these letters added.
+    pub(crate) fn check_room(
+        &self,
+        letters: impl Iterator<Item = (u32, i64)>,
+    ) -> Result<(), BrokerError> {
+        let mut planned = self.clone();
+        letters.for_each(|(partition, offset)| planned.insert(partition, offset..offset + 1));
+        if planned.largest_bytes() <= self.largest_bytes().max(RETURNED_BYTES_MAX) {
+            return Ok(());
+        }
+        let why = format!(
+            "the list of letters that were returned out of order is limited to \
+             {RETURNED_BYTES_MAX} bytes: return the older waiting letters, or trim the topic"
+        );
+        Err(BrokerError::InvalidArgument { field: "letters".to_owned(), why })
+    }
+
+    fn largest_bytes(&self) -> usize {
+        self.by_partition.values().map(|it| it.encode().1.len()).max().unwrap_or(0)
+    }
+}
+
+impl Service {
+    /// Returns the dead-letter topics that `principal` may see.
+    pub(crate) fn dead_letter_topics(&self, principal: &Principal) -> Vec<Arc<TopicView>> {
+        let view = self.node.shared_view();
+        let named = view.topics.values().filter(|topic| is_dead_letter_topic(&topic.name));
+        named.filter(|it| self.may_see(principal, Resource::Topic(&it.name))).cloned().collect()
+    }
+
+    /// Counts the waiting letters of each topic, by topic ID. A count is `None` if a leader or a
+    /// coordinator did not respond.
+    pub(crate) async fn count_waiting_letters(
+        &self,
+        principal: &Principal,
+        topics: &[Arc<TopicView>],
+    ) -> BTreeMap<String, Option<u64>> {
+        let mut partitions: BTreeMap<String, Vec<v1::Partition>> = BTreeMap::new();
+        for (topic, partition) in self.partition_states(principal, topics).await {
+            partitions.entry(topic).or_default().push(partition);
+        }
+        let give_up_at = self.clock.monotonic() + COUNT_TIMEOUT;
+        let counts = stream::iter(topics.to_vec()).map(|topic| {
+            let partitions = partitions.remove(&topic.name);
+            async move {
+                let count = async {
+                    let partitions = partitions?;
+                    if partitions.iter().all(|it| offset_range(it).is_some_and(|it| it.is_empty()))
+                    {
+                        return Some(0);
+                    }
+                    self.fetch_returned(&topic).await.ok()?.count_waiting(&partitions)
+                };
+                let time_left = give_up_at.saturating_sub(self.clock.monotonic());
+                let count = tokio::time::timeout(time_left, count).await.ok().flatten();
+                (topic.id.clone(), count)
+            }
+        });
+        counts.buffer_unordered(LOOKUP_CONCURRENCY).boxed().collect().await
+    }
+
+    /// Returns the letters of `topic` that were returned. Requires `see` on the topic.
+    pub(crate) async fn returned_letters(
+        &self,
+        principal: &Principal,
+        topic: &str,
+    ) -> Result<ReturnedLetters, CallError> {
+        self.authorize(principal, Right::See, Resource::Topic(topic))?;
+        let topic = self.topic(topic, "", false).await?;
+        self.fetch_returned(&topic).await
+    }
+
+    /// Adds `returned` to the stored state, durably. Requires `consume` on the topic.
+    pub(crate) async fn store_returned_letters(
+        &self,
+        principal: &Principal,
+        returned: &ReturnedLetters,
+    ) -> Result<(), CallError> {
+        self.authorize(principal, Right::Consume, Resource::Topic(&returned.topic))?;
+        let offsets = returned.by_partition.iter().map(|(partition, set)| {
+            let (offset, metadata) = set.encode();
+            v1::CommittedOffset {
+                topic: returned.topic.clone(),
+                topic_id: returned.topic_id.clone(),
+                partition: *partition,
+                offset,
+                metadata,
+                ..Default::default()
+            }
+        });
+        let group = requeue_group_of(&returned.topic);
+        let request = v1::CommitOffsetsRequest { group, offsets: offsets.collect() };
+        self.retry_until_coordinator(|| self.commit_offsets_anywhere(request.clone())).await
+    }
+
+    async fn fetch_returned(&self, topic: &TopicView) -> Result<ReturnedLetters, CallError> {
+        let group = requeue_group_of(&topic.name);
+        let fetched = self.retry_until_coordinator(|| self.fetch_offsets_anywhere(&group)).await?;
+        // Offsets in an earlier topic of this name do not apply.
+        let committed = fetched.offsets.iter().filter(|it| it.topic_id == topic.id);
+        let by_partition =
+            committed.map(|it| (it.partition, ReturnedOffsets::decode(it.offset, &it.metadata)));
+        Ok(ReturnedLetters {
+            topic: topic.name.clone(),
+            topic_id: topic.id.clone(),
+            by_partition: by_partition.collect(),
+        })
+    }
+
+    /// Repeats an idempotent call while the group has no coordinator.
+    async fn retry_until_coordinator<T, F>(&self, attempt: impl Fn() -> F) -> Result<T, CallError>
+    where
+        F: Future<Output = Result<T, CallError>>,
+    {
+        let give_up_at = self.clock.monotonic() + LEADER_WAIT_MAX;
+        loop {
+            match attempt().await {
+                Err(error)
+                    if matches!(error.reason(), "NOT_COORDINATOR" | "NOT_READY")
+                        && self.clock.monotonic() < give_up_at => {}
+                outcome => return outcome,
+            }
+            tokio::time::sleep(LEADER_WAIT_STEP).await;
+        }
+    }
+}

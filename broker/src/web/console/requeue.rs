@@ -1,0 +1,264 @@
+//! The forms that return dead letters: select, confirm, and report the result.
+
+mod sender;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::response::Response;
+use highwater_proto::v1;
+use maud::{Markup, html};
+
+use super::Column::Text;
+use super::browse::{parse_position, read_cursor};
+use super::dead_letters::{self, LetterState, Origin};
+use super::form::{Confirmation, confirm};
+use super::text::{count, excerpt, number};
+use super::{PageResult, event, events, head, redirect, table, topic};
+use crate::service::{Action, Page, ReturnedLetters, offset_range, requeue_group_of};
+use crate::web::caller::{Caller, PathParams};
+use crate::web::http_error::HttpError;
+use crate::web::parameters::Parameters;
+use crate::web::{Web, positions};
+use sender::{LETTERS_MAX, Outcome, Sender};
+
+/// The most letters that can be selected at once.
+const SELECTED_MAX: usize = 200;
+const REASON_CHARS: usize = 160;
+/// The id of the form that the checkboxes belong to.
+const SELECTION_FORM: &str = "selected-letters";
+
+fn path(topic: &str) -> String {
+    topic::path(topic, "/return")
+}
+
+/// Renders the checkbox that selects a letter.
+pub(super) fn checkbox(partition: u32, offset: i64) -> Markup {
+    html! {
+        input type="checkbox" form=(SELECTION_FORM) name="letter" value={ (partition) ":" (offset) }
+            aria-label={ "Select " (partition) ":" (offset) };
+    }
+}
+
+/// Renders the buttons above the list, unless the caller can return none of the letters on `page`.
+pub(super) fn buttons(
+    web: &Web,
+    caller: &Caller,
+    topic: &v1::Topic,
+    returned: &ReturnedLetters,
+    page: &Page,
+) -> Markup {
+    let origins: Vec<_> =
+        page.records.iter().filter_map(|(_, it)| Origin::from_headers(it)).collect();
+    let is_offered = match origins.is_empty() {
+        true => !web.is_read_only(),
+        false => origins.iter().any(|origin| origin.may_return(web, caller, &topic.name)),
+    };
+    let is_needed = !origins.is_empty() && returned.count_waiting(&topic.partitions) != Some(0);
+    let may_return_all = web.may(caller, Action::CommitOffsets(&requeue_group_of(&topic.name)));
+    html! {
+        @if is_offered {
+            // The live view shows the form once a letter arrives.
+            form.letter-actions id=(SELECTION_FORM) method="get" action=(path(&topic.name)) hidden[!is_needed] {
+                label.check hidden { input type="checkbox"; "Select this page" }
+                button { "Return selected" }
+                @if may_return_all { a.button href={ (path(&topic.name)) "?all=true" } { "Return all waiting" } }
+            }
+        }
+    }
+}
+
+/// Renders the link that returns one letter, after a confirmation.
+pub(super) fn link(topic: &str, partition: u32, offset: i64, state: Option<LetterState>) -> Markup {
+    let is_returned = state == Some(LetterState::Returned);
+    html! {
+        a.button href={ (path(topic)) "?letter=" (partition) ":" (offset) @if is_returned { "&again=true" } } {
+            @if is_returned { "Return again" } @else { "Return" }
+        }
+    }
+}
+
+/// Renders the result of a request from the redirect's `returned` parameter.
+pub(super) fn report(parameter: &str) -> Markup {
+    let numbers: Option<Vec<i64>> =
+        parameter.split('-').map(|it| it.parse::<u32>().ok().map(i64::from)).collect();
+    let Some(&[returned, rejected, more]) = numbers.as_deref() else { return html! {} };
+    html! {
+        p.notice .good[rejected + more == 0] .busy[rejected + more != 0] role="status" {
+            (count(returned, "event")) " returned."
+            @if rejected > 0 {
+                " " (count(rejected, "event")) " could not be returned: the original partition is unknown, "
+                "was deleted or rejected them. Trim this topic to discard them."
+            }
+            @if more > 0 { " More are waiting: return all again." }
+            @if returned + rejected + more == 0 { " None of them was waiting any more." }
+        }
+    }
+}
+
+fn parse_letters<'a>(
+    texts: impl Iterator<Item = &'a str>,
+) -> Result<BTreeSet<(u32, i64)>, HttpError> {
+    let invalid = |why: String| HttpError::invalid("letters", why);
+    let letters: Option<BTreeSet<_>> = texts.take(SELECTED_MAX + 1).map(parse_position).collect();
+    match letters.ok_or_else(|| invalid("each must have the form PARTITION:OFFSET".to_owned()))? {
+        letters if letters.is_empty() => Err(invalid("select at least one".to_owned())),
+        letters if letters.len() > SELECTED_MAX => {
+            Err(invalid(format!("select at most {SELECTED_MAX}, or return all")))
+        }
+        letters => Ok(letters),
+    }
+}
+
+/// Asks before the selected letters, or all waiting ones, are returned.
+pub(super) async fn ask(
+    State(web): State<Arc<Web>>,
+    PathParams(topic): PathParams<String>,
+    caller: Caller,
+    request: Request,
+) -> PageResult {
+    web.check_writable()?;
+    // Checkboxes repeat their name, which `Parameters` rejects.
+    let (selected, others): (Vec<&str>, Vec<&str>) = request
+        .uri()
+        .query()
+        .unwrap_or_default()
+        .split('&')
+        .partition(|it| it.starts_with("letter="));
+    let parameters = Parameters::read(others.join("&").as_bytes(), &["all", "again"])?;
+    let selected = selected.join("&");
+    let selected: Vec<String> =
+        form_urlencoded::parse(selected.as_bytes()).map(|(_, it)| it.into_owned()).collect();
+    let is_again = parameters.boolean("again")?;
+    let returned = web.service.returned_letters(&caller.principal, &topic).await?;
+    let (due, list, (field, selection)) = if parameters.boolean("all")? && selected.is_empty() {
+        let mut end = web.service.cursor(&caller.principal, &topic, None, positions::end()).await?;
+        let partitions = web.service.get_topic(&caller.principal, &topic).await?.partitions;
+        // Return exactly the letters that were counted.
+        end.next
+            .extend(partitions.iter().filter_map(|it| Some((it.partition, offset_range(it)?.end))));
+        (returned.count_waiting(&partitions), html! {}, ("until", positions::format_cursor(&end)))
+    } else {
+        let letters = parse_letters(selected.iter().map(String::as_str))?;
+        let (due, list) = preview(&web, &caller, &topic, &letters, &returned, is_again).await?;
+        (Some(due), list, ("letters", selected.join(" ")))
+    };
+    let letters = match due.and_then(|due| i64::try_from(due).ok()) {
+        Some(due) => count(due, "dead letter"),
+        None => "all waiting dead letters".to_owned(),
+    };
+    let effect = html! {
+        p {
+            "This publishes " strong { (letters) } " to the original topic and partition. "
+            "The group that failed processes each again, and workers of other groups skip it. "
+            "Other consumers of that topic receive it a second time."
+        }
+        @if is_again { p { "This includes letters that were returned before." } }
+        @if due.is_some_and(|due| due > LETTERS_MAX as u64) {
+            p { "One request returns about " (number(LETTERS_MAX)) ", the oldest first. Repeat it for the rest." }
+        }
+    };
+    let (action, cancel) = (path(&topic), topic::path(&topic, ""));
+    let again = if is_again { "true" } else { "false" };
+    let question = Confirmation {
+        effect,
+        is_destructive: false,
+        action: &action,
+        fields: &[("topic_id", returned.topic_id()), (field, &selection), ("again", again)],
+        button: &format!("Return {letters}"),
+        cancel: &cancel,
+    };
+    let main = html! {
+        @if due == Some(0) { p.notice { "There is nothing to return." } } @else { (confirm(&question)) }
+        (list)
+    };
+    Ok(topic::question(&web, &caller, &topic, "Return dead letters", main))
+}
+
+/// Counts the letters that would be returned, and renders what would happen to each.
+async fn preview(
+    web: &Web,
+    caller: &Caller,
+    topic: &str,
+    letters: &BTreeSet<(u32, i64)>,
+    returned: &ReturnedLetters,
+    is_again: bool,
+) -> Result<(u64, Markup), HttpError> {
+    let (mut due, mut rows) = (0, Vec::new());
+    for &(partition, offset) in letters {
+        let record = event::find(web, caller, topic, partition, offset).await?;
+        let origin = Origin::from_headers(&record).filter(|origin| origin.topic != topic);
+        let state = LetterState::of(returned, partition, offset);
+        let destination = origin.as_ref().filter(|_| is_again || state == LetterState::Waiting);
+        due += u64::from(destination.is_some());
+        rows.push(html! {
+            tr {
+                th scope="row" { a href=(events::path(topic, partition, offset)) { (partition) ":" (offset) } }
+                td data-label="State" { (dead_letters::badge(Some(state))) }
+                td data-label="Goes to" { @match destination {
+                    Some(origin) => { (origin.topic) ", partition " (origin.partition) }
+                    None => span.none { "stays here" },
+                } }
+                td data-label="Failure" { @if let Some(origin) = &origin { (excerpt(&origin.reason, REASON_CHARS)) } }
+            }
+        });
+    }
+    let list = html! {
+        h2 { "Selected" }
+        (table("Selected dead letters", html! {
+            table.stack {
+                (head(&[Text("Event"), Text("State"), Text("Goes to"), Text("Failure")]))
+                tbody { @for row in rows { (row) } }
+            }
+        }))
+    };
+    Ok((due, list))
+}
+
+/// Returns the letters in the field `letters`, or else all waiting ones.
+pub(super) async fn many(
+    State(web): State<Arc<Web>>,
+    PathParams(topic): PathParams<String>,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, HttpError> {
+    let fields = web.read_form(request, &["topic_id", "letters", "until", "again"]).await?;
+    let letters =
+        fields.text("letters").map(|it| parse_letters(it.split_whitespace())).transpose()?;
+    let until = fields.non_empty("until").map(|it| read_cursor(&topic, "until", it)).transpose()?;
+    let is_again = fields.boolean("again")?;
+    if letters.is_none() && is_again {
+        return Err(HttpError::invalid("again", "applies only to selected letters"));
+    }
+    let mut sender = Sender::begin(&web, &caller, &topic).await?;
+    if fields.non_empty("topic_id").is_some_and(|id| id != sender.returned.topic_id()) {
+        return Err(HttpError::invalid("topic_id", "the topic was deleted and created again"));
+    }
+    let is_complete = letters.is_some() || sender.send_all(until).await?;
+    for (partition, offset) in letters.unwrap_or_default() {
+        if is_again || !sender.returned.contains(partition, offset) {
+            let record = event::find(&web, &caller, &topic, partition, offset).await?;
+            sender.send(vec![(partition, record)]).await?;
+        }
+    }
+    let (Outcome { returned, rejected, .. }, more) = (&sender.outcome, u8::from(!is_complete));
+    Ok(redirect(&topic::path(&topic, &format!("?returned={returned}-{rejected}-{more}"))))
+}
+
+/// Returns one letter, whatever its state, and redirects to the copy.
+pub(super) async fn one(
+    State(web): State<Arc<Web>>,
+    PathParams((topic, partition, offset)): PathParams<(String, u32, i64)>,
+    caller: Caller,
+    _: Request,
+) -> Result<Response, HttpError> {
+    let mut sender = Sender::begin(&web, &caller, &topic).await?;
+    let record = event::find(&web, &caller, &topic, partition, offset).await?;
+    sender.send(vec![(partition, record)]).await?;
+    let Outcome { last_copy, last_rejection, .. } = std::mem::take(&mut sender.outcome);
+    let unexplained = || HttpError::invalid("event", "was not returned");
+    let (topic, partition, offset) =
+        last_copy.ok_or_else(|| last_rejection.unwrap_or_else(unexplained))?;
+    Ok(redirect(&format!("{}?done=returned", events::path(&topic, partition, offset))))
+}

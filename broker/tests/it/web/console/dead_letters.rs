@@ -1,0 +1,107 @@
+//! Dead letters as a work list in the console.
+
+use highwater_client::Record;
+use highwater_proto::v1;
+
+use super::events::{rows, values_after};
+use super::{WebBroker, publish, text};
+use crate::harness::*;
+
+const TOPIC: &str = "billing.dead-letter";
+const LIST: &str = "/topics/billing.dead-letter";
+const RETURN: &str = "/topics/billing.dead-letter/return";
+
+/// Adds a letter from each of these partitions of `orders`. All have the same key.
+async fn add_letters(site: &WebBroker, partitions: &[u32]) {
+    let client = site.rust_client().await;
+    for partition in partitions {
+        let letter = Record::new("failed")
+            .with_key("o-1")
+            .with_header("dead-letter-topic", "orders")
+            .with_header("dead-letter-partition", partition.to_string())
+            .with_header("dead-letter-offset", "0");
+        publish(&client, TOPIC, letter).await;
+    }
+}
+
+async fn site_with_letters(partitions: &[u32]) -> WebBroker {
+    let site = WebBroker::start().await;
+    site.broker.clients().create_topic("orders", 3).await;
+    site.broker.clients().create_topic(TOPIC, 1).await;
+    add_letters(&site, partitions).await;
+    site
+}
+
+async fn letters(site: &WebBroker, state: &str) -> Vec<String> {
+    let path = format!("{LIST}?view=oldest&state={state}");
+    until("a known state", || async { site.page(&path).await.contains("<table class=\"events\"") })
+        .await;
+    rows(&site.page(&path).await)
+}
+
+async fn copies(site: &WebBroker) -> Vec<String> {
+    let mut copies = rows(&site.page("/topics/orders").await);
+    copies.sort();
+    copies
+}
+
+/// Returns the body that the form of a confirmation page submits.
+fn answer(page: &str) -> String {
+    let fields = ["topic_id", "letters", "until", "again"].into_iter().filter_map(|name| {
+        let value = values_after(page, &format!("name=\"{name}\" value=\"")).pop()?;
+        Some(format!("{name}={}", value.replace(' ', "+")))
+    });
+    fields.collect::<Vec<_>>().join("&")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn selected_letters_return_once_to_their_original_partition() {
+    let site = site_with_letters(&[0, 1, 2, 1]).await;
+    assert_eq!(letters(&site, "waiting").await.len(), 4);
+    let question = site.page(&format!("{RETURN}?letter=0%3A1&letter=0%3A2")).await;
+    assert!(text(&question).contains("orders, partition 2"), "{question}");
+    assert!(copies(&site).await.is_empty(), "asking changes nothing");
+    assert_eq!(site.submit(RETURN, &answer(&question)).await, format!("{LIST}?returned=2-0-0"));
+    assert_eq!(site.submit(RETURN, &answer(&question)).await, format!("{LIST}?returned=0-0-0"));
+    assert_eq!(copies(&site).await, ["1:0", "2:0"]);
+    assert_eq!(letters(&site, "waiting").await, ["0:0", "0:3"]);
+    assert_eq!(letters(&site, "returned").await, ["0:1", "0:2"]);
+
+    let question = site.page(&format!("{RETURN}?all=true")).await;
+    assert!(question.contains("Return 2 dead letters"), "{question}");
+    add_letters(&site, &[2]).await;
+    site.submit(RETURN, &answer(&question)).await;
+    assert_eq!(copies(&site).await, ["0:0", "1:0", "1:1", "2:0"]);
+    assert_eq!(letters(&site, "waiting").await, ["0:4"], "it arrived after the question");
+
+    let question = site.page(&format!("{RETURN}?letter=0:0&again=true")).await;
+    assert_eq!(site.submit(RETURN, &answer(&question)).await, format!("{LIST}?returned=1-0-0"));
+    assert_eq!(
+        site.submit(&format!("{LIST}/0/4/return"), "").await,
+        "/topics/orders/2/1?done=returned"
+    );
+    assert!(letters(&site, "waiting").await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn letter_without_a_partition_to_return_to_keeps_waiting() {
+    let site = site_with_letters(&[0, 7, 0]).await;
+    assert_eq!(letters(&site, "waiting").await.len(), 3);
+    assert_eq!(site.submit(RETURN, "").await, format!("{LIST}?returned=2-1-0"));
+    assert_eq!(letters(&site, "waiting").await, ["0:1"]);
+    for invalid in ["letters=", "letters=x", "again=true", "topic_id=other"] {
+        assert_eq!(site.send_request("POST", RETURN, "", invalid).await.code, 400, "{invalid}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn letters_that_another_program_commits_count_as_returned() {
+    let site = site_with_letters(&[0, 0, 0]).await;
+    let offsets =
+        vec![v1::CommittedOffset { topic: TOPIC.into(), offset: 2, ..Default::default() }];
+    let request = v1::CommitOffsetsRequest { group: format!("{TOPIC}.returned"), offsets };
+    let clients = site.broker.clients();
+    until("a commit", || async { clients.groups().commit_offsets(request.clone()).await.is_ok() })
+        .await;
+    assert_eq!(letters(&site, "waiting").await, ["0:2"]);
+}

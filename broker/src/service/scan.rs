@@ -385,6 +385,19 @@ impl Lane {
         step.lost.map(|(from, to)| (self.partition, from, to))
     }
 
+    /// Returns the times by which the records are merged, the first record's last.
+    ///
+    /// Going back, a record counts as no older than those before it in the log. A copy keeps its old
+    /// timestamp, and would otherwise hold back all recent events of its partition.
+    fn merge_times(&self, direction: ScanDirection) -> Vec<i64> {
+        let mut latest = i64::MIN;
+        let time = |record: &v1::FetchedRecord| {
+            latest = latest.max(record.timestamp_ms);
+            if direction == ScanDirection::Backward { latest } else { record.timestamp_ms }
+        };
+        self.matched.iter().rev().map(time).collect()
+    }
+
     /// Returns the offset at which the next page begins: the first record that is not on this page.
     fn resume_offset(&self, direction: ScanDirection) -> i64 {
         match (self.matched.front(), direction) {
@@ -419,15 +432,16 @@ fn merge(
     records_max: usize,
     bytes_max: usize,
 ) -> Vec<(u32, v1::FetchedRecord)> {
+    let mut times: Vec<Vec<i64>> = lanes.iter().map(|lane| lane.merge_times(direction)).collect();
     let (mut merged, mut bytes) = (Vec::new(), 0);
     while merged.len() < records_max {
-        let time = |lane: &&mut Lane| lane.matched.front().map_or(0, |record| record.timestamp_ms);
-        let waiting = lanes.iter_mut().filter(|lane| !lane.matched.is_empty());
+        let waiting = lanes.iter_mut().zip(&mut times).filter(|(_, times)| !times.is_empty());
         let first = match direction {
-            ScanDirection::Forward => waiting.min_by_key(time),
-            ScanDirection::Backward => waiting.max_by_key(time),
+            ScanDirection::Forward => waiting.min_by_key(|(_, times)| times.last().copied()),
+            ScanDirection::Backward => waiting.max_by_key(|(_, times)| times.last().copied()),
         };
-        let Some(lane) = first else { break };
+        let Some((lane, times)) = first else { break };
+        times.pop();
         let record_bytes = lane.matched.front().map_or(0, memory_bytes);
         bytes += record_bytes;
         if bytes > bytes_max && !merged.is_empty() {
@@ -478,6 +492,13 @@ mod tests {
             lanes.each_ref().map(|lane| lane.resume_offset(ScanDirection::Backward)),
             [6, 1]
         );
+    }
+
+    #[test]
+    fn old_timestamp_at_the_end_of_a_partition_does_not_hide_its_recent_events() {
+        let mut lanes = [lane(0, &[(6, 1), (5, 60)]), lane(1, &[(1, 55), (0, 20)])];
+        let merged = merge(&mut lanes, ScanDirection::Backward, 3, PAGE_BYTES_MAX);
+        assert_eq!(positions(&merged), [(0, 6), (0, 5), (1, 1)]);
     }
 
     #[test]

@@ -10,8 +10,8 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 use parking_lot::Mutex;
 
-use super::{events, topic};
 use super::text::{UNKNOWN, excerpt, number};
+use super::{events, topic};
 pub(super) use crate::service::is_dead_letter_topic as is_topic;
 use crate::service::{Action, ReturnedLetters};
 use crate::web::Web;

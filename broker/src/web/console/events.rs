@@ -6,8 +6,8 @@ use maud::{Markup, html};
 
 use super::dead_letters::{self, LetterState, Origin};
 use super::payload::highlight;
-use super::{requeue, topic};
 use super::text::{excerpt, number, size, timestamp, url_encode};
+use super::{requeue, topic};
 use crate::service::ReturnedLetters;
 use crate::web::Web;
 use crate::web::caller::Caller;

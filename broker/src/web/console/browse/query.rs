@@ -64,14 +64,13 @@ impl<'a> EventQuery<'a> {
         now_ms: i64,
     ) -> Result<Self, HttpError> {
         let at = parameters.non_empty("at").unwrap_or_default();
+        let count = topic.partitions.len();
         let mut partition = parameters.number::<u32>("partition")?;
         let mut offset = at.replace([',', '_'], "").parse::<i64>().ok().filter(|it| *it >= 0);
-        if let Some(position) =
-            parse_position(at).filter(|_| parameters.text("view") != Some("time"))
-        {
+        let position = parse_position(at).filter(|(partition, _)| (*partition as usize) < count);
+        if let Some(position) = position.filter(|_| parameters.text("view") != Some("time")) {
             (partition, offset) = (Some(position.0), Some(position.1));
         }
-        let count = topic.partitions.len();
         if partition.is_some_and(|partition| partition as usize >= count) {
             let why = format!("the topic's partitions are 0 to {}", count.saturating_sub(1));
             return Err(HttpError::invalid("partition", why));

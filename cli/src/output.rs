@@ -1,6 +1,6 @@
 //! Terminal input and output: tables, JSON and YAML, sizes and durations, and confirmation prompts.
 //!
-//! Clients choose many of the names shown, so everything but [`print`] escapes control characters.
+//! Clients choose many of the names shown, so everything but [`print()`] escapes control characters.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::str::FromStr;

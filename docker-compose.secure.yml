@@ -3,9 +3,10 @@
 #
 #   scripts/dev-certs certs --for-containers --host node1 --host node2 --host node3
 #   docker compose -f docker-compose.yml -f docker-compose.secure.yml up -d
-#   docker compose exec node1 broker-cli --server unix:/var/lib/highwater/admin.sock user add ada --may 'admin cluster'
-#   (umask 077; docker compose exec -T node1 broker-cli --server unix:/var/lib/highwater/admin.sock user key add ada >ada.key)
+#   docker compose exec node1 broker-cli user add ada --may 'admin cluster'
+#   (umask 077; docker compose exec -T node1 broker-cli user key add ada >ada.key)
 #   broker-cli --server https://localhost:7420 --ca-file certs/clients-ca.pem --api-key-file ada.key cluster health
+#   curl --cacert certs/clients-ca.pem --oauth2-bearer "$(cat ada.key)" https://localhost:7424/v1/topics
 #
 # ada.key is an administrator's credential: only you can read it, and .gitignore keeps it out of commits.
 # This file uses separate volumes, because `auth.initial` applies only to a new cluster.
@@ -15,6 +16,12 @@ x-secured: &secured
   HIGHWATER__TLS__CERT_FILE: /certs/broker.pem
   HIGHWATER__TLS__KEY_FILE: /certs/broker.key
   HIGHWATER__INTERNAL_TLS__CA_FILE: /certs/nodes-ca.pem
+  # The console stays read-only if authorization is ever turned off.
+  HIGHWATER__WEB__ALLOW_CHANGES: "false"
+  # broker-cli inside a node has full access through the admin socket, which reaches all nodes. To
+  # act as a user instead, pass --server https://node1:7423 and that user's credentials.
+  HIGHWATER_SERVERS: unix:/var/lib/highwater/admin.sock
+  HIGHWATER_CA_FILE: /certs/clients-ca.pem
 
 services:
   node1:

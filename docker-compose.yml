@@ -1,21 +1,28 @@
-# A cluster of three nodes: `docker compose up` builds the image and starts them. Works with Compose 1.29 and 2.
+# A cluster of three nodes: `docker compose up` builds the image from this checkout and starts them.
+# After `git pull`, the same command rebuilds it. Compose 1.29 needs `docker-compose up --build` for that.
 #
-#   from this machine             localhost:7420,localhost:7430,localhost:7440
-#   from another container        node1:7423,node2:7423,node3:7423
-#   Kafka clients                  localhost:19092,localhost:29092,localhost:39092; from a container node1:9093,node2:9093,node3:9093
-#   health and metrics            http://localhost:7422/readyz?verbose, :7432, :7442, /metrics
+#                          from this machine                                 from another container
+#   console and HTTP API   http://localhost:7424, :7434, :7444               http://node1:7424, node2, node3
+#   clients                localhost:7420,localhost:7430,localhost:7440      node1:7423,node2:7423,node3:7423
+#   Kafka clients          localhost:19092,localhost:29092,localhost:39092   node1:9093,node2:9093,node3:9093
+#   health and metrics     http://localhost:7422/readyz, :7432, :7442        http://node1:7422/metrics
 #
-# `docker compose --profile shop up` also starts the four services of examples/shop; place orders at http://localhost:8080.
+#   docker compose exec node2 broker-cli topic list    the CLI, without installing it
+#   HIGHWATER_IMAGE=NAME:TAG docker compose up         a prebuilt image; needs .env, and no --build
+#   docker compose --profile shop up                   also examples/shop; place orders at http://localhost:8080
 #
 # Ports are published on loopback only: there is no TLS and no authentication here. docker-compose.secure.yml adds both.
 
+x-build: &build
+  context: .
+  args:
+    BUILDER_IMAGE: ${BUILDER_IMAGE:-rust:1.95.0-bookworm}
+    RUNTIME_IMAGE: ${RUNTIME_IMAGE:-debian:bookworm-slim}
+
 x-node: &node
   image: ${HIGHWATER_IMAGE:-highwater:local}
-  build:
-    context: .
-    args:
-      BUILDER_IMAGE: ${BUILDER_IMAGE:-rust:1.95.0-bookworm}
-      RUNTIME_IMAGE: ${RUNTIME_IMAGE:-debian:bookworm-slim}
+  # Only node1 builds the image, because concurrent builds of one tag collide.
+  pull_policy: never
   restart: unless-stopped
   # Allows time to transfer leadership and fsync before the process exits.
   stop_grace_period: 40s
@@ -35,16 +42,18 @@ x-environment: &environment
   HIGHWATER__LISTENERS__NETWORK__BIND: 0.0.0.0:7423
   HIGHWATER__KAFKA__LISTEN: 0.0.0.0:9092
   HIGHWATER__KAFKA__LISTENERS__NETWORK__BIND: 0.0.0.0:9093
+  HIGHWATER__WEB__LISTEN: 0.0.0.0:7424
+  HIGHWATER__WEB__HOSTS: node1,node2,node3
+  # The console needs no login here, so only this machine and the other containers may reach it.
+  HIGHWATER__WEB__ALLOW_CHANGES: "true"
+  # For broker-cli inside a node, where the other nodes' published ports cannot be reached.
+  HIGHWATER_SERVERS: node1:7423,node2:7423,node3:7423
 
 x-shop: &shop
   profiles: ["shop"]
   image: ${HIGHWATER_SHOP_IMAGE:-highwater-shop:local}
-  build:
-    context: .
-    dockerfile: examples/shop/Dockerfile
-    args:
-      BUILDER_IMAGE: ${BUILDER_IMAGE:-rust:1.95.0-bookworm}
-      RUNTIME_IMAGE: ${RUNTIME_IMAGE:-debian:bookworm-slim}
+  # Only shop-orders builds the image.
+  pull_policy: never
   restart: unless-stopped
   # Allows time to finish running handlers and leave the group.
   stop_grace_period: 15s
@@ -58,6 +67,9 @@ x-shop: &shop
 services:
   node1:
     <<: *node
+    build: *build
+    # Rebuilds at every `up`: an older image may reject the settings in this file.
+    pull_policy: ${HIGHWATER_PULL_POLICY:-build}
     hostname: node1
     environment:
       <<: *environment
@@ -67,7 +79,8 @@ services:
       HIGHWATER__LISTENERS__NETWORK__ADVERTISE: node1:7423
       HIGHWATER__KAFKA__ADVERTISE: localhost:19092
       HIGHWATER__KAFKA__LISTENERS__NETWORK__ADVERTISE: node1:9093
-    ports: ["127.0.0.1:7420:7420", "127.0.0.1:7422:7422", "127.0.0.1:19092:9092"]
+      HIGHWATER__WEB__ADVERTISE: localhost:7424
+    ports: ["127.0.0.1:7420:7420", "127.0.0.1:7422:7422", "127.0.0.1:7424:7424", "127.0.0.1:19092:9092"]
     volumes: ["node1:/var/lib/highwater"]
 
   node2:
@@ -81,7 +94,8 @@ services:
       HIGHWATER__LISTENERS__NETWORK__ADVERTISE: node2:7423
       HIGHWATER__KAFKA__ADVERTISE: localhost:29092
       HIGHWATER__KAFKA__LISTENERS__NETWORK__ADVERTISE: node2:9093
-    ports: ["127.0.0.1:7430:7420", "127.0.0.1:7432:7422", "127.0.0.1:29092:9092"]
+      HIGHWATER__WEB__ADVERTISE: localhost:7434
+    ports: ["127.0.0.1:7430:7420", "127.0.0.1:7432:7422", "127.0.0.1:7434:7424", "127.0.0.1:29092:9092"]
     volumes: ["node2:/var/lib/highwater"]
 
   node3:
@@ -95,12 +109,17 @@ services:
       HIGHWATER__LISTENERS__NETWORK__ADVERTISE: node3:7423
       HIGHWATER__KAFKA__ADVERTISE: localhost:39092
       HIGHWATER__KAFKA__LISTENERS__NETWORK__ADVERTISE: node3:9093
-    ports: ["127.0.0.1:7440:7420", "127.0.0.1:7442:7422", "127.0.0.1:39092:9092"]
+      HIGHWATER__WEB__ADVERTISE: localhost:7444
+    ports: ["127.0.0.1:7440:7420", "127.0.0.1:7442:7422", "127.0.0.1:7444:7424", "127.0.0.1:39092:9092"]
     volumes: ["node3:/var/lib/highwater"]
 
   # Each service has its own store and communicates with the others only through events.
   shop-orders:
     <<: *shop
+    build:
+      <<: *build
+      dockerfile: examples/shop/Dockerfile
+    pull_policy: ${HIGHWATER_SHOP_PULL_POLICY:-build}
     command: ["shop-orders"]
     ports: ["127.0.0.1:8080:8080"]
     volumes: ["shop-orders:/var/lib/shop"]

@@ -1,4 +1,4 @@
-"""Renders the chart for several sets of values and checks what comes of it; then writes the environment of three pods for scripts/chart.
+"""Renders the chart for several sets of values and checks what comes of it; then writes the environment of four pods for scripts/chart.
 
 Each function below `Chart` is one rule. Called with the chart's folder, the first port for the pods, and a folder to write to.
 """
@@ -46,6 +46,10 @@ VALUES = {
         ],
         "extraVolumeMounts": [{"name": "kubernetes", "mountPath": "/var/run/kubernetes", "readOnly": True}],
     },
+    "console behind an ingress": {"web": {"allowChanges": True, "hosts": ["console.example.org"]}},
+    "without a console": {"web": {"enabled": False}},
+    "IPv6": {"config": {"listen.client": "[::]:7420", "listen.internal": "[::]:7421", "web.listen": "[::]:7424", "node.rack": "a"}},
+    "overridden with false": {"web": {"allowChanges": True}, "config": {"web.allow_changes": False}},
     "configured": {
         "kafka": {"enabled": False},
         "config": {"topics.auto_create": True, "groups.offsets_retention_ms": 2592000000, "log.level": 'info,raft="warn"'},
@@ -64,6 +68,7 @@ REFUSED = {
     "a value that does not exist": {"replicaCount": 3},
     "clients outside without an address": {"external": {"enabled": True}},
     "a mount without a path": {"extraVolumeMounts": [{"name": "kubernetes"}]},
+    "a host name with a port": {"web": {"hosts": ["console.example.org:443"]}},
     "a timeout without a unit": {"upgradeCheck": {"timeout": "240"}},
     "one address for all pods": {"external": {"enabled": True, "advertise": "events.example.org:9420"}},
 }
@@ -76,6 +81,7 @@ class Chart:
         self.values = chart.merge_values(values)
         rendered = chart.render(values, name="highwater", namespace="events")
         texts = [text for path, text in rendered.items() if path.endswith(".yaml")]
+        self.notes = next(text for path, text in rendered.items() if path.endswith("NOTES.txt"))
         self.objects = [it for text in texts for it in yaml.safe_load_all(text) if it]
         self.nodes = self.one("StatefulSet", "highwater")["spec"]
         self.pod = self.nodes["template"]["spec"]
@@ -169,7 +175,7 @@ def ports_of_services_exist(chart):
         for port in service["spec"]["ports"]:
             assert port["targetPort"] in ports, port
     listens = [value for name, value in chart.environment("x").items() if re.search("__(BIND|CLIENT|INTERNAL|HTTP|LISTEN)$", name)]
-    assert sorted(int(it.split(":")[1]) for it in listens if it != "off") == sorted(ports.values())
+    assert sorted(int(it.split(":")[-1]) for it in listens if it != "off") == sorted(ports.values())
 
 
 def kubernetes_own_variables_are_kept_out(chart):
@@ -203,6 +209,28 @@ def extra_volumes_are_mounted(chart: Chart) -> None:
     assert all(it in chart.broker["volumeMounts"] for it in chart.values["extraVolumeMounts"])
 
 
+def no_variable_is_named_twice(chart: Chart) -> None:
+    names = [it["name"] for it in chart.broker["env"]]
+    assert len(names) == len(set(names)), names
+
+
+def the_console_accepts_the_names_of_its_services(chart: Chart) -> None:
+    web, environment = chart.values["web"], chart.environment("highwater-1")
+    for name in ("highwater", "highwater-nodes"):
+        assert any(it["port"] == 7424 for it in chart.one("Service", name)["spec"]["ports"]) == web["enabled"]
+    if not web["enabled"]:
+        assert environment["HIGHWATER__WEB__LISTEN"] == "off"
+        return
+    suffixes = ("", ".events", ".events.svc", ".events.svc.cluster.local")
+    expected = [name + suffix for name in ("highwater", "highwater-1.highwater-nodes") for suffix in suffixes]
+    assert environment["HIGHWATER__WEB__HOSTS"].split(",") == expected + web["hosts"]
+    assert ("HIGHWATER__WEB__ALLOW_CHANGES" in environment) == web["allowChanges"]
+
+
+def the_notes_name_what_a_certificate_must_cover(chart: Chart) -> None:
+    assert "highwater.events.svc and *.highwater-nodes.events.svc" in chart.notes
+
+
 RULES = [
     objects_fit_their_schemas,
     seeds_are_the_founders_however_many_nodes_there_are,
@@ -216,12 +244,15 @@ RULES = [
     each_pod_says_where_it_is_reached,
     what_was_configured_arrives,
     extra_volumes_are_mounted,
+    no_variable_is_named_twice,
+    the_console_accepts_the_names_of_its_services,
+    the_notes_name_what_a_certificate_must_cover,
 ]
 
 
 def on_this_machine(value, pod, first_port):
     """Pods have addresses of their own; here each has ten ports, in the order that scripts/lib.sh gives them."""
-    places = {7420: 0, 7421: 1, 7422: 2, 9092: 3}
+    places = {7420: 0, 7421: 1, 7422: 2, 9092: 3, 7424: 4}
     value = re.sub(r"0\.0\.0\.0:(\d+)", lambda it: f"127.0.0.1:{first_port + 10 * pod + places[int(it[1])]}", value)
     local = lambda it: f"127.0.0.1:{first_port + 10 * int(it[1]) + places[int(it[2])]}"
     return re.sub(r"highwater-(\d+)\.highwater-nodes\.events\.svc:(\d+)", local, value)
@@ -245,7 +276,7 @@ def main(folder, first_port, work):
             except helm.HelmError:
                 continue
             sys.exit(f"{name} must be refused")
-        for pod in range(3):
+        for pod in range(4):
             variables = Chart(source, {}).environment(f"highwater-{pod}").items()
             lines = [f"{name}={shlex.quote(on_this_machine(value, pod, int(first_port)))}\n" for name, value in variables]
             Path(work, f"pod{pod + 1}.env").write_text("".join(lines))

@@ -2,7 +2,8 @@
 # the seeds, whatever `replicas` is set to later.
 founders: 3
 # Number of nodes. To scale up, raise it and run `broker-cli cluster rebalance --execute`. To scale down, run
-# `broker-cli cluster remove-node ID --wait` for the last pod's node, then lower it.
+# `broker-cli cluster remove-node ID --wait` for the last pod's node, lower it, and delete that pod's
+# PersistentVolumeClaim: a later pod of the same name cannot start from a removed node's data.
 replicas: 3
 
 image:
@@ -14,11 +15,13 @@ image:
   pullSecrets: []
 
 storage:
+  # Kubernetes rejects an upgrade that changes this; see "Grow the volumes" in docs/operations.md.
   size: 100Gi
   # Empty: the default storage class. Choose one with fast fsync, since every write waits for it.
   className: ""
 
-# Any broker configuration key, for example `topics.auto_create: true`.
+# Any broker configuration key, for example `topics.auto_create: true`. It overrides a key that the
+# chart sets, as `listen.client: "[::]:7420"` does for IPv6; keep the port.
 config: {}
 
 # The rack or zone of all pods. Empty: the zone of each pod's host, which Kubernetes 1.35 and later
@@ -32,15 +35,25 @@ separateHosts: true
 kafka:
   enabled: true
 
+# The console and the HTTP API, on port 7424.
+web:
+  enabled: true
+  # Lets the console make changes without authentication, for everyone who can reach the port.
+  allowChanges: false
+  # Host names to accept besides localhost and those of the Services, such as that of an Ingress.
+  hosts: []
+
 # TLS for client connections: a Secret of type kubernetes.io/tls. Its certificate must cover
-# *.RELEASE-nodes.NAMESPACE.svc and RELEASE.NAMESPACE.svc.
+# NAME.NAMESPACE.svc and *.NAME-nodes.NAMESPACE.svc. NAME is RELEASE-highwater, or RELEASE if that
+# contains "highwater". `helm install --dry-run` prints both names.
 tls:
   secret: ""
   # Clients must present a certificate signed by the CA in the Secret's ca.crt.
   requireClientCertificates: false
 
 # TLS between nodes: a Secret with ca.crt, plus POD.crt and POD.key for each pod. Each certificate
-# identifies its node with a URI SAN: highwater://node/1 for the first pod, and so on.
+# identifies its node with a URI SAN: highwater://node/1 for the first pod, and so on. The ID of a
+# removed node is never reused, so a pod that is added again needs a certificate with a new ID.
 internalTls:
   secret: ""
 

@@ -28,6 +28,11 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- join "," $seeds -}}
 {{- end }}
 
+{{/* Not empty if the console is served. `helm upgrade --reuse-values` from an older chart has no such value. */}}
+{{- define "highwater.webEnabled" -}}
+{{- if dig "enabled" true (.Values.web | default dict) }}true{{ end -}}
+{{- end }}
+
 {{- define "highwater.image" -}}
 {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end }}

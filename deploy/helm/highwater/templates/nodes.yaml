@@ -1,7 +1,10 @@
 {{- $name := include "highwater.name" . }}
-{{- $domain := include "highwater.domain" . }}
 {{- $kafka := .Values.kafka.enabled }}
+{{- $web := include "highwater.webEnabled" . }}
 {{- $outside := .Values.external.enabled }}
+{{- /* Merged by key, because Helm 4 rejects a variable that is named twice. */}}
+{{- $config := include "highwater.config" . | fromYaml }}
+{{- range $key, $value := .Values.config }}{{ $_ := set $config $key $value }}{{ end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -63,56 +66,22 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - name: HIGHWATER__NODE__DATA_DIR
-              value: /var/lib/highwater
-            - name: HIGHWATER__NODE__SEEDS
-              value: {{ include "highwater.seeds" . | quote }}
+            {{- if not (hasKey $config "node.rack") }}
             - name: HIGHWATER__NODE__RACK
-              {{- if .Values.rack }}
-              value: {{ .Values.rack | quote }}
-              {{- else }}
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
-              {{- end }}
-            - {name: HIGHWATER__LISTEN__CLIENT, value: "0.0.0.0:7420"}
-            - {name: HIGHWATER__LISTEN__ADVERTISE, value: "$(POD_NAME).{{ $domain }}:7420"}
-            - {name: HIGHWATER__LISTEN__INTERNAL, value: "0.0.0.0:7421"}
-            - {name: HIGHWATER__LISTEN__INTERNAL_ADVERTISE, value: "$(POD_NAME).{{ $domain }}:7421"}
-            - {name: HIGHWATER__LISTEN__HTTP, value: "0.0.0.0:7422"}
-            {{- if $kafka }}
-            - {name: HIGHWATER__KAFKA__LISTEN, value: "0.0.0.0:9092"}
-            - {name: HIGHWATER__KAFKA__ADVERTISE, value: "$(POD_NAME).{{ $domain }}:9092"}
-            {{- else }}
-            - {name: HIGHWATER__KAFKA__LISTEN, value: "off"}
             {{- end }}
-            {{- if $outside }}
-            - {name: HIGHWATER__LISTENERS__EXTERNAL__BIND, value: "0.0.0.0:9420"}
-            - {name: HIGHWATER__LISTENERS__EXTERNAL__ADVERTISE, value: {{ .Values.external.advertise | replace "{pod}" "$(POD_NAME)" | quote }}}
-            {{- with .Values.external.kafkaAdvertise }}
-            - {name: HIGHWATER__KAFKA__LISTENERS__EXTERNAL__BIND, value: "0.0.0.0:9093"}
-            - {name: HIGHWATER__KAFKA__LISTENERS__EXTERNAL__ADVERTISE, value: {{ . | replace "{pod}" "$(POD_NAME)" | quote }}}
-            {{- end }}
-            {{- end }}
-            {{- if .Values.tls.secret }}
-            - {name: HIGHWATER__TLS__CERT_FILE, value: /etc/highwater/tls/tls.crt}
-            - {name: HIGHWATER__TLS__KEY_FILE, value: /etc/highwater/tls/tls.key}
-            {{- if .Values.tls.requireClientCertificates }}
-            - {name: HIGHWATER__TLS__CLIENT_CA_FILE, value: /etc/highwater/tls/ca.crt}
-            {{- end }}
-            {{- end }}
-            {{- if .Values.internalTls.secret }}
-            - {name: HIGHWATER__INTERNAL_TLS__CERT_FILE, value: "/etc/highwater/internal-tls/$(POD_NAME).crt"}
-            - {name: HIGHWATER__INTERNAL_TLS__KEY_FILE, value: "/etc/highwater/internal-tls/$(POD_NAME).key"}
-            - {name: HIGHWATER__INTERNAL_TLS__CA_FILE, value: /etc/highwater/internal-tls/ca.crt}
-            {{- end }}
-            {{- range $key, $value := .Values.config }}
+            {{- range $key, $value := $config }}
             - name: HIGHWATER__{{ $key | replace "." "__" | upper }}
-              # Large numbers must not become 2.592e+09.
+              {{- /* Large numbers must not become 2.592e+09. */}}
               value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
             {{- end }}
           ports:
             - {name: clients, containerPort: 7420}
             - {name: nodes, containerPort: 7421}
             - {name: http, containerPort: 7422}
+            {{- if $web }}
+            - {name: web, containerPort: 7424}
+            {{- end }}
             {{- if $kafka }}
             - {name: kafka, containerPort: 9092}
             {{- end }}

@@ -12,6 +12,9 @@ spec:
     - {name: clients, port: 7420, targetPort: clients}
     - {name: nodes, port: 7421, targetPort: nodes}
     - {name: http, port: 7422, targetPort: http}
+    {{- if include "highwater.webEnabled" . }}
+    - {name: web, port: 7424, targetPort: web}
+    {{- end }}
     {{- if .Values.kafka.enabled }}
     - {name: kafka, port: 9092, targetPort: kafka}
     {{- end }}
@@ -26,6 +29,9 @@ spec:
   selector: {{- include "highwater.selector" . | nindent 4 }}
   ports:
     - {name: clients, port: 7420, targetPort: clients}
+    {{- if include "highwater.webEnabled" . }}
+    - {name: web, port: 7424, targetPort: web}
+    {{- end }}
     {{- if .Values.kafka.enabled }}
     - {name: kafka, port: 9092, targetPort: kafka}
     {{- end }}

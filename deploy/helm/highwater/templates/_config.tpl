@@ -1,0 +1,62 @@
+{{/* The broker configuration that follows from the chart's values. `config` overrides its keys. */}}
+{{- define "highwater.config" -}}
+{{- $pod := printf "$(POD_NAME).%s" (include "highwater.domain" .) -}}
+node.data_dir: /var/lib/highwater
+node.seeds: {{ include "highwater.seeds" . | quote }}
+{{- with .Values.rack }}
+node.rack: {{ . | quote }}
+{{- end }}
+listen.client: 0.0.0.0:7420
+listen.advertise: {{ $pod }}:7420
+listen.internal: 0.0.0.0:7421
+listen.internal_advertise: {{ $pod }}:7421
+listen.http: 0.0.0.0:7422
+
+{{- if .Values.kafka.enabled }}
+kafka.listen: 0.0.0.0:9092
+kafka.advertise: {{ $pod }}:9092
+{{- else }}
+kafka.listen: "off"
+{{- end }}
+
+{{- if include "highwater.webEnabled" . }}
+{{- $web := .Values.web | default dict }}
+web.listen: 0.0.0.0:7424
+web.advertise: {{ $pod }}:7424
+{{- $hosts := list }}
+{{- $name := include "highwater.name" . }}
+{{- range list $name (printf "$(POD_NAME).%s-nodes" $name) }}
+{{- $qualified := printf "%s.%s" . $.Release.Namespace }}
+{{- $hosts = concat $hosts (list . $qualified (print $qualified ".svc") (print $qualified ".svc.cluster.local")) }}
+{{- end }}
+web.hosts: {{ concat $hosts ($web.hosts | default list) | join "," | quote }}
+{{- if $web.allowChanges }}
+web.allow_changes: true
+{{- end }}
+{{- else }}
+web.listen: "off"
+{{- end }}
+
+{{- if .Values.external.enabled }}
+listeners.external.bind: 0.0.0.0:9420
+listeners.external.advertise: {{ .Values.external.advertise | replace "{pod}" "$(POD_NAME)" | quote }}
+{{- with .Values.external.kafkaAdvertise }}
+kafka.listeners.external.bind: 0.0.0.0:9093
+kafka.listeners.external.advertise: {{ . | replace "{pod}" "$(POD_NAME)" | quote }}
+{{- end }}
+{{- end }}
+
+{{- if .Values.tls.secret }}
+tls.cert_file: /etc/highwater/tls/tls.crt
+tls.key_file: /etc/highwater/tls/tls.key
+{{- if .Values.tls.requireClientCertificates }}
+tls.client_ca_file: /etc/highwater/tls/ca.crt
+{{- end }}
+{{- end }}
+
+{{- if .Values.internalTls.secret }}
+internal_tls.cert_file: /etc/highwater/internal-tls/$(POD_NAME).crt
+internal_tls.key_file: /etc/highwater/internal-tls/$(POD_NAME).key
+internal_tls.ca_file: /etc/highwater/internal-tls/ca.crt
+{{- end }}
+{{- end }}

@@ -55,9 +55,9 @@ const SECTIONS: [(&str, &[(&str, &str)]); 4] = [
     ("Segments", &[("segment.bytes", "Segment size"), ("segment.ms", "Segment age")]),
 ];
 pub(super) const POLICIES: [(&str, &str); 3] = [
-    ("delete", "are deleted by age and size"),
-    ("compact", "are compacted to the latest of each key"),
-    ("compact,delete", "are compacted, and deleted by age and size"),
+    ("delete", "are deleted"),
+    ("compact", "are compacted by key"),
+    ("compact,delete", "are compacted and deleted"),
 ];
 /// The short field names that `/topics` and `/topics/{topic}/retention` accept, and their keys.
 pub(super) const SHORT_NAMES: [(&str, &str); 3] =

@@ -171,9 +171,13 @@ fn keys(user: &v1::User, may_change: bool) -> Markup {
                         td { (timestamp(key.created_at_ms)) }
                         td { @if key.expires_at_ms == 0 { "never" } @else { (timestamp(key.expires_at_ms)) } }
                         td { @if may_change {
-                            form method="post" {
-                                input type="hidden" name="key" value=(key.id);
-                                button name="do" value="revoke" aria-label={ "Revoke key " (key.id) } { "Revoke" }
+                            details {
+                                summary { "Revoke…" }
+                                form method="post" {
+                                    "Clients that use this key lose access. It cannot be restored."
+                                    input type="hidden" name="key" value=(key.id);
+                                    button name="do" value="revoke" { "Revoke key " (key.id) }
+                                }
                             }
                         } }
                     }

@@ -1,0 +1,125 @@
+"""Finding, reading, following and returning events."""
+
+import json
+
+from playwright.sync_api import expect
+from test_support import (
+    BrowserTest,
+    cli,
+    click,
+    create_topic,
+    dead_letter,
+    eventually_shows,
+    field,
+    publish,
+    shows,
+)
+
+FLIGHTS = [
+    {"to": "HNL", "delay": 1301},
+    {"to": "IAH", "delay": None},
+    {"to": "MIA", "delay": 300},
+    {"to": "ORD", "delay": 45},
+]
+
+
+def values(page):
+    return page.locator("table.events td.value")
+
+
+def search(page, text):
+    field(page, "Search").fill(text)
+    with page.expect_navigation():
+        click(page, "Show")
+
+
+class Events(BrowserTest):
+    @classmethod
+    def setUpClass(cls):
+        create_topic("flights", values=FLIGHTS)
+
+    def test_search_is_typed_and_highlights_its_match(self):
+        page = self.open("/topics/flights")
+        for query, found in [
+            ("json.delay>=300", ["MIA", "HNL"]),
+            ("json.to!=HNL json.delay<100", ["ORD"]),
+            ('"to": "IAH"', ["IAH"]),
+        ]:
+            search(page, query)
+            expect(values(page)).to_contain_text(found)
+            expect(values(page)).to_have_count(len(found))
+        expect(page.locator("table.events mark").first).to_contain_text("IAH")
+        search(page, "json.delay>")
+        expect(field(page, "Search")).to_have_attribute("aria-invalid", "true")
+
+    def test_typed_offset_and_local_time_are_honoured(self):
+        create_topic("meters")
+        for hour in (10, 11, 12):
+            event = {"value": f"at-{hour}", "timestamp_ms": 4_102_444_800_000 + hour * 3_600_000}
+            publish("meters", [event], "--input", "json")
+        page = self.open("/topics/meters", timezone_id="Asia/Tokyo")
+        for typed, first in [("2", "at-12"), ("2100-01-01 20:00", "at-11")]:
+            field(page, "Offset or time").fill(typed)
+            search(page, "")
+            expect(values(page).first).to_have_text(first)
+        time = page.locator("table.events time").first
+        expect(time).to_have_text("2100-01-01 20:00:00")
+        field(page, "Time zone").select_option("UTC")
+        expect(time).to_have_text("2100-01-01 11:00:00")
+
+    def test_row_opens_in_place_as_json_text_or_hex(self):
+        page = self.open("/topics/flights")
+        values(page).first.click()
+        details = page.locator("tr.details")
+        expect(details).to_contain_text('"delay": 45')
+        details.get_by_label("Hex").last.check()
+        expect(details.locator("[data-format=Hex]").last).to_contain_text("7b 22 74 6f")
+        expect(details.locator("[data-format=JSON]").last).to_be_hidden()
+        self.assertTrue(page.url.endswith("/topics/flights"))
+
+    def test_results_are_downloaded(self):
+        page = self.open("/topics/flights?search=json.delay>100")
+        with page.expect_download() as download:
+            click(page, "NDJSON")
+        lines = download.value.path().read_text().splitlines()
+        self.assertEqual([json.loads(line)["offset"] for line in lines], [2, 0])
+
+    def test_live_view_is_filtered_and_a_pause_skips_nothing(self):
+        create_topic("payments", partitions=2)
+        page = self.open("/topics/payments?search=refund")
+        click(page, "Show new events live")
+        publish("payments", ["charge 1", "<b>refund</b> 2"])
+        expect(values(page)).to_have_text(["<b>refund</b> 2"])
+        click(page, "Pause")
+        publish("payments", ["refund 3", "charge 4", "refund 5"], partition=1)
+        click(page, "Resume")
+        expect(values(page)).to_have_text(["refund 5", "refund 3", "<b>refund</b> 2"])
+
+    def test_event_is_published(self):
+        create_topic("notes")
+        page = self.open("/topics/notes")
+        click(page, "Publish an event")
+        field(page, "Value").fill("hello")
+        field(page, "Headers").fill("no colon")
+        click(page, "Publish")
+        expect(field(page, "Headers")).to_have_attribute("aria-invalid", "true")
+        field(page, "Headers").fill("source: test")
+        with page.expect_navigation():
+            click(page, "Publish")
+        self.assertEqual(cli("consume", "notes", "-o", "start"), "hello\n")
+
+    def test_selected_dead_letter_returns_to_its_partition(self):
+        create_topic("refunds", partitions=3)
+        create_topic("ledger.dead-letter")
+        for value in ("first", "second"):
+            dead_letter("ledger", "refunds", value, partition=2)
+        page = self.open("/")
+        page.locator("#dead-letters").get_by_role("link", name="ledger.dead-letter").click()
+        eventually_shows(page, "Waiting 2")
+        page.get_by_role("row", name="second").get_by_role("checkbox").check()
+        click(page, "Return 1 selected")
+        self.assertEqual(cli("consume", "refunds", "-o", "start"), "")
+        click(page, "Return 1 dead letter")
+        shows(page, "Waiting 1")
+        shows(page, "Returned 1")
+        self.assertEqual(cli("consume", "refunds", "-o", "start", "-f", "%p %v"), "2 second")

@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use super::listing::Selection;
 use super::{TOPICS_PATH, query};
-use crate::service::offset_range;
+use crate::service::{offset_range, topic_config};
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
@@ -157,6 +157,7 @@ pub(super) async fn create(
     Parameters::read(query(&head.uri), &[])?;
     let CreateRequest { name, partitions, replication_factor, config } =
         web.read_json(&head.headers, body).await?;
+    topic_config::check_names(&null_keys(&config))?;
     let request = v1::TopicServiceCreateRequest {
         name,
         partitions: partitions.map_or(0, NonZeroU32::get),
@@ -193,7 +194,7 @@ pub(super) async fn change(
         let request = v1::TopicServiceUpdateRequest {
             name: name.clone(),
             set: settings(&config)?,
-            unset: config.into_iter().filter(|(_, it)| it.is_null()).map(|(key, _)| key).collect(),
+            unset: null_keys(&config),
             partitions: partitions.map_or(0, NonZeroU32::get),
         };
         let update = service.begin_topic_update(principal, request).await?;
@@ -242,6 +243,11 @@ fn settings(config: &BTreeMap<String, Value>) -> Result<BTreeMap<String, String>
         }
     };
     config.iter().filter_map(setting).collect()
+}
+
+/// Returns the settings that are to have their default.
+fn null_keys(config: &BTreeMap<String, Value>) -> Vec<String> {
+    config.iter().filter(|(_, value)| value.is_null()).map(|(key, _)| key.clone()).collect()
 }
 
 fn check_keeps_records(deletion: &Deletion) -> Result<(), HttpError> {

@@ -14,6 +14,8 @@ fn names(items: &Value, key: &str) -> Vec<String> {
 async fn topic_is_created_changed_and_deleted() {
     let site = WebBroker::start().await;
     let topic = json!({"name": "orders", "partitions": 2, "config": {"retention.ms": "30d"}});
+    let mistyped = json!({"name": "orders", "config": {"retention.days": null}});
+    assert_eq!(site.send_json("POST", TOPICS, &mistyped).await.code, 400);
     let proxied = "x-forwarded-prefix: /highwater\r\n";
     let created = site.send_request("POST", TOPICS, proxied, &topic.to_string()).await;
     assert_eq!(

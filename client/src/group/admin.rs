@@ -91,10 +91,10 @@ impl Admin {
             let options =
                 FetchOptions { start, records_max: 1, bytes_max: 1, ..Default::default() };
             // Retention may have deleted the record meanwhile, which just leaves the age unknown.
-            if let Ok(fetched) = self.fetch(&partition.topic, partition.partition, options).await {
+            let fetched = self.fetch(&partition.topic, partition.partition, options).await;
+            if let Some(event) = fetched.ok().and_then(|it| it.events.into_iter().next()) {
                 let now_ms = self.client.shared.env.wall_ms();
-                let created = fetched.events.first().map(|event| event.timestamp_ms);
-                partition.lag_ms = created.map(|created| now_ms.saturating_sub(created).max(0));
+                partition.set_time_lag(now_ms.saturating_sub(event.timestamp_ms).max(0), now_ms);
             }
         }
         Ok(partition)

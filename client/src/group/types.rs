@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use highwater_proto::v1;
+use highwater_proto::{stall, v1};
 
 /// The state of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,6 +143,9 @@ pub enum PartitionFlow {
     /// The group has committed nothing in this partition, so its position is unknown. The member
     /// may be waiting at the end, or may not have processed its first event.
     NoCommittedOffset,
+    /// The partition has a member, but events have waited for more than 35 seconds without a
+    /// commit. The member's handler may hang.
+    Stuck,
 }
 
 impl std::fmt::Display for PartitionFlow {
@@ -158,6 +161,7 @@ impl std::fmt::Display for PartitionFlow {
             Self::LeaderMissing => "leader missing",
             Self::RetentionPassed => "retention passed",
             Self::NoCommittedOffset => "no committed offset",
+            Self::Stuck => "stuck",
         })
     }
 }
@@ -208,6 +212,15 @@ impl GroupPartition {
     pub fn known_lag(&self) -> Option<i64> {
         let has_position = self.committed_offset.is_some() || self.lag == 0;
         self.offsets().filter(|_| has_position).map(|_| self.lag)
+    }
+
+    /// Records the age of the first unconsumed record, which shows whether the member is stuck.
+    pub(super) fn set_time_lag(&mut self, lag_ms: i64, now_ms: i64) {
+        self.lag_ms = Some(lag_ms);
+        let since_ms = stall::stuck_since_ms(now_ms, self.committed_at_ms.unwrap_or(0), lag_ms);
+        if self.flow == PartitionFlow::Reading && since_ms.is_some() {
+            self.flow = PartitionFlow::Stuck;
+        }
     }
 }
 
@@ -273,6 +286,23 @@ pub(super) fn partition(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn member_that_does_not_commit_waiting_events_is_stuck() {
+        let flow_at = |now_ms| {
+            let described = v1::GroupPartition {
+                member_id: "m".to_owned(),
+                committed_offset: Some(7),
+                committed_at_ms: 1_000,
+                ..Default::default()
+            };
+            let mut partition = partition(described, Some(5..9), |_| false);
+            partition.set_time_lag(now_ms, now_ms);
+            partition.flow
+        };
+        assert_eq!(flow_at(stall::STALL_MS), PartitionFlow::Reading);
+        assert_eq!(flow_at(stall::STALL_MS + 1_000), PartitionFlow::Stuck);
+    }
 
     #[test]
     fn flow_explains_why_a_partition_is_not_consumed() {

@@ -231,6 +231,8 @@ impl Broker {
         self.tasks.spawn(Arc::clone(service).run_trace_exporter(closing.clone()));
         let warnings = Arc::clone(service).warn_about_listeners(ready.subscribe());
         self.tasks.spawn(run_until_closed(closing.clone(), warnings));
+        let meter = Arc::clone(service).run_meter(ready.subscribe());
+        self.tasks.spawn(run_until_closed(closing.clone(), meter));
         let (node, servers) = (self.node.clone(), self.servers.clone());
         self.tasks.spawn(watch_ready(node, servers, ready, closing.clone()));
     }

@@ -581,9 +581,9 @@ impl Metrics {
         self.tls_certificate_expires.get_or_create(&PortLabels { port }).set(seconds);
     }
 
-    /// Returns the number of records published and read through this node.
-    pub(crate) fn totals(&self) -> Totals {
-        Totals { published: self.produce_records.get(), read: self.fetch_records.get() }
+    /// Returns the number of entries that this node has appended to its logs.
+    pub(crate) fn appended_entries(&self) -> u64 {
+        self.append_entries.get()
     }
 
     /// Renders all series, including those in `figures`, in the OpenMetrics 1.0 text format.
@@ -602,15 +602,6 @@ impl Metrics {
         }
         text
     }
-}
-
-/// The number of records that this node has handled since it started.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Totals {
-    /// Records acknowledged to publishers.
-    pub(crate) published: u64,
-    /// Records sent to consumers.
-    pub(crate) read: u64,
 }
 
 /// Subtracts the amount that it added to a gauge when it is dropped.

@@ -36,6 +36,29 @@ pub(super) struct MemberReports {
     pub(super) unresponsive: Vec<NodeId>,
 }
 
+/// The voters of the metadata group.
+pub(crate) struct MetadataVoters {
+    count: usize,
+    /// The nodes whose replicas are not in sync.
+    behind: Vec<NodeId>,
+}
+
+impl MetadataVoters {
+    /// Describes the replicas that are catching up, if any. Those on `dead` nodes are not.
+    pub(crate) fn shortfall(&self, dead: &[NodeId]) -> Option<String> {
+        let live: Vec<NodeId> =
+            self.behind.iter().copied().filter(|it| !dead.contains(it)).collect();
+        (!live.is_empty()).then(|| {
+            format!(
+                "the metadata group has {} of {} replicas in sync: node {} is catching up",
+                self.count - self.behind.len(),
+                self.count,
+                format_list(&live)
+            )
+        })
+    }
+}
+
 /// Whether a replica is lost or about to be replaced.
 fn is_lost_or_superseded(
     metadata: &Metadata,
@@ -154,6 +177,11 @@ impl Node {
     /// description of any metadata voters that are not in sync. Fails if the leader is unavailable
     /// or this node cannot catch up.
     pub async fn catch_up_with_metadata(&self) -> Result<Option<String>, String> {
+        Ok(self.check_metadata_group().await?.shortfall(&[]))
+    }
+
+    /// Like [`Node::catch_up_with_metadata`], but returns the voters that are behind.
+    pub(crate) async fn check_metadata_group(&self) -> Result<MetadataVoters, String> {
         let (report, index) = self.fetch_members(METADATA_GROUP).await?;
         let mut seen = self.inner.metadata.applied.subscribe();
         let applied = seen.wait_for(|metadata| metadata.applied_index >= index);
@@ -173,14 +201,7 @@ impl Node {
         };
         let behind: Vec<NodeId> =
             target.iter().filter(|voter| !is_in_sync(voter)).map(|(_, node)| *node).collect();
-        Ok((!behind.is_empty()).then(|| {
-            format!(
-                "the metadata group has {} of {} replicas in sync: node {} is catching up",
-                target.len() - behind.len(),
-                target.len(),
-                format_list(&behind)
-            )
-        }))
+        Ok(MetadataVoters { count: target.len(), behind })
     }
 
     /// Returns the nodes that are allowed to rejoin with an empty data directory and have not yet

@@ -196,12 +196,11 @@ impl Node {
         for node in metadata.nodes.values().filter(|node| node.awaits_directory) {
             lines.push(format!("node {} may rejoin with an empty data directory", node.id));
         }
-        for topic in metadata.topics.values() {
-            for (number, partition) in topic.partitions.iter().enumerate() {
-                if !partition.target.is_empty() {
-                    lines.push(describe_move(&name(&topic.name), number, partition));
-                }
-            }
+        let moving = metadata.topics.moving().filter_map(|group| metadata.topics.locate(group));
+        let mut moving: Vec<_> = moving.collect();
+        moving.sort_by(|a, b| (&a.0.name, a.1).cmp(&(&b.0.name, b.1)));
+        for (topic, number, partition) in moving {
+            lines.push(describe_move(&name(&topic.name), number as usize, partition));
         }
         lines
     }

@@ -69,6 +69,7 @@ pub(crate) use in_sync::ReplicaStates;
 pub(crate) use metadata::{removed_message, was_removed};
 pub(crate) use names::check_topic_name;
 pub use node::Node;
+pub(crate) use node_health::Silence;
 pub use options::{NodeConfig, NodeDeps, StartError};
 pub(crate) use registry::check_service_name;
 #[expect(deprecated, reason = "names of the first release are still names")]

@@ -26,7 +26,20 @@ pub(crate) struct NodeReports {
     pub(crate) stopping: Vec<NodeId>,
 }
 
+/// For how long no message has arrived from a node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Silence {
+    pub(crate) duration: Duration,
+    /// Whether none has arrived since this node started.
+    pub(crate) is_since_start: bool,
+}
+
 impl Node {
+    pub(crate) fn silence_of(&self, node: NodeId) -> Silence {
+        let (peers, silence) = (&self.inner.peers, self.inner.peers.silence(node));
+        Silence { duration: silence.unwrap_or(peers.uptime()), is_since_start: silence.is_none() }
+    }
+
     /// Whether writes fail for lack of space. Also called periodically, to timestamp each failure.
     pub(super) fn check_disk_full(&self) -> bool {
         let now = self.inner.deps.clock.monotonic();

@@ -197,6 +197,24 @@ pub trait PeerCalls: Send + Sync + 'static {
         let why = "PreviewRetention is not implemented".to_owned();
         Err(PeerError::Unreachable { address: address.to_owned(), why })
     }
+    /// NodeService.GetStatistics. By default it fails, as it does on an older node.
+    async fn get_statistics(
+        &self,
+        address: &str,
+        _request: internal::GetStatisticsRequest,
+    ) -> Result<internal::GetStatisticsResponse, PeerError> {
+        let why = "GetStatistics is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
+    /// NodeService.ForwardDeleteGroup. By default it fails, as it does on an older node.
+    async fn forward_delete_group(
+        &self,
+        address: &str,
+        _request: v1::GroupServiceDeleteRequest,
+    ) -> Result<v1::GroupServiceDeleteResponse, PeerError> {
+        let why = "ForwardDeleteGroup is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
     /// NodeService.ForwardResetOffsets.
     async fn forward_reset_offsets(
         &self,

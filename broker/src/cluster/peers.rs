@@ -15,6 +15,7 @@ use crate::env::Clock;
 /// The state of the other nodes, as observed by this process.
 pub(super) struct Peers {
     clock: Arc<dyn Clock>,
+    started_at: Duration,
     /// Monotonic time of each peer's last message.
     last_seen: Mutex<LiteMap<NodeId, Duration>>,
     /// Each peer's incarnation, and its highest boot counter seen by this process.
@@ -28,6 +29,7 @@ pub(super) struct Peers {
 impl Peers {
     pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
         Self {
+            started_at: clock.monotonic(),
             clock,
             last_seen: Mutex::default(),
             boot_counters: Mutex::default(),
@@ -46,6 +48,11 @@ impl Peers {
     pub(super) fn silence(&self, node: NodeId) -> Option<Duration> {
         let last_seen = self.last_seen.lock().get(&node).copied()?;
         Some(self.clock.monotonic().saturating_sub(last_seen))
+    }
+
+    /// Returns the time for which this process has been listening to its peers.
+    pub(super) fn uptime(&self) -> Duration {
+        self.clock.monotonic().saturating_sub(self.started_at)
     }
 
     /// Whether a message arrived from a node within `time`.

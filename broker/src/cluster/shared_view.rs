@@ -14,7 +14,7 @@ use super::log_history::LogHistory;
 use super::metadata::Metadata;
 use super::registry::Registry;
 use super::topics::Topics;
-use super::view::{ClusterView, NodeView};
+use super::view::{ClusterView, NodeView, PartitionView};
 use super::{GroupId, NodeId};
 use crate::access::Access;
 
@@ -67,6 +67,11 @@ impl SharedView {
             }
         }
         next
+    }
+
+    /// Looks up a partition by its topic's name and its number.
+    pub(crate) fn placement(&self, topic: &str, partition: u32) -> Option<&PartitionView> {
+        self.topics.get(topic)?.partitions.get(usize::try_from(partition).ok()?)
     }
 
     /// Returns how many partitions a node leads.
@@ -134,7 +139,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::cluster::{PartitionView, TopicView};
+    use crate::cluster::TopicView;
 
     /// Builds one of ten topics, each with two consecutive groups, starting at group 1.
     fn topic(number: u64) -> TopicView {

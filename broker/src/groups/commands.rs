@@ -1,6 +1,7 @@
 //! The commands and responses of a coordinator, shared by all client protocols. `shard` executes
 //! them.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
@@ -11,6 +12,7 @@ use super::engine::{
     Assignor, JoinSpec, MemberProtocol, OwnedPartition, RemovalReason, TopicPartition,
 };
 use super::offsets::{CommittedOffset, NewOffset};
+use super::state::GroupState;
 use crate::error::BrokerError;
 
 /// A message from the coordinator to a member.
@@ -105,9 +107,6 @@ pub(crate) struct DescribedGroup {
     pub(crate) classic: Option<ClassicDescription>,
 }
 
-/// A group's name and its partitions.
-pub(crate) type GroupOffsets = (String, Vec<DescribedPartition>);
-
 /// The description of a member.
 #[derive(Debug)]
 pub(crate) struct DescribedMember {
@@ -166,6 +165,9 @@ pub(crate) struct MemberSession {
 /// The channel for a command's response. If it is dropped, the command's outcome is unknown.
 pub(super) type ResponseSender<T> = oneshot::Sender<Result<T, BrokerError>>;
 
+/// Reads a coordinator's groups, by name, at a monotonic time.
+pub(super) type Inspection = Box<dyn FnOnce(&HashMap<String, GroupState>, Duration) + Send>;
+
 /// A request to a coordinator.
 pub(super) enum Command {
     Join {
@@ -212,10 +214,8 @@ pub(super) enum Command {
     List {
         reply_to: ResponseSender<Vec<GroupSummary>>,
     },
-    /// Reads every group's committed offsets, for monitoring.
-    Observe {
-        reply_to: ResponseSender<Vec<GroupOffsets>>,
-    },
+    /// Reads the groups without confirming leadership, for monitoring.
+    Inspect(Inspection),
     /// Deletes committed offsets. Returns the partitions that were skipped because members
     /// subscribe to their topics.
     DeleteOffsets {
@@ -262,7 +262,7 @@ impl Command {
             | Self::Describe { .. }
             | Self::Delete { .. }
             | Self::List { .. }
-            | Self::Observe { .. }
+            | Self::Inspect(_)
             | Self::DeleteOffsets { .. } => None,
         }
     }

@@ -14,8 +14,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::classic::{ClassicError, JoinRequest, Reply};
 use super::commands::{
-    ClassicCall, Command, DescribedGroup, GroupOffsets, GroupSummary, Heartbeat, KafkaCommitResult,
-    MemberName, MemberOffset, MemberSession, ResponseSender, ToMember,
+    ClassicCall, Command, DescribedGroup, GroupSummary, Heartbeat, KafkaCommitResult, MemberName,
+    MemberOffset, MemberSession, ResponseSender, ToMember,
 };
 use super::consumer_protocol::{HeartbeatRequest, HeartbeatResponse, MemberError, TopicFilter};
 use super::engine::{JoinSpec, OwnedPartition, TopicPartition};
@@ -216,20 +216,8 @@ impl Groups {
         Ok(listed)
     }
 
-    /// Returns the committed offsets of the groups that this node coordinates. For metrics only: a
-    /// deposed coordinator may still respond.
-    pub(crate) async fn observe(&self) -> Result<Vec<GroupOffsets>, BrokerError> {
-        let mut observed = Vec::new();
-        for commands in self.local_shards()? {
-            observed.extend(
-                call_coordinator(&commands, |reply_to| Command::Observe { reply_to }).await?,
-            );
-        }
-        Ok(observed)
-    }
-
     /// Returns the command queues of all coordinators on this node.
-    fn local_shards(&self) -> Result<Vec<mpsc::Sender<Command>>, BrokerError> {
+    pub(super) fn local_shards(&self) -> Result<Vec<mpsc::Sender<Command>>, BrokerError> {
         let view = self.inner.deps.node.shared_member_view()?;
         let partitions = view.topics.get(OFFSETS_TOPIC).map_or(0, |topic| topic.partitions.len());
         let all = (0..u32::try_from(partitions).unwrap_or(u32::MAX)).map(|it| self.shard(it));
@@ -473,7 +461,7 @@ impl MemberConnection {
 
 /// Sends a command and waits for the response. Fails with `NotCoordinator` if the coordinator stops
 /// first.
-async fn call_coordinator<T>(
+pub(super) async fn call_coordinator<T>(
     commands: &mpsc::Sender<Command>,
     command: impl FnOnce(ResponseSender<T>) -> Command,
 ) -> Result<T, BrokerError> {

@@ -13,6 +13,7 @@ mod context;
 mod coordinator;
 mod dead_letters;
 mod engine;
+mod inspection;
 mod loader;
 mod offsets;
 mod options;
@@ -25,8 +26,8 @@ mod state;
 
 pub(crate) use commands::{
     Activity, ActivityReport, AssignedPartition, CommitRejection, DescribedGroup, DescribedMember,
-    DescribedPartition, GroupOffsets, GroupStatus, GroupSummary, GroupType, Heartbeat, MemberName,
-    MemberOffset, OffsetRejection, ToMember,
+    DescribedPartition, GroupStatus, GroupSummary, GroupType, Heartbeat, MemberName, MemberOffset,
+    OffsetRejection, ToMember,
 };
 pub(crate) use consumer_protocol::{
     HeartbeatRequest, HeartbeatResponse, JoinRejection, MemberError, member_epoch,
@@ -36,6 +37,7 @@ pub(crate) use dead_letters::{dead_letter_topic_of, is_dead_letter_topic, requeu
 pub(crate) use engine::{
     Assignor, JoinSpec, MemberProtocol, OwnedPartition, RemovalReason, TopicPartition,
 };
+pub(crate) use inspection::ObservedGroup;
 pub(crate) use offsets::{CommittedOffset, NewOffset};
 pub(crate) use options::{GroupOptions, OFFSETS_TOPIC};
 pub(crate) use returned::{RETURNED_BYTES_MAX, ReturnedOffsets};

@@ -398,13 +398,9 @@ impl Shard {
                 let listed = self.groups.iter().map(|(name, state)| state.summary(name)).collect();
                 self.respond(reply_to, Ok(listed));
             }
-            Command::Observe { reply_to } => {
+            Command::Inspect(read) => {
                 self.apply_all_effects();
-                let now = self.now();
-                let groups = self.groups.iter();
-                let observed = groups.map(|(name, it)| (name.clone(), it.describe(now).partitions));
-                // Metrics may be stale, so do not wake the Raft group to confirm leadership.
-                let _ = reply_to.send(Ok(observed.collect()));
+                read(&self.groups, self.now());
             }
             Command::DeleteOffsets { group, topic_partitions, reply_to } => {
                 let skipped = self.delete_offsets(&group, topic_partitions);

@@ -47,6 +47,7 @@ const LARGE_READ_BYTES: usize = 1 << 20;
 pub(super) struct Connection {
     kafka: Arc<Kafka>,
     client: Arc<Client>,
+    listing: Arc<net::ClientListing>,
     sasl: SaslState,
     socket: Socket,
     buffer: BytesMut,
@@ -79,7 +80,7 @@ impl Connection {
         let caller = caller.unwrap_or_else(|_| Principal::anonymous().with_host(&info.host));
         let accepts_secrets = kafka.service.accepts_secrets(&info);
         let sasl = SaslState::new(info.clone());
-        let net::Connection { in_flight, gate, slot, host, .. } = info;
+        let net::Connection { in_flight, gate, slot, listing, host, .. } = info;
         Self {
             kafka: Arc::new(Kafka {
                 caller,
@@ -87,6 +88,7 @@ impl Connection {
                 session: Arc::default(),
                 ..(*kafka).clone()
             }),
+            listing,
             sasl,
             client: Arc::new(Client { host, slot, in_flight, sequences: Default::default() }),
             socket,
@@ -164,10 +166,10 @@ impl Connection {
                             self.sasl.begin(&self.kafka, request).map_err(invalid)?;
                         }
                         key => {
+                            self.set_client_id(&request.client_id);
                             if key != API_VERSIONS {
                                 self.admit().map_err(io::Error::other)?;
                             }
-                            self.set_client_id(&request.client_id);
                             self.admitting = Some(begin(&self.kafka, &self.client, request));
                         }
                     }
@@ -197,6 +199,7 @@ impl Connection {
     /// Checks that the caller is authenticated and within its connection quota.
     fn admit(&self) -> Result<(), BrokerError> {
         self.kafka.service.check_authenticated(&self.kafka.caller)?;
+        self.kafka.service.list_connection(&self.listing, &self.kafka.caller, "Kafka");
         self.kafka.service.take_connection_slot(&self.kafka.caller, &self.client.slot)
     }
 

@@ -14,6 +14,7 @@ use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
+use super::clients::ClientListing;
 use super::connection_slots::ConnectionSlot;
 use super::in_flight::{ByteBudget, InFlight};
 use super::large_requests::{LargeRequests, RequestGate};
@@ -76,6 +77,8 @@ pub(crate) struct Connection {
     pub(crate) gate: Option<Arc<RequestGate>>,
     /// The connection's slot in the user's connection quota.
     pub(crate) slot: Arc<ConnectionSlot>,
+    /// The connection's entry in the list of connected clients.
+    pub(crate) listing: Arc<ClientListing>,
     /// The peer's IP address, as text.
     pub(crate) host: Arc<str>,
     /// The user named in the client certificate.
@@ -96,6 +99,7 @@ impl Connection {
             in_flight,
             gate: None,
             slot,
+            listing: Arc::default(),
             host,
             user: None,
             is_admin_socket: true,
@@ -323,6 +327,7 @@ fn admit(
         in_flight: Arc::new(in_flight),
         gate: Some(Arc::new(RequestGate::new(Arc::clone(&limits.large_requests)))),
         slot: Arc::default(),
+        listing: Arc::default(),
         host: host.into(),
         user: None,
         is_admin_socket: false,

@@ -68,6 +68,7 @@ async fn admit(
     let wait_max = (admission == Admission::Session).then_some(SESSION_WAIT_MAX);
     context.throttle_request(&caller, wait_max).await?;
     context.check_authenticated(&caller)?;
+    context.list_connection(&connection.listing, &caller, "gRPC");
     Ok((caller, responder::identify(context, &request.headers)?))
 }
 

@@ -15,7 +15,7 @@ use super::error::CallError;
 use super::{LEADER_WAIT_MAX, LEADER_WAIT_STEP, Service, TopicView, offset_range};
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
-use crate::groups::{RETURNED_BYTES_MAX, ReturnedOffsets, is_dead_letter_topic, requeue_group_of};
+use crate::groups::{RETURNED_BYTES_MAX, ReturnedOffsets, requeue_group_of};
 
 /// Topics whose state is fetched concurrently.
 const LOOKUP_CONCURRENCY: usize = 32;
@@ -81,13 +81,6 @@ impl ReturnedLetters {
 }
 
 impl Service {
-    /// Returns the dead-letter topics that `principal` may see.
-    pub(crate) fn dead_letter_topics(&self, principal: &Principal) -> Vec<Arc<TopicView>> {
-        let view = self.node.shared_view();
-        let named = view.topics.values().filter(|topic| is_dead_letter_topic(&topic.name));
-        named.filter(|it| self.may_see(principal, Resource::Topic(&it.name))).cloned().collect()
-    }
-
     /// Counts the waiting letters of each topic, by topic ID. A count is `None` if a leader or a
     /// coordinator did not respond.
     pub(crate) async fn count_waiting_letters(

@@ -7,7 +7,7 @@ use highwater_proto::coverage::Coverage;
 use highwater_proto::v1;
 
 use super::group_visibility::{hide_topics, hide_topics_of_members};
-use super::{GatheredResults, GroupReport, Service};
+use super::{CallError, GatheredResults, GroupReport, Service};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
@@ -136,6 +136,22 @@ impl Service {
     ) -> Result<(), BrokerError> {
         self.authorize_admin(principal, Operation::DELETE, Resource::Group(group)).await?;
         self.groups.delete(group).await
+    }
+
+    /// Like [`Self::delete_group`], wherever the coordinator is.
+    pub(crate) async fn delete_group_anywhere(
+        &self,
+        principal: &Principal,
+        group: &str,
+    ) -> Result<(), CallError> {
+        let request = v1::GroupServiceDeleteRequest { group: group.to_owned() };
+        self.at_coordinator(
+            async { Ok(self.delete_group(principal, group).await?) },
+            |address| async move { self.calls.forward_delete_group(&address, request).await.map(drop) },
+        )
+        .await?;
+        self.invalidate_statistics();
+        Ok(())
     }
 
     /// Adds the lag after removing hidden topics, so that totals do not include them.

@@ -9,10 +9,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures::stream::{self, StreamExt};
-use highwater_proto::v1;
+use highwater_proto::{stall, v1};
 
 use super::lag::next_and_lag;
-use super::{DescribeFor, Service, offset_range};
+use super::{DescribeFor, Lag, Service, offset_range};
 use crate::cluster::TopicView;
 
 /// Concurrent reads of event timestamps.
@@ -22,6 +22,7 @@ const READ_CONCURRENCY: usize = 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ConsumptionState {
     Reading,
+    Stuck,
     CaughtUp,
     NotAssigned,
     MemberAway,
@@ -37,6 +38,7 @@ impl fmt::Display for ConsumptionState {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             Self::Reading => "reading",
+            Self::Stuck => "stuck",
             Self::CaughtUp => "caught up",
             Self::NotAssigned => "not assigned",
             Self::MemberAway => "member away",
@@ -68,6 +70,7 @@ pub(crate) struct PartitionReport {
     /// Empty if the partition is unassigned.
     pub(crate) member_id: String,
     pub(crate) committed_offset: Option<i64>,
+    committed_at_ms: i64,
     /// The offsets that the partition holds; `None` if its leader did not respond.
     pub(crate) offsets: Option<Range<i64>>,
     /// The number of uncommitted events; `None` if the leader did not respond or the group's
@@ -75,6 +78,8 @@ pub(crate) struct PartitionReport {
     pub(crate) lag: Option<i64>,
     /// The age of the first uncommitted event, if it could be read.
     pub(crate) lag_ms: Option<i64>,
+    /// Since when events have waited without a commit, if that is unusually long.
+    pub(crate) stuck_since_ms: Option<i64>,
     pub(crate) flow: ConsumptionState,
 }
 
@@ -90,30 +95,30 @@ impl GroupReport {
     }
 }
 
-/// The lag of several partitions together.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Lag {
-    /// Uncommitted events in the partitions whose lag is known.
-    pub(crate) known: i64,
-    /// Partitions whose lag is unknown.
-    pub(crate) unknown_partitions: usize,
-}
-
 impl<'a> FromIterator<&'a PartitionReport> for Lag {
     fn from_iter<I: IntoIterator<Item = &'a PartitionReport>>(partitions: I) -> Self {
         let mut sum = Self::default();
-        for partition in partitions {
-            match partition.lag {
-                Some(lag) => sum.known += lag,
-                None => sum.unknown_partitions += 1,
-            }
-        }
+        partitions.into_iter().for_each(|partition| sum += Self::of(partition.lag));
         sum
     }
 }
 
+/// Returns since when a group has been stuck in a partition whose next event is `lag_ms` old. A
+/// stable group has given up the partitions that it assigns to no member, and is not stuck there.
+pub(super) fn stuck_since_ms(
+    state: v1::GroupState,
+    is_assigned: bool,
+    now_ms: i64,
+    committed_at_ms: i64,
+    lag_ms: i64,
+) -> Option<i64> {
+    stall::stuck_since_ms(now_ms, committed_at_ms, lag_ms)
+        .filter(|_| is_assigned || state != v1::GroupState::Stable)
+}
+
 impl Service {
-    /// Adds the lag to group descriptions. Each topic is queried once, however many groups read it.
+    /// Adds the lag to group descriptions. Each topic is queried once, however many groups read it,
+    /// and idle partitions stay asleep.
     pub(super) async fn with_lag(
         &self,
         groups: Vec<v1::GroupServiceDescribeResponse>,
@@ -124,23 +129,34 @@ impl Service {
         let topics: Vec<Arc<TopicView>> =
             names.into_iter().filter_map(|name| view.topics.get(name).cloned()).collect();
         let logs: HashMap<(String, u32), Range<i64>> = self
-            .partitions_of(&topics, DescribeFor::EndOffsets)
+            .partitions_of(&topics, DescribeFor::Health)
             .await
             .into_iter()
             .filter_map(|(topic, it)| Some(((topic, it.partition), offset_range(&it)?)))
             .collect();
         let mut reports: Vec<GroupReport> =
             groups.into_iter().map(|group| report(group, &logs)).collect();
-        let lagging = reports.iter_mut().flat_map(|group| &mut group.partitions);
-        let lagging = lagging.filter(|it| {
-            it.lag.is_some_and(|lag| lag > 0) && it.flow != ConsumptionState::LeaderMissing
-        });
-        stream::iter(lagging)
-            .for_each_concurrent(READ_CONCURRENCY, |partition| async {
-                partition.lag_ms = self.age_of_first(partition).await;
-            })
-            .await;
+        let mut lagging = Vec::new();
+        for group in &mut reports {
+            for it in &mut group.partitions {
+                if it.lag.is_some_and(|lag| lag > 0) && it.flow != ConsumptionState::LeaderMissing {
+                    lagging.push(self.add_time_lag(group.state, it));
+                }
+            }
+        }
+        stream::iter(lagging).buffer_unordered(READ_CONCURRENCY).collect::<()>().await;
         reports
+    }
+
+    async fn add_time_lag(&self, state: v1::GroupState, partition: &mut PartitionReport) {
+        let Some(lag_ms) = self.age_of_first(partition).await else { return };
+        let (is_assigned, now_ms) = (!partition.member_id.is_empty(), self.clock.wall_ms());
+        partition.lag_ms = Some(lag_ms);
+        partition.stuck_since_ms =
+            stuck_since_ms(state, is_assigned, now_ms, partition.committed_at_ms, lag_ms);
+        if partition.stuck_since_ms.is_some() && partition.flow == ConsumptionState::Reading {
+            partition.flow = ConsumptionState::Stuck;
+        }
     }
 
     async fn age_of_first(&self, partition: &PartitionReport) -> Option<i64> {
@@ -170,9 +186,11 @@ fn report(
             partition: it.partition,
             member_id: it.member_id.clone(),
             committed_offset: it.committed_offset,
+            committed_at_ms: it.committed_at_ms,
             offsets: offsets.cloned(),
             lag,
             lag_ms: None,
+            stuck_since_ms: None,
             flow: flow(it, offsets, away.contains(it.member_id.as_str())),
         }
     });

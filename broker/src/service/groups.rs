@@ -77,10 +77,15 @@ impl Service {
             self.authorize_reset(principal, &request).await?;
         }
         let forwarded = request.clone();
-        self.at_coordinator(self.reset_offsets_here(request), |address| async move {
+        let is_dry_run = request.dry_run;
+        let reset = self.at_coordinator(self.reset_offsets_here(request), |address| async move {
             self.calls.forward_reset_offsets(&address, forwarded).await
-        })
-        .await
+        });
+        let reset = reset.await?;
+        if !is_dry_run {
+            self.invalidate_statistics();
+        }
+        Ok(reset)
     }
 
     /// Fails unless `principal` may publish to all of `topics`, for a caller that must know before

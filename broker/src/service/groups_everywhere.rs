@@ -1,6 +1,7 @@
 //! Lists and describes the consumer groups of the whole cluster by querying every coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use highwater_proto::{internal, v1};
 
@@ -54,28 +55,17 @@ impl Service {
         request: &internal::DescribeGroupsRequest,
     ) -> Result<internal::DescribeGroupsResponse, BrokerError> {
         let internal::DescribeGroupsRequest { groups, topic } = request;
-        // Describe only existing groups: looking up any other would create the offsets topic.
-        let listed = self.groups.list().await?.into_iter().map(|listed| listed.group);
-        let mut found = Vec::new();
-        for group in listed {
-            let is_named = groups.contains(&group);
-            if !is_named && topic.is_empty() {
-                continue;
-            }
-            let described = match self.describe_group_here(group).await {
-                // Gone, or moved to another coordinator, since it was listed.
-                Err(BrokerError::UnknownGroup { .. } | BrokerError::NotCoordinator { .. }) => {
-                    continue;
-                }
-                described => described?,
-            };
-            if is_named || uses_topic(&described, topic) {
-                found.push(described);
-            }
-            if found.len() >= DESCRIBED_MAX.max(groups.len()) {
-                break;
-            }
-        }
+        let named: Arc<BTreeSet<String>> = Arc::new(groups.iter().cloned().collect());
+        let (wanted, is_by_topic) = (Arc::clone(&named), !topic.is_empty());
+        let mut observed =
+            self.groups.observe(move |group| is_by_topic || wanted.contains(group)).await?;
+        observed.sort_by(|a, b| a.0.cmp(&b.0));
+        let found = observed
+            .into_iter()
+            .map(|(group, described)| describe(group, self.node.id(), described))
+            .filter(|it| named.contains(&it.group) || uses_topic(it, topic))
+            .take(DESCRIBED_MAX.max(groups.len()))
+            .collect();
         Ok(internal::DescribeGroupsResponse { groups: found })
     }
 
@@ -172,7 +162,7 @@ fn uses_topic(group: &v1::GroupServiceDescribeResponse, topic: &str) -> bool {
         || group.members.iter().any(|member| member.topics.iter().any(|it| it == topic))
 }
 
-fn state(status: GroupStatus) -> v1::GroupState {
+pub(super) fn state(status: GroupStatus) -> v1::GroupState {
     match status {
         GroupStatus::Empty => v1::GroupState::Empty,
         GroupStatus::Rebalancing => v1::GroupState::Rebalancing,

@@ -1,14 +1,18 @@
 //! Reports the cluster's health, and whether it is safe to continue a maintenance operation.
 //!
-//! Problems are human-readable, and are flagged if they need an operator.
+//! Problems are human-readable, and are flagged if they need an operator. A dead node is one
+//! problem, however many partitions it affects.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use highwater_proto::v1;
 
 use super::Service;
+use super::outages::{Availability, DeadNode, Outage, is_explained, is_leaderless};
+use super::visible_cluster::count;
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::{FAULT_TOLERANT_REPLICAS, NodeId, SharedView};
+use crate::cluster::{FAULT_TOLERANT_REPLICAS, NodeId, SharedView, TopicView};
 use crate::config::{is_loopback, split_address};
 use crate::error::BrokerError;
 
@@ -19,24 +23,78 @@ const RECHECK_DELAY: std::time::Duration = std::time::Duration::from_millis(300)
 /// Maximum number of topics that a notice names. The rest are only counted.
 const TOPICS_NAMED_MAX: usize = 100;
 
+/// How much of the cluster works.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Severity {
+    Healthy,
+    /// There are problems, but every partition and the metadata group have a leader.
+    Degraded,
+    /// Some partitions or the metadata group have no leader.
+    PartlyDown,
+    /// No partition has a leader.
+    Down,
+}
+
+/// What a health check found, before permissions are applied to the names of topics.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// The nodes that were considered alive when the check began.
+    pub(super) live_nodes: Vec<NodeId>,
+    outages: Vec<Outage>,
+    /// The problems of nodes and of the metadata group.
+    problems: Vec<String>,
+    /// The partitions with a problem that no outage explains, each with its topic's name.
+    partitions: Vec<(String, v1::Partition)>,
+    availability: Availability,
+    under_replicated: u32,
+    /// The topics that cannot lose a node, by their fewest replicas.
+    fragile_topics: BTreeMap<usize, Vec<Arc<TopicView>>>,
+}
+
 /// The result of a health check.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
-    problems: Vec<v1::HealthProblem>,
-    in_progress: Vec<String>,
+    pub(crate) dead_nodes: Vec<DeadNode>,
+    /// The problems that the dead nodes do not explain.
+    pub(crate) problems: Vec<v1::HealthProblem>,
+    pub(crate) in_progress: Vec<String>,
     /// Information for the operator that does not affect health.
     notices: Vec<String>,
     /// Notices about lasting states. `GetHealth` omits them: it lists notices as changes in
     /// progress, and programs wait for that list to become empty.
     advice: Vec<String>,
-    leaderless: u32,
+    availability: Availability,
     under_replicated: u32,
-    dead_nodes: Vec<NodeId>,
 }
 
 impl Health {
-    pub(crate) fn take_advice(&mut self) -> Vec<String> {
-        std::mem::take(&mut self.advice)
+    pub(crate) fn severity(&self) -> Severity {
+        let Availability { partitions, leaderless_partitions, is_metadata_leaderless } =
+            self.availability;
+        if self.is_healthy() {
+            Severity::Healthy
+        } else if leaderless_partitions == 0 && !is_metadata_leaderless {
+            Severity::Degraded
+        } else if leaderless_partitions < partitions {
+            Severity::PartlyDown
+        } else {
+            Severity::Down
+        }
+    }
+
+    /// Information for the operator that does not affect health.
+    pub(crate) fn notices(&self) -> impl Iterator<Item = &String> {
+        self.notices.iter().chain(&self.advice)
+    }
+
+    fn is_healthy(&self) -> bool {
+        self.dead_nodes.is_empty() && self.problems.is_empty()
+    }
+
+    fn all_problems(&self) -> impl Iterator<Item = v1::HealthProblem> {
+        let dead_nodes = self.dead_nodes.iter().map(ToString::to_string);
+        let dead_nodes = dead_nodes.map(|text| v1::HealthProblem { text, needs_operator: false });
+        dead_nodes.chain(self.problems.iter().cloned())
     }
 
     fn problem(&mut self, text: impl Into<String>) {
@@ -51,12 +109,13 @@ impl Health {
 
 impl From<Health> for v1::GetHealthResponse {
     fn from(health: Health) -> Self {
+        let problems = health.all_problems().map(|problem| problem.text).collect();
         Self {
-            healthy: health.problems.is_empty(),
-            problems: health.problems.into_iter().map(|problem| problem.text).collect(),
-            leaderless_partitions: health.leaderless,
+            healthy: health.is_healthy(),
+            problems,
+            leaderless_partitions: count(health.availability.leaderless_partitions),
             under_replicated_partitions: health.under_replicated,
-            dead_nodes: health.dead_nodes,
+            dead_nodes: health.dead_nodes.iter().map(|node| node.id).collect(),
             in_progress: health.in_progress.into_iter().chain(health.notices).collect(),
         }
     }
@@ -64,12 +123,10 @@ impl From<Health> for v1::GetHealthResponse {
 
 impl From<Health> for v1::CheckHealthResponse {
     fn from(health: Health) -> Self {
-        Self {
-            is_safe: health.problems.is_empty() && health.in_progress.is_empty(),
-            problems: health.problems,
-            in_progress: health.in_progress,
-            notices: health.notices.into_iter().chain(health.advice).collect(),
-        }
+        let problems = health.all_problems().collect();
+        let notices = health.notices().cloned().collect();
+        let is_safe = health.is_healthy() && health.in_progress.is_empty();
+        Self { is_safe, problems, in_progress: health.in_progress, notices }
     }
 }
 
@@ -88,128 +145,155 @@ impl Service {
     /// but are not named.
     pub(crate) async fn health(&self, principal: &Principal) -> Result<Health, BrokerError> {
         self.authorize(principal, Right::See, Resource::Cluster)?;
-        let first = self.check_health(principal).await;
-        if first.problems.is_empty() {
-            return Ok(first);
-        }
-        tokio::time::sleep(RECHECK_DELAY).await;
-        Ok(self.check_health(principal).await)
+        let findings = self.examine_twice().await;
+        Ok(self.report_health(principal, &findings))
     }
 
-    async fn check_health(&self, principal: &Principal) -> Health {
-        let mut health = Health::default();
-        if self.node.shared_view().cluster_id.is_empty() {
-            health.problem("the responding node has not joined a cluster yet");
-            self.node.ready_state().checks.into_iter().for_each(|check| health.problem(check));
-            return health;
-        }
-        let metadata_group = self.node.catch_up_with_metadata().await;
+    pub(super) fn live_nodes(&self) -> Vec<NodeId> {
         let view = self.node.shared_view();
-        let mut replicas = Health::default();
-        let (nodes, ()) = futures::join!(
-            self.node.node_reports(),
-            self.check_replicas(principal, &view, &mut replicas)
-        );
-        for node in nodes.unreachable.iter().filter_map(|node| view.nodes.get(node)) {
-            health.dead_nodes.push(node.id);
-            health.problem(format!("node {} ({}) is unreachable", node.id, node.internal_address));
+        view.nodes.keys().copied().filter(|node| self.node.is_alive(*node)).collect()
+    }
+
+    /// Examines the cluster, and once more if there is a problem.
+    pub(super) async fn examine_twice(&self) -> Findings {
+        let first = self.examine().await;
+        if first.outages.is_empty() && first.problems.is_empty() && first.partitions.is_empty() {
+            return first;
         }
-        for node in self.node.awaited_nodes() {
-            health.problem(format!(
+        tokio::time::sleep(RECHECK_DELAY).await;
+        self.examine().await
+    }
+
+    async fn examine(&self) -> Findings {
+        let mut found = Findings { live_nodes: self.live_nodes(), ..Findings::default() };
+        if self.node.shared_view().cluster_id.is_empty() {
+            found.problems.push("the responding node has not joined a cluster yet".to_owned());
+            found.problems.extend(self.node.ready_state().checks);
+            found.availability.is_metadata_leaderless = true;
+            return found;
+        }
+        let metadata_group = self.node.check_metadata_group().await;
+        let view = self.node.shared_view();
+        let (nodes, quarantined, partitions) = futures::join!(
+            self.node.node_reports(),
+            self.quarantined_metadata_replicas(),
+            self.all_partitions()
+        );
+        let (dead, awaited) = (nodes.unreachable, self.node.awaited_nodes());
+        for node in dead.iter().filter_map(|node| view.nodes.get(node)) {
+            found.outages.push(Outage::new(node.clone(), awaited.contains(&node.id)));
+        }
+        let problems = &mut found.problems;
+        for node in awaited.iter().filter(|node| !dead.contains(node)) {
+            problems.push(format!(
                 "node {node} has not joined yet: start it with an empty data directory"
             ));
         }
+        found.availability.is_metadata_leaderless = metadata_group.is_err();
         match metadata_group {
-            Ok(None) => {}
-            Ok(Some(shortfall)) => health.problem(shortfall),
-            Err(why) => health.problem(format!(
+            Ok(voters) => problems.extend(voters.shortfall(&dead)),
+            Err(why) if dead.is_empty() => problems.push(format!(
                 "the metadata group has no responding leader ({why}): topics cannot be changed"
             )),
+            // The lines of the dead nodes report it.
+            Err(_) => {}
         }
-        health.notices = self.node.other_clusters();
-        health.advice = self.fragile_topic_notices(principal, &view);
-        health.advice.extend(is_open(&view).then(|| OPEN_NOTICE.to_owned()));
-        health.problems.append(&mut replicas.problems);
-        health.leaderless = replicas.leaderless;
-        health.under_replicated = replicas.under_replicated;
+        problems.extend(quarantined.iter().map(|it| quarantine_line("the metadata group", it)));
         let groups = self.groups.problems().into_iter().map(|why| (self.node.id(), why));
         let node_problems = nodes.problems.into_iter().chain(groups);
-        node_problems.for_each(|(node, why)| health.problem(format!("node {node}: {why}")));
-        health.in_progress =
-            self.node.in_progress_with_names(|topic| self.reported_name(principal, topic));
+        problems.extend(node_problems.map(|(node, why)| format!("node {node}: {why}")));
+        self.examine_partitions(&view, &dead, partitions, &mut found);
+        found.fragile_topics = fragile_topics(&view);
+        found
+    }
+
+    /// Counts the partitions with a problem, and keeps those that the `dead` nodes do not explain.
+    fn examine_partitions(
+        &self,
+        view: &SharedView,
+        dead: &[NodeId],
+        partitions: Vec<(String, v1::Partition)>,
+        found: &mut Findings,
+    ) {
+        found.availability.partitions = partitions.len();
+        for (topic, partition) in partitions {
+            let is_affected = partition.replicas.iter().any(|node| dead.contains(node));
+            if partition.state() == v1::PartitionState::Healthy && !is_affected {
+                continue;
+            }
+            let is_leaderless = is_leaderless(&partition, dead);
+            found.availability.leaderless_partitions += usize::from(is_leaderless);
+            found.under_replicated += u32::from(!is_leaderless);
+            found.outages.iter_mut().for_each(|it| it.count(&topic, &partition, is_leaderless));
+            let is_lost =
+                is_leaderless && self.lost_majority(view, &topic, partition.partition).is_some();
+            if is_lost || !is_explained(&partition, dead) {
+                found.partitions.push((topic, partition));
+            }
+        }
+    }
+
+    /// Puts findings into words, with the names of the topics that `principal` may see.
+    pub(super) fn report_health(&self, principal: &Principal, found: &Findings) -> Health {
+        let (view, now_ms) = (self.node.shared_view(), self.clock.wall_ms());
+        let name = |topic: &str| self.reported_name(principal, topic);
+        let dead_nodes = found.outages.iter().map(|outage| {
+            outage.report(found.availability, self.node.silence_of(outage.node.id), now_ms, name)
+        });
+        let mut health = Health {
+            dead_nodes: dead_nodes.collect(),
+            availability: found.availability,
+            under_replicated: found.under_replicated,
+            ..Health::default()
+        };
+        found.problems.iter().for_each(|problem| health.problem(problem));
+        if view.cluster_id.is_empty() {
+            return health;
+        }
+        for (topic, partition) in &found.partitions {
+            self.report_partition(&view, topic, &name(topic), partition, &mut health);
+        }
+        health.in_progress = self.node.in_progress_with_names(name);
+        health.notices = self.node.other_clusters();
+        let fragile = found.fragile_topics.iter();
+        health.advice = fragile
+            .map(|(replicas, topics)| fragile_topic_notice(&view, *replicas, topics, name))
+            .collect();
+        health.advice.extend(is_open(&view).then(|| OPEN_NOTICE.to_owned()));
         health
     }
 
-    /// Names the topics with a partition that stops when one node does. That may be deliberate, so
-    /// it is not a problem, and on a single node it goes without saying.
-    fn fragile_topic_notices(&self, principal: &Principal, view: &SharedView) -> Vec<String> {
-        if view.nodes.len() == 1 {
-            return Vec::new();
-        }
-        let mut by_replicas: BTreeMap<usize, Vec<&str>> = BTreeMap::new();
-        for topic in view.topics.values() {
-            let fewest = topic.partitions.iter().map(|it| it.target_nodes().count()).min();
-            if let Some(fewest) = fewest.filter(|count| *count < FAULT_TOLERANT_REPLICAS) {
-                by_replicas.entry(fewest).or_default().push(&topic.name);
+    fn report_partition(
+        &self,
+        view: &SharedView,
+        topic: &str,
+        reported_topic: &str,
+        partition: &v1::Partition,
+        health: &mut Health,
+    ) {
+        let number = partition.partition;
+        let name = format!("{reported_topic}/{number}");
+        match partition.state() {
+            v1::PartitionState::Leaderless => match self.lost_majority(view, topic, number) {
+                Some(lost) => health.operator_problem(format!(
+                    "{name} has permanently lost {lost} of {} replicas, and with them its majority: \
+                     'broker-cli cluster recover {reported_topic} -p {number}' lists the surviving \
+                     replicas and recovers from one",
+                    partition.replicas.len()
+                )),
+                None => health.problem(format!("{name} {}", self.why_leaderless(partition))),
+            },
+            v1::PartitionState::Unspecified => {
+                let leader = partition.leader;
+                health.problem(format!("{name} is led by node {leader}, which did not respond"));
+            }
+            _ => {
+                let why = why_under_replicated(partition, &health.dead_nodes);
+                health.problem(format!("{name} {why}"));
             }
         }
-        let first =
-            if view.nodes.len() < FAULT_TOLERANT_REPLICAS { "add a node, then " } else { "" };
-        let notice = |(replicas, topics): (usize, Vec<&str>)| {
-            let named = topics.iter().take(TOPICS_NAMED_MAX);
-            let mut names: Vec<String> =
-                named.map(|it| self.reported_name(principal, it)).collect();
-            if topics.len() > names.len() {
-                names.push(format!("and {} more", topics.len() - names.len()));
-            }
-            let cause = if replicas == 1 { "one replica" } else { "two replicas, and need both" };
-            format!(
-                "these topics cannot lose a node, because they have {cause}: {}; {first}run \
-                 'broker-cli topic alter TOPIC --replication-factor {FAULT_TOLERANT_REPLICAS}'",
-                names.join(", ")
-            )
-        };
-        by_replicas.into_iter().map(notice).collect()
-    }
-
-    /// Adds the problems of partitions, and the quarantined replicas of the metadata group.
-    async fn check_replicas(&self, principal: &Principal, view: &SharedView, health: &mut Health) {
-        let (quarantined, partitions) =
-            futures::join!(self.quarantined_metadata_replicas(), self.all_partitions());
-        for replica in quarantined {
-            health.problem(quarantine_line("the metadata group", &replica));
-        }
-        for (topic, partition) in partitions {
-            if partition.state() == v1::PartitionState::Healthy {
-                continue;
-            }
-            let reported_topic = self.reported_name(principal, &topic);
-            let name = format!("{reported_topic}/{}", partition.partition);
-            match partition.state() {
-                v1::PartitionState::Healthy => {}
-                v1::PartitionState::Leaderless => {
-                    health.leaderless += 1;
-                    match self.lost_majority(view, &topic, &reported_topic, partition.partition) {
-                        Some(lost) => health.operator_problem(format!("{name} {lost}")),
-                        None => {
-                            health.problem(format!("{name} {}", self.why_leaderless(&partition)));
-                        }
-                    }
-                }
-                v1::PartitionState::UnderReplicated | v1::PartitionState::Quarantined => {
-                    health.under_replicated += 1;
-                    health.problem(format!("{name} {}", self.why_under_replicated(&partition)));
-                }
-                v1::PartitionState::Unspecified => {
-                    health.under_replicated += 1;
-                    let leader = partition.leader;
-                    health
-                        .problem(format!("{name} is led by node {leader}, which did not respond"));
-                }
-            }
-            for replica in &partition.quarantined {
-                health.problem(quarantine_line(&name, replica));
-            }
+        for replica in &partition.quarantined {
+            health.problem(quarantine_line(&name, replica));
         }
     }
 
@@ -244,26 +328,13 @@ impl Service {
         Ok(health)
     }
 
-    /// Describes the problem if a partition can no longer elect a leader, because too many replicas
-    /// have lost their data.
-    fn lost_majority(
-        &self,
-        view: &SharedView,
-        topic: &str,
-        reported_topic: &str,
-        partition: u32,
-    ) -> Option<String> {
-        let at = usize::try_from(partition).ok()?;
-        let placement = view.topics.get(topic)?.partitions.get(at)?;
-        let lost = self.node.nodes_with_lost_replicas(placement);
-        (placement.replicas.len() - lost.len() <= placement.replicas.len() / 2).then(|| {
-            format!(
-                "has permanently lost {} of {} replicas, and with them its majority: 'broker-cli cluster recover {reported_topic} -p {partition}' \
-                 lists the surviving replicas and recovers from one",
-                lost.len(),
-                placement.replicas.len()
-            )
-        })
+    /// Returns how many replicas have lost their data, if a partition can therefore no longer elect
+    /// a leader.
+    fn lost_majority(&self, view: &SharedView, topic: &str, partition: u32) -> Option<usize> {
+        let placement = view.placement(topic, partition)?;
+        let (lost, replicas) =
+            (self.node.nodes_with_lost_replicas(placement).len(), placement.replicas.len());
+        (replicas - lost <= replicas / 2).then_some(lost)
     }
 
     /// Explains why a partition has no leader.
@@ -278,26 +349,59 @@ impl Service {
             replicas.len() / 2 + 1
         )
     }
+}
 
-    /// Explains why each out-of-sync replica is out of sync.
-    fn why_under_replicated(&self, partition: &v1::Partition) -> String {
-        let (replicas, quarantined) = (&partition.replicas, &partition.quarantined);
-        let why = |node: &NodeId| {
-            if !self.node.is_alive(*node) {
-                Some(format!("node {node} is unreachable"))
-            } else if quarantined.iter().any(|replica| replica.node == *node) {
-                Some(format!("the replica on node {node} is quarantined"))
-            } else if !partition.in_sync.contains(node) {
-                Some(format!("the replica on node {node} is catching up"))
-            } else {
-                None
-            }
-        };
-        let mut parts: Vec<String> = replicas.iter().filter_map(why).collect();
-        let in_sync = replicas.len() - parts.len();
-        parts.insert(0, format!("has {in_sync} of {} replicas in sync", replicas.len()));
-        parts.join("; ")
+/// Explains why each out-of-sync replica is out of sync.
+fn why_under_replicated(partition: &v1::Partition, dead: &[DeadNode]) -> String {
+    let (replicas, quarantined) = (&partition.replicas, &partition.quarantined);
+    let why = |node: &NodeId| {
+        if dead.iter().any(|dead| dead.id == *node) {
+            Some(format!("node {node} is unreachable"))
+        } else if quarantined.iter().any(|replica| replica.node == *node) {
+            Some(format!("the replica on node {node} is quarantined"))
+        } else if !partition.in_sync.contains(node) {
+            Some(format!("the replica on node {node} is catching up"))
+        } else {
+            None
+        }
+    };
+    let mut parts: Vec<String> = replicas.iter().filter_map(why).collect();
+    let in_sync = replicas.len() - parts.len();
+    parts.insert(0, format!("has {in_sync} of {} replicas in sync", replicas.len()));
+    parts.join("; ")
+}
+
+/// Finds the topics with a partition that stops when one node does. That may be deliberate, so it
+/// is not a problem, and on a single node it goes without saying.
+fn fragile_topics(view: &SharedView) -> BTreeMap<usize, Vec<Arc<TopicView>>> {
+    let mut by_replicas: BTreeMap<usize, Vec<Arc<TopicView>>> = BTreeMap::new();
+    for topic in view.topics.values().filter(|_| view.nodes.len() > 1) {
+        let fewest = topic.partitions.iter().map(|it| it.target_nodes().count()).min();
+        if let Some(fewest) = fewest.filter(|count| *count < FAULT_TOLERANT_REPLICAS) {
+            by_replicas.entry(fewest).or_default().push(Arc::clone(topic));
+        }
     }
+    by_replicas
+}
+
+fn fragile_topic_notice(
+    view: &SharedView,
+    replicas: usize,
+    topics: &[Arc<TopicView>],
+    name: impl Fn(&str) -> String,
+) -> String {
+    let mut names: Vec<String> =
+        topics.iter().take(TOPICS_NAMED_MAX).map(|topic| name(&topic.name)).collect();
+    if topics.len() > names.len() {
+        names.push(format!("and {} more", topics.len() - names.len()));
+    }
+    let cause = if replicas == 1 { "one replica" } else { "two replicas, and need both" };
+    let first = if view.nodes.len() < FAULT_TOLERANT_REPLICAS { "add a node, then " } else { "" };
+    format!(
+        "these topics cannot lose a node, because they have {cause}: {}; {first}run \
+         'broker-cli topic alter TOPIC --replication-factor {FAULT_TOLERANT_REPLICAS}'",
+        names.join(", ")
+    )
 }
 
 fn quarantine_line(name: &str, replica: &v1::QuarantinedReplica) -> String {

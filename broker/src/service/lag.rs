@@ -17,7 +17,7 @@ use highwater_proto::v1;
 
 use super::Service;
 use crate::cluster::{GroupId, PartitionView, SharedView};
-use crate::groups::GroupOffsets;
+use crate::groups::ObservedGroup;
 use crate::metrics::GroupLag;
 
 /// How long the computed lag is cached.
@@ -30,7 +30,7 @@ const READ_CONCURRENCY: usize = 16;
 
 /// An offset in a partition. The Raft group identifies the partition even if the topic's name is
 /// reused.
-type PartitionOffset = (GroupId, i64);
+pub(super) type PartitionOffset = (GroupId, i64);
 
 /// The state that is kept between refreshes.
 #[derive(Debug, Default)]
@@ -89,14 +89,12 @@ impl Position<'_> {
 }
 
 /// The positions in partitions that exist.
-fn positions(view: &SharedView, observed: Vec<GroupOffsets>) -> Vec<Position<'_>> {
+fn positions(view: &SharedView, observed: Vec<ObservedGroup>) -> Vec<Position<'_>> {
     let mut positions = Vec::new();
-    for (group, partitions) in observed {
-        for it in partitions {
+    for (group, described) in observed {
+        for it in described.partitions {
             let (topic, partition) = it.topic_partition;
-            let placements = view.topics.get(&topic).map(|topic| &topic.partitions);
-            let at = usize::try_from(partition).unwrap_or(usize::MAX);
-            if let Some(placement) = placements.and_then(|placements| placements.get(at)) {
+            if let Some(placement) = view.placement(&topic, partition) {
                 let committed = it.committed.map(|progress| progress.offset);
                 positions.push(Position {
                     group: group.clone(),
@@ -197,7 +195,7 @@ impl Service {
     }
 
     async fn refresh_lags(&self, cache: &mut LagCache) {
-        let observed = tokio::time::timeout(RESPONSE_TIMEOUT, self.groups.observe()).await;
+        let observed = tokio::time::timeout(RESPONSE_TIMEOUT, self.groups.observe(|_| true)).await;
         // On an error or timeout, report no groups.
         let Ok(Ok(observed)) = observed else { return cache.by_group_and_topic.clear() };
         let view = self.node.shared_view();
@@ -215,18 +213,31 @@ impl Service {
         // Keep the timestamps of positions that have not moved, to avoid reading them again.
         cache.timestamps.retain(|at, _| next.contains_key(at));
         let unread = next.into_iter().filter(|(at, _)| !cache.timestamps.contains_key(at));
-        let reads = unread.map(|(at, it)| async move {
-            (at, self.record_timestamp_ms(&it.topic, it.partition, at.1).await)
-        });
-        let mut reads = stream::iter(reads.collect::<Vec<_>>()).buffer_unordered(READ_CONCURRENCY);
+        let unread = unread.map(|(at, it)| (at, (&*it.topic, it.partition))).collect();
+        cache.timestamps.extend(self.read_timestamps(unread, RESPONSE_TIMEOUT).await);
+        cache.sum_up(&positions);
+    }
+
+    /// Reads the timestamps of records, each given with its topic and partition number. Returns
+    /// those that were read within `timeout`.
+    pub(super) async fn read_timestamps(
+        &self,
+        records: HashMap<PartitionOffset, (&str, u32)>,
+        timeout: Duration,
+    ) -> Vec<(PartitionOffset, i64)> {
+        let mut reads = Vec::new();
+        for (at, (topic, partition)) in records {
+            reads.push(async move { (at, self.record_timestamp_ms(topic, partition, at.1).await) });
+        }
+        let mut reads = stream::iter(reads).buffer_unordered(READ_CONCURRENCY);
+        let mut timestamps = Vec::new();
         let read_all = async {
             while let Some((at, timestamp_ms)) = reads.next().await {
-                cache.timestamps.extend(timestamp_ms.map(|timestamp_ms| (at, timestamp_ms)));
+                timestamps.extend(timestamp_ms.map(|timestamp_ms| (at, timestamp_ms)));
             }
         };
-        let _ = tokio::time::timeout(RESPONSE_TIMEOUT, read_all).await;
-        drop(reads);
-        cache.sum_up(&positions);
+        let _ = tokio::time::timeout(timeout, read_all).await;
+        timestamps
     }
 
     /// Returns the timestamp of the first record at or after `offset`.

@@ -45,12 +45,14 @@ mod message_sets;
 mod nearest;
 mod node_info;
 mod ordered;
+mod outages;
 mod partitioning;
 mod passwords;
 mod permissions;
 mod poll;
 mod positions;
 mod produce;
+mod progress;
 mod provider;
 mod quorum;
 mod quota_admin;
@@ -68,6 +70,7 @@ mod scan;
 mod scrape;
 mod sessions;
 mod size_limits;
+mod statistics;
 pub(crate) mod subscription;
 mod tail;
 mod throttle;
@@ -101,25 +104,32 @@ pub(crate) use epochs::EpochQuery;
 pub(crate) use error::{CallError, error_details, is_transient_error};
 pub use fault_hook::{FaultHook, FaultPoint};
 pub(crate) use features::{FeatureUpdateError, Features};
-pub(crate) use group_reports::{ConsumptionState, GroupReport, Lag, PartitionReport};
+pub(crate) use group_reports::{ConsumptionState, GroupReport, PartitionReport};
 pub(crate) use group_session::GroupSession;
 pub(crate) use groups_everywhere::GatheredResults;
+pub(crate) use health::{Health, Severity};
 pub(crate) use kafka_members::{HeartbeatError, JoinError};
 pub(crate) use kafka_offsets::{CommitError, CommitOutcome, PartitionError, VisibleOffsets};
 pub(crate) use leadership::Election;
 pub(crate) use ordered::OrderedLanes;
+pub(crate) use outages::DeadNode;
 pub(crate) use partitioning::PublishError;
 use passwords::Passwords;
 pub(crate) use permissions::check_rule;
 pub(crate) use poll::{FetchTarget, PollBounds, PolledPartition};
 pub(crate) use positions::{FoundOffset, OffsetQuery};
 pub(crate) use produce::PublishPermit;
+pub(crate) use progress::{Backlog, Lag, Progress, Rate, Total};
 pub(crate) use provider::Provider;
 pub(crate) use quotas::format_quota;
 pub(crate) use reassignments::{MovingTopic, Reassignment};
 pub(crate) use responders::ResponderSession;
 pub(crate) use scan::{Page, PageBounds, ScanDirection};
 pub(crate) use sessions::NewSession;
+pub(crate) use statistics::{
+    ClientStatistics, GroupStatistics, NodeStatistics, SAMPLE_INTERVAL, Statistics, Throughput,
+    TopicOrder,
+};
 pub(crate) use tail::Tail;
 pub(crate) use throttle::{QueuePosition, Throttle};
 pub(crate) use topic_creation::NewTopic;
@@ -174,6 +184,7 @@ pub(crate) struct Service {
     next_partition: AtomicU32,
     topic_names: topic_lookup::TopicNames,
     lags: tokio::sync::Mutex<lag::LagCache>,
+    monitor: statistics::Monitor,
     passwords: Passwords,
     audit: AuditQueue,
     quota_buckets: QuotaBuckets,
@@ -219,6 +230,7 @@ impl Service {
             next_partition,
             topic_names: topic_lookup::TopicNames::default(),
             lags: tokio::sync::Mutex::default(),
+            monitor: statistics::Monitor::default(),
             passwords,
             audit: AuditQueue::default(),
             quota_buckets: QuotaBuckets::default(),

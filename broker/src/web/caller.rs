@@ -50,6 +50,7 @@ impl Caller {
         let principal = principal.with_client_id(&sent_id.unwrap_or_default());
         // Reject anonymous callers even where the response would be empty, so that they log in.
         web.service.check_authenticated(&principal)?;
+        web.service.list_connection(&connection.listing, &principal, "HTTP");
         web.service.throttle_request(&principal, None).await?;
         let in_flight = Arc::clone(&connection.in_flight);
         Ok(Self { principal, in_flight })

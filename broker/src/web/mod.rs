@@ -53,7 +53,6 @@ struct Web {
     streams: Arc<Semaphore>,
     bodies: ByteBudget,
     closing: watch::Receiver<bool>,
-    rates: console::Rates,
     /// Held while a topic's dead letters are requeued.
     requeue_locks: TopicLocks,
     waiting_counts: console::WaitingCounts,
@@ -76,7 +75,6 @@ pub(crate) async fn serve(
         streams: Arc::new(Semaphore::new(STREAMS_MAX)),
         bodies: ByteBudget::new(BODIES_BYTES_MAX),
         closing: closing.clone(),
-        rates: console::Rates::default(),
         requeue_locks: TopicLocks::default(),
         waiting_counts: console::WaitingCounts::default(),
         downloads: console::Downloads::default(),
@@ -88,10 +86,7 @@ pub(crate) async fn serve(
     let serve = |(connection, socket)| {
         serve_http1(socket, Some(connection), router.clone(), closing.clone())
     };
-    tokio::select! {
-        () = serve_each(sockets, closing.clone(), serve) => {}
-        () = web.rates.run_sampler(&web.service.metrics) => {}
-    }
+    serve_each(sockets, closing.clone(), serve).await;
 }
 
 fn router(web: Arc<Web>) -> Router {

@@ -3,6 +3,7 @@
 //! Every group here reads `orders` and `salaries`. Two tests run each operation of each protocol as
 //! each combination of permissions, and compare the outcome with the rules in `docs/security.md`.
 
+mod console;
 mod kafka;
 mod user;
 

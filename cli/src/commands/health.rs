@@ -72,7 +72,14 @@ pub(crate) async fn health(session: &Session, wait: bool, out: OutputArgs) -> Re
         let mut text = match (health.healthy, health.problems.is_empty()) {
             (true, _) => "healthy\n".to_owned(),
             (false, true) => "changes are still in progress\n".to_owned(),
-            (false, false) => format!("unhealthy\n{}", lines(&health.problems)),
+            (false, false) => {
+                let severity = match health.leaderless_partitions {
+                    0 => "degraded, but every partition has a leader".to_owned(),
+                    1 => "1 partition is down".to_owned(),
+                    count => format!("{count} partitions are down"),
+                };
+                format!("unhealthy: {severity}\n{}", lines(&health.problems))
+            }
         };
         if !health.in_progress.is_empty() {
             text += &format!("in progress\n{}", lines(&health.in_progress));

@@ -119,10 +119,10 @@ fn health_exits_with_10_and_lists_problems_as_nodes_fail() {
         };
         wait_for_exit(0, "healthy\n").await;
         cluster.kill(2).await;
-        wait_for_exit(10, "orders/0 has 2 of 3 replicas in sync; node 3 is unreachable").await;
-        cluster.kill(1).await;
-        wait_for_exit(10, "orders/0 has no leader: 1 of 3 replicas alive, and a majority of 2")
+        wait_for_exit(10, "unhealthy: degraded, but every partition has a leader\n- node 3 (")
             .await;
+        cluster.kill(1).await;
+        wait_for_exit(10, " down\n- node 2 (").await;
     });
 }
 

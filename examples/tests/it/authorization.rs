@@ -52,6 +52,7 @@ const UNCHECKED: &[(&str, &[&str])] = &[
             "take_connection_slot",
         ],
     ),
+    ("it only records the caller", &["list_connection"]),
     (
         "metadata that every client needs to connect",
         &[

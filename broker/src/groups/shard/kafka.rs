@@ -136,7 +136,13 @@ impl Shard {
                 Some(found) => found.id.clone(),
             };
             let new = NewOffset { topic, topic_id, partition, offset, metadata, leader_epoch };
-            let (topic_partition, committed) = to_committed_offset(&view, new, wall_ms);
+            let (topic_partition, mut committed) = to_committed_offset(&view, new, wall_ms);
+            // Java's auto-commit repeats an offset, which must not look like progress.
+            if let Some(known) =
+                state.offsets.get(&topic_partition).filter(|it| it.offset == offset)
+            {
+                committed.committed_at_ms = known.committed_at_ms;
+            }
             state.reset(group, topic_partition, committed, &mut self.output);
         }
         self.deps.metrics.group_committed();

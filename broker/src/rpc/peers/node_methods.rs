@@ -29,6 +29,8 @@ node_methods! {
     LIST_GROUPS = "ListGroups",
     DESCRIBE_GROUPS = "DescribeGroups",
     PREVIEW_RETENTION = "PreviewRetention",
+    GET_STATISTICS = "GetStatistics",
+    FORWARD_DELETE_GROUP = "ForwardDeleteGroup",
     FORWARD_RESET_OFFSETS = "ForwardResetOffsets",
     FORWARD_COMMIT_OFFSETS = "ForwardCommitOffsets",
     FORWARD_FETCH_OFFSETS = "ForwardFetchOffsets",

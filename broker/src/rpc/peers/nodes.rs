@@ -75,6 +75,8 @@ impl NodeService {
         calls.unary(node_methods::LIST_GROUPS, &service, Self::list_groups);
         calls.unary(node_methods::DESCRIBE_GROUPS, &service, Self::describe_groups);
         calls.unary(node_methods::PREVIEW_RETENTION, &service, Self::preview_retention);
+        calls.unary(node_methods::GET_STATISTICS, &service, Self::get_statistics);
+        calls.unary(node_methods::FORWARD_DELETE_GROUP, &service, Self::forward_delete_group);
         calls.unary(node_methods::FORWARD_RESET_OFFSETS, &service, Self::forward_reset_offsets);
         calls.unary(node_methods::FORWARD_COMMIT_OFFSETS, &service, Self::forward_commit_offsets);
         calls.unary(node_methods::FORWARD_FETCH_OFFSETS, &service, Self::forward_fetch_offsets);
@@ -333,6 +335,24 @@ impl NodeService {
     ) -> Result<Response<internal::PreviewRetentionResponse>, Status> {
         self.check(&request)?;
         Ok(Response::new(self.context.preview_retention_here(request.get_ref()).await))
+    }
+
+    async fn get_statistics(
+        self: Arc<Self>,
+        request: Request<internal::GetStatisticsRequest>,
+    ) -> Result<Response<internal::GetStatisticsResponse>, Status> {
+        self.check(&request)?;
+        Ok(Response::new(self.context.statistics_here().await))
+    }
+
+    async fn forward_delete_group(
+        self: Arc<Self>,
+        request: Request<v1::GroupServiceDeleteRequest>,
+    ) -> Result<Response<v1::GroupServiceDeleteResponse>, Status> {
+        self.check(&request)?;
+        let groups = self.context.internals_for_node().groups;
+        let deleted = groups.delete(&request.get_ref().group).await;
+        respond(deleted.map(|()| v1::GroupServiceDeleteResponse {}))
     }
 
     async fn forward_reset_offsets(

@@ -364,6 +364,22 @@ impl PeerCalls for GrpcPeerCalls {
         self.call(address, node_methods::PREVIEW_RETENTION, request).await
     }
 
+    async fn get_statistics(
+        &self,
+        address: &str,
+        request: internal::GetStatisticsRequest,
+    ) -> Result<internal::GetStatisticsResponse, PeerError> {
+        self.call(address, node_methods::GET_STATISTICS, request).await
+    }
+
+    async fn forward_delete_group(
+        &self,
+        address: &str,
+        request: v1::GroupServiceDeleteRequest,
+    ) -> Result<v1::GroupServiceDeleteResponse, PeerError> {
+        self.call(address, node_methods::FORWARD_DELETE_GROUP, request).await
+    }
+
     async fn forward_reset_offsets(
         &self,
         address: &str,

@@ -4,6 +4,7 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_proto::v1;
@@ -13,7 +14,7 @@ use parking_lot::Mutex;
 use super::text::{UNKNOWN, excerpt, number};
 use super::{events, topic};
 pub(super) use crate::service::is_dead_letter_topic as is_topic;
-use crate::service::{Action, ReturnedLetters};
+use crate::service::{Action, ReturnedLetters, TopicView};
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::http_error::HttpError;
@@ -156,11 +157,14 @@ impl WaitingCounts {
     }
 }
 
-/// Returns the visible topics in which letters are or may be waiting, the most letters first.
-pub(super) async fn waiting(web: &Web, caller: &Caller) -> Vec<WaitingLetters> {
-    let topics = web.service.dead_letter_topics(&caller.principal);
+/// Returns those of `topics` in which letters are or may be waiting, the most letters first.
+pub(super) async fn waiting(
+    web: &Web,
+    caller: &Caller,
+    topics: &[Arc<TopicView>],
+) -> Vec<WaitingLetters> {
     let now = web.service.clock.monotonic();
-    let mut outdated = topics.clone();
+    let mut outdated = topics.to_vec();
     {
         let mut recent = web.waiting_counts.0.lock();
         recent.retain(|_, (_, taken_at)| now < *taken_at + COUNT_AGE_MAX);

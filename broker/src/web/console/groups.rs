@@ -1,6 +1,5 @@
-//! The paginated list of consumer groups. Lag is fetched only for the groups on the current page.
+//! Lists of consumer groups with their lag and progress: all of them, and those of one topic.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
@@ -8,15 +7,21 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::Column::{Number, Text};
+use super::form::Form;
+use super::rates::rate;
 use super::text::{UNKNOWN, count, duration, number, partial_sum, url_encode};
-use super::{PageResult, head, pages, table};
-use crate::service::{GatheredResults, GroupReport, Lag};
+use super::{PageResult, head, pages, progress, table};
+use crate::service::{Backlog, GroupStatistics, Lag, Statistics};
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 
-const GROUPS_PER_PAGE: usize = 50;
+const GROUPS_PER_PAGE: usize = 25;
+/// The most groups that a topic's page lists.
+const READERS_MAX: usize = 100;
+
+const ORDERS: [(&str, &str); 2] = [("name", "Name"), ("lag", "Worst lag")];
 
 /// Returns the state's name as `broker-cli group list` prints it.
 pub(super) fn state(state: v1::GroupState) -> &'static str {
@@ -28,9 +33,31 @@ pub(super) fn state(state: v1::GroupState) -> &'static str {
     }
 }
 
+pub(super) fn path(group: &str) -> String {
+    format!("/groups/{}", url_encode(group))
+}
+
 /// The lag of several partitions, marked if it is incomplete.
 pub(super) fn lag(lag: Lag) -> String {
     partial_sum(lag.known, lag.unknown_partitions, number)
+}
+
+/// The age of the oldest uncommitted event, or a dash if there is no such event.
+pub(super) fn time_lag(lag: Option<i64>, lag_ms: Option<i64>) -> String {
+    match (lag, lag_ms) {
+        (_, Some(lag_ms)) => duration(lag_ms),
+        (Some(0), None) => "-".to_owned(),
+        (_, None) => UNKNOWN.to_owned(),
+    }
+}
+
+/// Warns that a list of groups is incomplete, if it is.
+pub(super) fn missing_notice(statistics: &Statistics) -> Markup {
+    html! {
+        @if let Some(why) = &statistics.missing_groups {
+            p.notice.busy { "Some groups may be missing: " (why) }
+        }
+    }
 }
 
 pub(super) async fn show(
@@ -39,86 +66,110 @@ pub(super) async fn show(
     request: Request,
 ) -> PageResult {
     let query = request.uri().query().unwrap_or_default();
-    let parameters = Parameters::read(query.as_bytes(), &["q", "page"])?;
+    let parameters = Parameters::read(query.as_bytes(), &["q", "sort", "page", "done"])?;
     let name_filter = parameters.non_empty("q").unwrap_or_default().to_lowercase();
-    let GatheredResults { items: mut found, failures } =
-        web.service.list_groups(&caller.principal).await?;
-    found.retain(|it| it.group.to_lowercase().contains(&name_filter));
-    let all = found.len();
-    let page_count = all.div_ceil(GROUPS_PER_PAGE).max(1);
+    let sort = parameters.non_empty("sort").unwrap_or("name");
+    let statistics = web.service.statistics(&caller.principal).await;
+    let mut found: Vec<&GroupStatistics> = match sort {
+        "name" => statistics.groups.iter().collect(),
+        "lag" => statistics.groups_by_lag().collect(),
+        _ => return Err(HttpError::invalid("sort", "must be name or lag")),
+    };
+    if !name_filter.is_empty() {
+        found.retain(|group| group.name.to_lowercase().contains(&name_filter));
+    }
+    let page_count = found.len().div_ceil(GROUPS_PER_PAGE).max(1);
     let page = parameters.number("page")?.unwrap_or(1).clamp(1, page_count);
-    let found: Vec<v1::GroupListing> =
-        found.into_iter().skip((page - 1) * GROUPS_PER_PAGE).take(GROUPS_PER_PAGE).collect();
-    let names = found.iter().map(|it| it.group.clone()).collect();
-    let reports = web.service.group_reports(&caller.principal, names).await?.items;
-    let reports: HashMap<&str, &GroupReport> =
-        reports.iter().map(|report| (report.group.as_str(), report)).collect();
-    let main = html! {
-        h1 { "Consumer groups" }
-        form.filter method="get" role="search" {
-            label { "Name contains" input type="search" name="q" value=(name_filter); }
-            button { "Search" }
-        }
-        @for why in &failures { p.notice { "Some groups may be missing: " (why) } }
-        @if all > 0 || failures.is_empty() {
-            p { @if !failures.is_empty() { "At least " } (count(i64::try_from(all).unwrap_or(i64::MAX), "group")) }
-        }
-        (table("Consumer groups", html! {
-            table {
-                (head(&[
-                    Text("Group"), Text("State"), Number("Members"), Number("Events behind"),
-                    Text("Time behind"),
-                ]))
-                tbody {
-                    @for it in &found {
-                        @let report = reports.get(it.group.as_str());
-                        tr {
-                            th scope="row" { a href={ "/groups/" (url_encode(&it.group)) } { (it.group) } }
-                            td { (state(it.state())) }
-                            td.number { (number(it.members)) }
-                            td.number { (report.map_or_else(|| UNKNOWN.to_owned(), |it| lag(it.lag()))) }
-                            td { (report.and_then(|it| it.lag_ms()).map_or_else(|| "-".to_owned(), duration)) }
-                        }
-                    }
-                    @if found.is_empty() && failures.is_empty() {
-                        tr { td colspan="5" { "No groups found. A group is created when its first consumer joins." } }
+    let shown = found.iter().skip((page - 1) * GROUPS_PER_PAGE).take(GROUPS_PER_PAGE);
+    let is_complete = statistics.missing_groups.is_none();
+    let link =
+        |page: usize| format!("/groups?q={}&sort={sort}&page={page}", url_encode(&name_filter));
+    let form = Form::submitted(&parameters, None);
+    let rows = html! {
+        table.stack {
+            (head(&[
+                Text("Group"), Text("State"), Number("Members"), Number("Events behind"),
+                Number("Time behind"), Number("Consumed"), Text("Progress"),
+            ]))
+            tbody {
+                @for group in shown {
+                    tr {
+                        th scope="row" { a href=(path(&group.name)) { (group.name) } }
+                        td data-label="State" { (state(group.state)) }
+                        (cells(group, group.backlog()))
                     }
                 }
+                @if found.is_empty() && is_complete {
+                    tr { td colspan="7" { "No groups found. A group is created when its first consumer joins." } }
+                }
             }
-        }))
-        (pages(page, page_count, |page| format!("/groups?q={}&page={page}", url_encode(&name_filter))))
+        }
+    };
+    let main = html! {
+        h1 { "Consumer groups" }
+        @if parameters.non_empty("done").is_some() {
+            p.notice.good role="status" { "The group was deleted." }
+        }
+        form.filter method="get" action="/groups" role="search" {
+            (form.text("q", "Name contains").search())
+            (form.select("sort", "Sort by", &ORDERS))
+            button { "Search" }
+        }
+        div id="groups" data-refresh {
+            (missing_notice(&statistics))
+            @if !found.is_empty() || is_complete {
+                p {
+                    @if !is_complete { "At least " }
+                    (count(i64::try_from(found.len()).unwrap_or(i64::MAX), "group"))
+                }
+            }
+            (table("Consumer groups", rows))
+            (pages(page, page_count, link))
+        }
     };
     Ok(web.page(&caller, "/groups", "Consumer groups", main))
 }
 
 /// Renders the groups that read a topic.
 pub(super) async fn of_topic(web: &Web, caller: &Caller, topic: &str) -> Result<Markup, HttpError> {
-    let GatheredResults { items: groups, failures: silent } =
-        web.service.group_reports_of_topic(&caller.principal, topic).await?;
-    Ok(html! {
-        @if groups.is_empty() {
-            @if silent.is_empty() { p.none { "No consumer group reads this topic." } }
-        } @else {
-            (table("Readers", html! {
-                table {
-                    (head(&[Text("Group"), Number("Members"), Number("Events behind"), Text("Time behind")]))
-                    tbody { @for group in &groups { (group_row(group, topic)) } }
+    web.service.topic_for(&caller.principal, topic)?;
+    let statistics = web.service.statistics(&caller.principal).await;
+    let all = statistics.readers(topic).count();
+    let rows = html! {
+        table.stack {
+            (head(&[
+                Text("Group"), Number("Members"), Number("Events behind"), Number("Time behind"),
+                Number("Consumed"), Text("Progress"),
+            ]))
+            tbody {
+                @for (group, backlog) in statistics.readers(topic).take(READERS_MAX) {
+                    tr {
+                        th scope="row" { a href=(path(&group.name)) { (group.name) } }
+                        (cells(group, backlog))
+                    }
                 }
-            }))
+            }
         }
-        @for why in &silent { p.notice { "Some groups may be missing: " (why) } }
+    };
+    Ok(html! {
+        @if all > 0 {
+            (table("Readers", rows))
+        } @else if statistics.missing_groups.is_none() {
+            p.none { "No consumer group reads this topic." }
+        }
+        @if all > READERS_MAX {
+            p { (number(all - READERS_MAX)) " more are among " a href="/groups" { "all groups" } "." }
+        }
+        (missing_notice(&statistics))
     })
 }
 
-fn group_row(group: &GroupReport, topic: &str) -> Markup {
-    let topic_partitions = || group.partitions.iter().filter(|partition| partition.topic == topic);
-    let oldest = topic_partitions().filter_map(|partition| partition.lag_ms).max();
+fn cells(group: &GroupStatistics, backlog: Backlog) -> Markup {
     html! {
-        tr {
-            th scope="row" { a href={ "/groups/" (url_encode(&group.group)) } { (group.group) } }
-            td.number { (group.members.len()) }
-            td.number { (lag(topic_partitions().collect())) }
-            td { (oldest.map_or_else(|| "-".to_owned(), duration)) }
-        }
+        td.number data-label="Members" { (number(group.members)) }
+        td.number data-label="Events behind" { (lag(backlog.lag)) }
+        td.number data-label="Time behind" { (time_lag(backlog.lag.complete(), backlog.lag_ms)) }
+        td.number data-label="Consumed" { (rate(backlog.consumed)) }
+        td data-label="Progress" { (progress::label(backlog.progress(group.members > 0))) }
     }
 }

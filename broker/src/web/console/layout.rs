@@ -13,9 +13,10 @@ use crate::web::http_error::HttpError;
 
 /// The links in the navigation bar, and what a user must be permitted in order to see them.
 const SECTIONS: &[(&str, &str, Option<Action<'_>>)] = &[
-    ("/", "Overview", Some(Action::SeeCluster)),
+    ("/", "Overview", None),
     ("/topics", "Topics", None),
     ("/groups", "Groups", None),
+    ("/clients", "Clients", None),
     ("/nodes", "Nodes", Some(Action::SeeCluster)),
     ("/quotas", "Quotas", Some(Action::SeeQuotas)),
     ("/users", "Users", Some(Action::SeeUsers)),

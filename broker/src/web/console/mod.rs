@@ -4,6 +4,7 @@
 
 mod assets;
 mod browse;
+mod clients;
 mod dead_letters;
 mod deletion;
 mod event;
@@ -11,7 +12,9 @@ mod events;
 #[allow(dead_code, reason = "the pages that use the rest follow")]
 mod form;
 mod group;
+mod group_changes;
 mod groups;
+mod health;
 mod layout;
 mod live;
 mod new_topic;
@@ -19,6 +22,7 @@ mod nodes;
 mod overview;
 mod partitions;
 mod payload;
+mod progress;
 mod publish;
 mod quotas;
 mod rates;
@@ -51,7 +55,6 @@ use super::route::{get, post};
 use crate::service::Action;
 pub(super) use browse::Downloads;
 pub(super) use dead_letters::WaitingCounts;
-pub(super) use rates::Rates;
 pub(super) use sub_path::add_prefix;
 
 /// The result of a page handler.
@@ -83,7 +86,15 @@ pub(super) fn routes(web: &Arc<Web>) -> Router<Arc<Web>> {
         .route("/topics/{topic}/{partition}/{offset}/return", post(requeue::one))
         .route("/groups", get(groups::show))
         .route("/groups/{group}", get(group::show))
-        .route("/groups/{group}/reset", get(group::preview).merge(post(group::reset)))
+        .route(
+            "/groups/{group}/reset",
+            get(group_changes::preview_reset).merge(post(group_changes::reset)),
+        )
+        .route(
+            "/groups/{group}/delete",
+            get(group_changes::preview_deletion).merge(post(group_changes::delete)),
+        )
+        .route("/clients", get(clients::show))
         .route("/nodes", get(nodes::show))
         .route("/users", get(users::show).merge(post(users::add)))
         .route("/users/{name}", get(user::show).merge(post(user::change)))

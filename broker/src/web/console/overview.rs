@@ -1,5 +1,5 @@
-//! The overview page: cluster health, as `broker-cli cluster health` reports it, with totals and
-//! rates.
+//! The first page: the cluster's health and throughput, and the groups and topics that need
+//! attention.
 
 use std::sync::Arc;
 
@@ -7,69 +7,160 @@ use axum::extract::State;
 use highwater_proto::v1;
 use maud::{Markup, html};
 
-use super::text::number;
-use super::{PageResult, nodes};
-use crate::service::is_internal;
+use super::Column::{Number, Text};
+use super::dead_letters::{self, WaitingLetters};
+use super::rates::rate;
+use super::text::{UNKNOWN, number, partial_sum, size, url_encode};
+use super::{PageResult, clients, groups, head, health, nodes, progress, rates, table};
+use crate::service::{Action, GroupStatistics, Progress, Statistics, TopicOrder, is_internal};
 use crate::web::Web;
 use crate::web::caller::Caller;
 
+/// The rows of each of the page's rankings.
+const ROWS_MAX: usize = 5;
+
 pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller) -> PageResult {
-    let mut health = web.service.health(&caller.principal).await?;
-    let (notices, health) = (health.take_advice(), v1::GetHealthResponse::from(health));
-    let nodes = nodes::list(&web, &caller)?;
-    let alive = nodes.iter().filter(|node| node.alive).count();
-    let cluster = web.service.visible_cluster(&caller.principal);
-    let topics: Vec<_> = cluster.topics().filter(|topic| !is_internal(&topic.name)).collect();
-    let main = html! {
-        (status_summary(&health, &notices))
-        dl.facts {
-            div { dt { "Nodes alive" } dd { (alive) " of " (nodes.len()) } }
-            div { dt { "Topics" } dd { a href="/topics" { (number(topics.len())) } } }
-            div { dt { "Partitions" } dd { (number(topics.iter().map(|it| it.partitions.len()).sum::<usize>())) } }
+    let cluster = async {
+        if !web.may(&caller, Action::SeeCluster) {
+            return Ok(None);
         }
-        h2 { "This node's throughput in the last hour" }
-        (web.rates.show())
-        h2 { "Nodes" }
-        (nodes::node_table(&web, &nodes))
+        let health = web.service.recent_health(&caller.principal).await?;
+        nodes::list(&web, &caller).map(|nodes| Some((health, nodes)))
+    };
+    let (cluster, statistics) = futures::join!(cluster, web.service.statistics(&caller.principal));
+    let (health, nodes) = cluster?.unzip();
+    let letters = dead_letters::waiting(&web, &caller, &statistics.dead_letter_topics).await;
+    let main = html! {
+        div id="health" data-refresh {
+            @if let Some(health) = &health { (health::summary(health)) } @else { h1 { "Overview" } }
+        }
+        div id="totals" data-refresh { (totals(&statistics, nodes.as_deref())) }
+        section.panel id="throughput" data-refresh hidden[statistics.throughput.is_none()] {
+            @if let Some(throughput) = &statistics.throughput {
+                h2 { "Throughput" }
+                @if !statistics.silent_nodes.is_empty() {
+                    p.none { "Without " (nodes::names(&statistics.silent_nodes)) ", whose traffic is unknown." }
+                }
+                (rates::chart(throughput))
+            }
+        }
+        div.panels {
+            section.panel id="worst-lag" data-refresh { (worst_lag(&statistics)) }
+            section.panel id="busiest-topics" data-refresh { (busiest_topics(&statistics)) }
+        }
+        section.panel id="dead-letters" data-refresh { (waiting_letters(&letters)) }
+        @if let Some(nodes) = &nodes {
+            section.panel id="nodes" data-refresh {
+                h2 { "Nodes" }
+                a.more href="/nodes" { "Details" }
+                (nodes::load_table(&web, nodes, &statistics))
+            }
+        }
     };
     Ok(web.page(&caller, "/", "Overview", main))
 }
 
-/// How many problems are shown expanded. The rest, such as one per partition of a dead node, are
-/// collapsed.
-const FIRST_PROBLEMS: usize = 5;
-/// The limit on collapsed problems. The CLI shows all of them.
-const PROBLEMS_MAX: usize = 200;
-
-fn problems(problems: &[String]) -> Markup {
-    let (first, others) = problems.split_at(problems.len().min(FIRST_PROBLEMS));
+fn totals(statistics: &Statistics, nodes: Option<&[v1::Node]>) -> Markup {
+    let totals = &statistics.totals;
+    let groups = statistics.groups.len();
+    let missing_coordinators = usize::from(statistics.missing_groups.is_some());
     html! {
-        ul { @for problem in first { li { (problem) } } }
-        @if !others.is_empty() {
-            details {
-                summary { "and " (number(others.len())) " more" }
-                ul { @for problem in others.iter().take(PROBLEMS_MAX) { li { (problem) } } }
-                @if others.len() > PROBLEMS_MAX { p { code { "broker-cli cluster health" } " shows all." } }
+        dl.facts.totals {
+            div { dt { "Published" } dd { (rate(totals.published)) } }
+            div { dt { "Consumed" } dd { (rate(totals.consumed)) } }
+            div {
+                dt { "Stored" }
+                dd { (partial_sum(totals.size_bytes.known, totals.size_bytes.unknown_partitions, size)) }
+            }
+            div { dt { "Topics" } dd { a href="/topics" { (number(totals.topics)) } } }
+            div { dt { "Partitions" } dd { (number(totals.partitions)) } }
+            div { dt { "Groups" } dd { a href="/groups" { (partial_sum(groups, missing_coordinators, number)) } } }
+            div { dt { "Clients" } dd { a href="/clients" { (clients::total(statistics)) } } }
+            @if let Some(nodes) = nodes {
+                @let alive = nodes.iter().filter(|node| node.alive).count();
+                div { dt { "Nodes alive" } dd { a href="/nodes" { (alive) " of " (nodes.len()) } } }
             }
         }
     }
 }
 
-fn status_summary(health: &v1::GetHealthResponse, notices: &[String]) -> Markup {
+fn worst_lag(statistics: &Statistics) -> Markup {
+    let is_listed =
+        |it: &&GroupStatistics| !it.tracks_dead_letters() && it.progress() != Progress::CaughtUp;
+    let worst: Vec<_> = statistics.groups_by_lag().take(ROWS_MAX).filter(is_listed).collect();
+    let rows = html! {
+        table.stack {
+            (head(&[Text("Group"), Number("Events behind"), Text("Progress")]))
+            tbody {
+                @for group in &worst {
+                    tr {
+                        th scope="row" { a href=(groups::path(&group.name)) { (group.name) } }
+                        td.number data-label="Events behind" { (groups::lag(group.backlog().lag)) }
+                        td data-label="Progress" { (progress::label(group.progress())) }
+                    }
+                }
+            }
+        }
+    };
     html! {
-        section.verdict .good[health.healthy] .bad[!health.healthy] {
-            @if health.healthy { h1 { "The cluster is healthy" } } @else {
-                h1 { "The cluster is unhealthy" }
-                (problems(&health.problems))
+        h2 { "Worst lag" }
+        a.more href="/groups?sort=lag" { "All groups" }
+        @if !worst.is_empty() {
+            (table("Worst lag", rows))
+        } @else if statistics.missing_groups.is_none() {
+            p.none {
+                @if statistics.groups.is_empty() { "There are no consumer groups yet." }
+                @else { "Every consumer group has caught up." }
             }
-            @if !health.in_progress.is_empty() {
-                p { "In progress:" }
-                ul { @for line in &health.in_progress { li { (line) } } }
+        }
+        (groups::missing_notice(statistics))
+    }
+}
+
+fn waiting_letters(letters: &[WaitingLetters]) -> Markup {
+    html! {
+        h2 { "Dead letters" }
+        @if letters.is_empty() { p.none { "No dead letters are waiting." } } @else {
+            a.more href="/topics?q=.dead-letter" { "All dead-letter topics" }
+            ul.letters {
+                @for it in letters.iter().take(ROWS_MAX) {
+                    li {
+                        a href={ "/topics/" (url_encode(&it.topic)) } { (it.topic) } " "
+                        @if let Some(count) = it.count { span.pill.busy { (number(count)) " waiting" } }
+                        @else { span.pill { (UNKNOWN) } }
+                    }
+                }
+                @if letters.len() > ROWS_MAX { li { "and " (number(letters.len() - ROWS_MAX)) " more" } }
             }
-            @if !notices.is_empty() {
-                p { "Notices:" }
-                ul { @for line in notices { li { (line) } } }
+        }
+    }
+}
+
+fn busiest_topics(statistics: &Statistics) -> Markup {
+    let topics =
+        statistics.topics_by(TopicOrder::Busiest).filter(|it| !is_internal(&it.topic.name));
+    let rows = html! {
+        table.stack {
+            (head(&[Text("Topic"), Number("Published"), Number("Consumed"), Number("Size")]))
+            tbody {
+                @for it in topics.take(ROWS_MAX) {
+                    tr {
+                        th scope="row" { a href={ "/topics/" (url_encode(&it.topic.name)) } { (it.topic.name) } }
+                        td.number data-label="Published" { (rate(it.published)) }
+                        td.number data-label="Consumed" { (rate(it.consumed)) }
+                        td.number data-label="Size" {
+                            (partial_sum(it.size_bytes.known, it.size_bytes.unknown_partitions, size))
+                        }
+                    }
+                }
             }
+        }
+    };
+    html! {
+        h2 { "Busiest topics" }
+        a.more href="/topics" { "All topics" }
+        @if statistics.totals.topics > 0 { (table("Busiest topics", rows)) } @else {
+            p.none { "There are no topics yet." }
         }
     }
 }

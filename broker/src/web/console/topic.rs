@@ -8,6 +8,7 @@ use axum::response::Html;
 use highwater_proto::v1;
 use maud::{Markup, html};
 
+use super::rates::{self, TopicRates};
 use super::text::url_encode;
 use super::topics::TopicTotals;
 use super::{PageResult, browse, groups, settings};
@@ -42,6 +43,7 @@ pub(super) struct TopicPage<'a> {
     pub(super) caller: &'a Caller,
     pub(super) view: Arc<TopicView>,
     pub(super) described: v1::Topic,
+    rates: TopicRates,
 }
 
 impl<'a> TopicPage<'a> {
@@ -52,7 +54,8 @@ impl<'a> TopicPage<'a> {
     ) -> Result<Self, HttpError> {
         let view = web.service.topic_for(&caller.principal, topic)?;
         let described = web.service.get_topic(&caller.principal, topic).await?;
-        Ok(Self { web, caller, view, described })
+        let rates = rates::of_topics(web, caller, std::slice::from_ref(&view)).await[&view.name];
+        Ok(Self { web, caller, view, described, rates })
     }
 
     pub(super) fn name(&self) -> &str {
@@ -78,6 +81,8 @@ impl<'a> TopicPage<'a> {
             dl.facts {
                 div { dt { "Events" } dd { (totals.events()) } }
                 div { dt { "Size" } dd { (totals.size()) } }
+                div { dt { "Published" } dd { (self.rates.published()) } }
+                div { dt { "Consumed" } dd { (self.rates.consumed()) } }
                 div { dt { "Partitions" } dd { (self.described.partitions.len()) } }
                 div { dt { "Replicas" } dd { (self.described.replication_factor) } }
                 @if let Some(retention) = settings::retention_summary(&self.described.config) {

@@ -7,9 +7,12 @@ use axum::extract::{Request, State};
 use highwater_proto::v1;
 use maud::{Markup, html};
 
+use super::rates::{self, TopicRates};
 use super::text::{number, partial_sum, size, url_encode};
 use super::{PageResult, pages, table};
-use crate::service::{Action, TopicView, is_internal, offset_range, replication_factor};
+use crate::service::{
+    Action, TopicOrder, TopicView, is_internal, offset_range, replication_factor,
+};
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::parameters::Parameters;
@@ -60,36 +63,31 @@ pub(super) async fn show(
     let with_internal = parameters.non_empty("internal").is_some();
     let sort = parameters.non_empty("sort").unwrap_or("name");
     let cluster = web.service.current_cluster(&caller.principal)?;
-    let mut topics: Vec<Arc<TopicView>> = cluster
-        .topics()
-        .filter(|topic| with_internal || !is_internal(&topic.name))
-        .filter(|topic| topic.name.to_lowercase().contains(&name_filter))
-        .cloned()
-        .collect();
+    let is_wanted = |topic: &&Arc<TopicView>| {
+        (with_internal || !is_internal(&topic.name))
+            && topic.name.to_lowercase().contains(&name_filter)
+    };
+    let mut topics: Vec<Arc<TopicView>> = cluster.topics().filter(is_wanted).cloned().collect();
     let count = topics.len();
     let page_count = count.div_ceil(TOPICS_PER_PAGE).max(1);
     let page = parameters.number("page")?.unwrap_or(1).clamp(1, page_count);
     let first = (page - 1) * TOPICS_PER_PAGE;
-    let sums = match sort {
-        // Only these sort orders need totals for all topics, not just for the current page.
+    let topics: Vec<Arc<TopicView>> = match sort {
         "events" | "size" => {
-            let sums = sums(&web, &caller, &topics).await;
-            let totals_of = |topic: &TopicView| sums.get(&topic.name).copied().unwrap_or_default();
-            topics.sort_by_cached_key(|topic| match sort {
-                "events" => std::cmp::Reverse(u64::try_from(totals_of(topic).events).unwrap_or(0)),
-                _ => std::cmp::Reverse(totals_of(topic).bytes),
-            });
-            topics = topics.into_iter().skip(first).take(TOPICS_PER_PAGE).collect();
-            sums
+            let order = if sort == "events" { TopicOrder::Events } else { TopicOrder::Size };
+            let statistics = web.service.statistics(&caller.principal).await;
+            let sorted = statistics.topics_by(order).map(|it| &it.topic).filter(is_wanted);
+            sorted.skip(first).take(TOPICS_PER_PAGE).cloned().collect()
         }
         other => {
             if other == "partitions" {
                 topics.sort_by_key(|topic| std::cmp::Reverse(topic.partitions.len()));
             }
-            topics = topics.into_iter().skip(first).take(TOPICS_PER_PAGE).collect();
-            sums(&web, &caller, &topics).await
+            topics.into_iter().skip(first).take(TOPICS_PER_PAGE).collect()
         }
     };
+    let (sums, rates) =
+        futures::join!(sums(&web, &caller, &topics), rates::of_topics(&web, &caller, &topics));
     let link = |sort: &str, page: usize| {
         let internal = if with_internal { "&internal=1" } else { "" };
         format!(
@@ -109,7 +107,7 @@ pub(super) async fn show(
             button { "Search" }
         }
         p { (super::text::count(i64::try_from(count).unwrap_or(i64::MAX), "topic")) }
-        (table("Topics", rows(&topics, &sums, sort, |sort| link(sort, 1))))
+        (table("Topics", rows(&topics, &sums, &rates, sort, |sort| link(sort, 1))))
         (pages(page, page_count, |page| link(sort, page)))
     };
     Ok(web.page(&caller, "/topics", "Topics", main))
@@ -130,6 +128,7 @@ async fn sums(
 fn rows(
     topics: &[Arc<TopicView>],
     sums: &HashMap<String, TopicTotals>,
+    rates: &HashMap<String, TopicRates>,
     sort: &str,
     link: impl Fn(&str) -> String,
 ) -> Markup {
@@ -142,7 +141,7 @@ fn rows(
                         a href=(link(name)) { (heading) }
                     }
                 }
-                th.number scope="col" { "Replicas" }
+                @for heading in ["Published", "Consumed", "Replicas"] { th.number scope="col" { (heading) } }
             } }
             tbody {
                 @for topic in topics {
@@ -155,10 +154,12 @@ fn rows(
                             @if sum.unavailable > 0 { " " span.bad { "(" (sum.unavailable) " without leader)" } }
                         }
                         td.number { (sum.size()) }
+                        td.number { (rates[&topic.name].published()) }
+                        td.number { (rates[&topic.name].consumed()) }
                         td.number { (replication_factor(topic)) }
                     }
                 }
-                @if topics.is_empty() { tr { td colspan="5" { "No topics found." } } }
+                @if topics.is_empty() { tr { td colspan="7" { "No topics found." } } }
             }
         }
     }

@@ -98,3 +98,71 @@ async fn console_does_not_show_unavailable_partitions_and_coordinators_as_empty(
     }
     three.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn console_of_any_node_shows_rates_and_deletes_groups() {
+    let three =
+        ThreeNodes::start_with(|config| config.web.listen = Some("127.0.0.1:0".into())).await;
+    three.clients(0).create_topic("orders", 1).await;
+    let commit = async |group: &str, offset| {
+        let offset = v1::CommittedOffset { topic: "orders".into(), offset, ..Default::default() };
+        let request = v1::CommitOffsetsRequest { group: group.into(), offsets: vec![offset] };
+        until("the commit", || try_commit(&three, &request)).await;
+    };
+    let is_moving = |page: &str, label: &str| {
+        let rate = page.split(&format!("<dt>{label}</dt><dd>")).nth(1).unwrap_or("unknown");
+        rate.starts_with(|first: char| first.is_ascii_digit()) && !rate.starts_with("0/s")
+    };
+    for index in 0..3 {
+        until("the rates", || async {
+            let request = v1::ProduceRequest {
+                topic: "orders".into(),
+                records: vec![record("event")],
+                ..Default::default()
+            };
+            if let Ok(response) = three.clients(0).producer().produce(request).await {
+                commit("billing", response.get_ref().acks[0].base_offset).await;
+            }
+            let page = send_request(&three, index, "GET", "/", "").await;
+            is_moving(&page, "Published") && is_moving(&page, "Consumed")
+        })
+        .await;
+    }
+    // At least two of these deletions are forwarded to the coordinator.
+    for index in 0..3 {
+        commit("reports", 0).await;
+        until("the deletion", || async {
+            let response = send_request(&three, index, "POST", "/groups/reports/delete", "").await;
+            // A change of coordinator may hide that an earlier attempt succeeded.
+            response.starts_with("HTTP/1.1 303") || response.starts_with("HTTP/1.1 404")
+        })
+        .await;
+        until("the group being gone", || async {
+            !send_request(&three, index, "GET", "/groups", "").await.contains("reports")
+        })
+        .await;
+    }
+    three.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_node_is_one_line_and_degraded_differs_from_down() {
+    let mut three =
+        ThreeNodes::start_with(|config| config.web.listen = Some("127.0.0.1:0".into())).await;
+    three.clients(0).create_topic("orders", 4).await;
+    for (dead_nodes, verdict) in
+        [(1, r#"busy"><h1>The cluster is degraded"#), (2, r#"bad"><h1>The cluster is down"#)]
+    {
+        three.brokers.pop().unwrap().stop().await;
+        until(verdict, || async {
+            let page = send_request(&three, 0, "GET", "/", "").await;
+            page.contains(verdict)
+                && page.matches("is unreachable</strong> since").count() == dead_nodes
+                && page.matches(r#""Data">unknown<"#).count() == dead_nodes
+                && !page.contains("orders/")
+                && !page.contains("catching up")
+        })
+        .await;
+    }
+    three.stop().await;
+}

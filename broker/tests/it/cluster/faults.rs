@@ -247,23 +247,25 @@ async fn rolling_restart_under_load_causes_no_loss_or_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn health_explains_under_replicated_and_leaderless_partitions() {
+async fn health_reports_each_dead_node_in_one_line() {
     let mut cluster = Processes::start(&[]).await;
     let client = cluster.client().await;
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(1)).await.unwrap();
     healthy(&client).await;
-    let expect_problem = async |problem: &str| {
-        until(problem, || async {
+    let expect_problem = async |dead_nodes: usize, impact: &str| {
+        until(impact, || async {
             let health = client.admin().health().await;
-            health.is_ok_and(|health| health.problems.iter().any(|found| found == problem))
+            health.is_ok_and(|health| {
+                let is_line = |it: &String| it.contains("unreachable since") && it.contains(impact);
+                health.problems.len() == dead_nodes && health.problems.iter().all(is_line)
+            })
         })
         .await;
     };
     cluster.nodes[2].kill();
-    expect_problem("orders/0 has 2 of 3 replicas in sync; node 3 is unreachable").await;
+    expect_problem(1, "still work on all partitions").await;
     cluster.nodes[1].kill();
-    expect_problem("orders/0 has no leader: 1 of 3 replicas alive, and a majority of 2 is needed")
-        .await;
+    expect_problem(2, "No partition is available, and topics and users cannot be changed").await;
     cluster.run_all().await;
     healthy(&client).await;
 }

@@ -65,7 +65,8 @@ async fn health_counts_a_hidden_topic_without_naming_it() {
     let permissions = [permission("see cluster"), permission("see topic orders")];
     admin.add_user("monitor", None, &permissions).await.unwrap();
     for topic in ["orders", "salaries"] {
-        admin.create_topic(NewTopic::new(topic).replication_factor(3)).await.unwrap();
+        // Each node has the only replica of one partition.
+        admin.create_topic(NewTopic::new(topic).partitions(3).replication_factor(1)).await.unwrap();
     }
     let key = admin.create_key("monitor", None).await.unwrap().key;
     admin.set_auth(Auth::On).await.unwrap();
@@ -76,8 +77,8 @@ async fn health_counts_a_hidden_topic_without_naming_it() {
         request.metadata_mut().insert("authorization", format!("Bearer {key}").parse().unwrap());
         let report = format!("{:?}", nodes.clients(0).cluster().get_health(request).await);
         assert!(!report.contains("salaries"), "{report}");
-        report.contains("orders/0") && report.contains("(hidden)/0")
+        report.contains("of this node's (orders, (hidden))")
     };
-    until("a problem for each topic", report).await;
+    until("the unavailable topics", report).await;
     nodes.stop_all().await;
 }

@@ -5,6 +5,7 @@ mod events;
 mod groups;
 mod manage;
 pub(crate) mod sessions;
+mod watch;
 
 use highwater_client::{Client, NewTopic, Record};
 use highwater_proto::v1;

@@ -57,13 +57,14 @@ async fn lag_without_a_committed_offset_is_unknown_until_new_events_arrive() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn invalid_reset_position_is_reported_as_the_field_to() {
+async fn invalid_reset_position_is_shown_beside_its_field_and_kept() {
     let site = WebBroker::start().await;
     for to in ["yesterday", "@yesterday", "-1"] {
         let form = format!("topic=orders&to={to}");
         let response = site.send_request("POST", "/groups/billing/reset", "", &form).await;
-        let page = text(&response.body);
+        let page = response.body;
         assert_eq!(response.code, 400, "{page}");
-        assert!(page.contains("to: ") && !page.contains("from: "), "{page}");
+        assert!(page.contains(r#"<small id="note-to"><strong class="mistake""#), "{page}");
+        assert!(page.contains(&format!(r#"name="to" value="{to}""#)), "{page}");
     }
 }

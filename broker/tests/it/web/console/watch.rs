@@ -1,0 +1,108 @@
+//! What the console shows about a group that has stopped making progress, and about clients.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use highwater_broker::env::{Clock, SystemClock};
+use highwater_broker::{Broker, BrokerOptions};
+use highwater_proto::stall::STALL_MS;
+
+use super::*;
+
+/// The machine's clock, with a wall time that a test can move forward.
+#[derive(Debug, Default)]
+struct SkippingClock {
+    system: SystemClock,
+    skipped_ms: AtomicI64,
+}
+
+impl Clock for SkippingClock {
+    fn monotonic(&self) -> Duration {
+        self.system.monotonic()
+    }
+
+    fn wall_ms(&self) -> i64 {
+        self.system.wall_ms() + self.skipped_ms.load(Ordering::Relaxed)
+    }
+}
+
+async fn start_with_clock(clock: Arc<SkippingClock>) -> WebBroker {
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = quick_config(&dir);
+    config.web.listen = Some("127.0.0.1:0".into());
+    let options = BrokerOptions { clock, ..BrokerOptions::default() };
+    let broker = Broker::start_with(config, options).await.unwrap();
+    soon("readiness", broker.wait_ready()).await;
+    WebBroker { address: broker.web_addr().unwrap(), broker: TestBroker { broker, dir } }
+}
+
+async fn wait_for_text(site: &WebBroker, path: &str, expected: &str) {
+    let what = format!("'{expected}' on {path}");
+    until(&what, || async { text(&site.page(path).await).contains(expected) }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn group_is_stuck_while_its_member_does_not_commit_and_stopped_once_it_leaves() {
+    let clock = Arc::<SkippingClock>::default();
+    let site = start_with_clock(Arc::clone(&clock)).await;
+    let clients = site.broker.clients();
+    clients.create_topic("orders", 1).await;
+    clients.publish("orders", 0, &["a", "b", "c"]).await;
+    let init = v1::JoinInit {
+        group: "billing".into(),
+        member_id: "m".into(),
+        topics: vec!["orders".into()],
+        session_timeout_ms: 300_000,
+        ..Default::default()
+    };
+    let mut member = clients.join_with(init).await;
+    let assigned = member.assigned(1, 0).await;
+    assert!(member.commit(&assigned[0], 1).await.error.is_none());
+    clock.skipped_ms.fetch_add(2 * STALL_MS, Ordering::Relaxed);
+    wait_for_text(&site, "/groups/billing", "stuck : the consumer does not commit").await;
+    wait_for_text(&site, "/groups", "stuck since 2").await;
+    wait_for_text(&site, "/", "billing 2 stuck since 2").await;
+
+    assert!(member.commit(&assigned[0], 3).await.error.is_none());
+    wait_for_text(&site, "/", "Every consumer group has caught up").await;
+    let refused = site.send_request("POST", "/groups/billing/delete", "", "").await;
+    assert_eq!(refused.code, 409, "{refused:?}");
+    wait_for_text(&site, "/groups/billing/delete", "Stop its 1 member first").await;
+
+    member.send(v1::join_request::Message::Leave(v1::LeaveGroup {})).await;
+    clients.publish("orders", 0, &["d"]).await;
+    clock.skipped_ms.fetch_add(2 * STALL_MS, Ordering::Relaxed);
+    wait_for_text(&site, "/groups/billing", "stopped since 2").await;
+    wait_for_text(&site, "/groups/billing/delete", "orders 0 3 1 This deletes the group").await;
+    let list = site.submit("/groups/billing/delete", "").await;
+    assert!(text(&site.page(&list).await).contains("0 groups"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_page_shows_waiting_dead_letters() {
+    let site = WebBroker::start().await;
+    let clients = site.broker.clients();
+    clients.create_topic("billing.dead-letter", 1).await;
+    wait_for_text(&site, "/", "No dead letters are waiting").await;
+    clients.publish("billing.dead-letter", 0, &["a", "b"]).await;
+    wait_for_text(&site, "/", "billing.dead-letter 2 waiting").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn client_is_listed_as_text_until_it_disconnects() {
+    let site = WebBroker::start().await;
+    let path = "/v1/topics/orders/events";
+    site.broker.clients().create_topic("orders", 1).await;
+    let header = format!("{}: <b>shop\r\n", highwater_proto::client_id::HEADER);
+    let stream = crate::web::open_stream(site.address, path, &header).await;
+    wait_for_text(&site, "/clients?q=SHOP", "&lt;b&gt;shop anonymous 127.0.0.1 HTTP 1 node 1")
+        .await;
+    drop(stream);
+    until("the client leaving", || async {
+        // The broker notices a closed stream when it writes to it.
+        site.send_request("POST", path, "", "event").await;
+        site.page("/clients?q=shop").await.contains("No clients found")
+    })
+    .await;
+}

@@ -10,7 +10,6 @@ use crate::access::{Principal, Resource};
 
 /// Something that a user can see or change. Each holds the name of its topic or group.
 #[derive(Clone, Copy, Debug)]
-#[allow(dead_code, reason = "the pages that use the rest follow")]
 pub(crate) enum Action<'a> {
     SeeCluster,
     SeeUsers,

@@ -1,7 +1,7 @@
 //! Console sessions: logging in, authenticating by a session's secret, and logging out.
 //!
 //! Sessions are stored in the cluster's metadata, so they are valid on every node and survive
-//! restarts (ADR 38).
+//! restarts (ADR 40).
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Cluster-wide statistics for the console: rates, lag, disk use and connected clients (ADR 38).
+//! Cluster-wide statistics for the console: rates, lag, disk use and connected clients (ADR 41).
 //!
 //! Each node measures its own rates ([`meter`]) and reports them on request ([`report`]). The node
 //! that serves a page merges all reports ([`snapshot`]), reuses the result for a while ([`cached`]),

@@ -112,7 +112,6 @@ pub(super) struct Field<'a> {
     is_required: bool,
 }
 
-#[allow(dead_code, reason = "the pages that use the rest follow")]
 impl<'a> Field<'a> {
     /// Sets the value that the field has until the form is submitted.
     pub(super) fn value(self, default: &'a str) -> Self {

@@ -9,7 +9,6 @@ mod dead_letters;
 mod deletion;
 mod event;
 mod events;
-#[allow(dead_code, reason = "the pages that use the rest follow")]
 mod form;
 mod group;
 mod group_changes;

@@ -91,10 +91,15 @@ pub(super) fn duration(ms: i64) -> String {
     parts.join(" ")
 }
 
+/// Formats Unix milliseconds as in RFC 3339, in UTC.
+pub(super) fn rfc3339(ms: i64) -> String {
+    let nanos = i32::try_from(ms.rem_euclid(1_000) * 1_000_000).unwrap_or(0);
+    Timestamp { seconds: ms.div_euclid(1_000), nanos }.to_string()
+}
+
 /// Renders a timestamp in UTC. The browser converts it to the zone that the user has chosen.
 pub(super) fn timestamp(ms: i64) -> Markup {
-    let nanos = i32::try_from(ms.rem_euclid(1_000) * 1_000_000).unwrap_or(0);
-    let rfc3339 = Timestamp { seconds: ms.div_euclid(1_000), nanos }.to_string();
+    let rfc3339 = rfc3339(ms);
     html! { time datetime=(rfc3339) { (rfc3339.replace('T', " ").replace('Z', " UTC")) } }
 }
 

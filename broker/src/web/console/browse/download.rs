@@ -14,14 +14,13 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use highwater_proto::v1;
-use prost_types::Timestamp;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::query::{EventQuery, PARAMETERS};
 use crate::error::BrokerError;
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
-use crate::web::console::text::url_encode;
+use crate::web::console::text::{rfc3339, url_encode};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 use crate::web::views::RecordView;
@@ -127,9 +126,7 @@ fn write_json(file: &mut Vec<u8>, record: &RecordView<'_>) -> Result<(), BrokerE
 
 /// Writes a record as in RFC 4180.
 fn write_csv(file: &mut Vec<u8>, partition: u32, record: &v1::FetchedRecord) {
-    let ms = record.timestamp_ms;
-    let nanos = i32::try_from(ms.rem_euclid(1_000) * 1_000_000).unwrap_or(0);
-    let time = Timestamp { seconds: ms.div_euclid(1_000), nanos };
+    let time = rfc3339(record.timestamp_ms);
     file.extend(format!("{partition},{},{time}", record.offset).bytes());
     let header = |it: &v1::Header| format!("{}: {}", it.key, as_text(it.value.as_ref()));
     let headers = record.headers.iter().map(header).collect::<Vec<_>>().join("\n");

@@ -3,7 +3,7 @@
 use highwater_client::Record;
 use highwater_proto::v1;
 
-use super::events::{rows, values_after};
+use super::events::{listed, values_after};
 use super::{WebBroker, publish, text};
 use crate::harness::*;
 
@@ -33,14 +33,11 @@ async fn site_with_letters(partitions: &[u32]) -> WebBroker {
 }
 
 async fn letters(site: &WebBroker, state: &str) -> Vec<String> {
-    let path = format!("{LIST}?view=oldest&state={state}");
-    until("a known state", || async { site.page(&path).await.contains("<table class=\"events\"") })
-        .await;
-    rows(&site.page(&path).await)
+    listed(site, &format!("{LIST}?view=oldest&state={state}")).await
 }
 
 async fn copies(site: &WebBroker) -> Vec<String> {
-    let mut copies = rows(&site.page("/topics/orders").await);
+    let mut copies = listed(site, "/topics/orders").await;
     copies.sort();
     copies
 }

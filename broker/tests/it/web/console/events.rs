@@ -4,6 +4,7 @@ use highwater_client::Record;
 use serde_json::Value;
 
 use super::{WebBroker, publish, text};
+use crate::harness::soon;
 use crate::web::Stream;
 
 /// Returns what follows each `before` in `page`, up to the next quote.
@@ -12,9 +13,22 @@ pub(super) fn values_after<'a>(page: &'a str, before: &str) -> Vec<&'a str> {
 }
 
 /// Returns the `PARTITION:OFFSET` of each row.
-pub(super) fn rows(page: &str) -> Vec<String> {
+fn rows(page: &str) -> Vec<String> {
     let cells = page.split("<td class=\"position\">").skip(1);
     cells.map(|cell| text(cell.split("</td>").next().unwrap())).collect()
+}
+
+/// Returns the rows of a list, once its leaders and its coordinator respond in time.
+pub(super) async fn listed(site: &WebBroker, path: &str) -> Vec<String> {
+    let has_list = async {
+        loop {
+            let page = site.page(path).await;
+            if page.contains("<table class=\"events\"") {
+                return rows(&page);
+            }
+        }
+    };
+    soon("a list of events", has_list).await
 }
 
 fn encode(text: &str) -> String {
@@ -79,7 +93,7 @@ async fn typed_offset_or_time_is_honoured_whatever_view_is_selected() {
         ("view=time&at=2013-01-01+12:00&zone=60", &["1:0", "0:1", "1:1"]),
         ("view=oldest&at=2013-01-01T13:00Z&zone=60", &["1:1"]),
     ] {
-        assert_eq!(rows(&site.page(&format!("/topics/orders?{query}")).await), expected, "{query}");
+        assert_eq!(listed(&site, &format!("/topics/orders?{query}")).await, expected, "{query}");
     }
 }
 

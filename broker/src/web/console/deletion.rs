@@ -14,7 +14,7 @@ use super::Column::{Number, Text};
 use super::form::{CONFIRMED, Confirmation, Form, confirm};
 use super::text::{count, number, shell_quote};
 use super::topic::{Tab, TopicPage, path, question};
-use super::{PageResult, command, head, partitions, redirect, table};
+use super::{PageResult, command, head, partitions, redirect, table, typed_time};
 use crate::service::{GatheredResults, GroupReport, offset_range};
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
@@ -72,7 +72,7 @@ async fn resolve(page: &TopicPage<'_>, fields: &Parameters) -> Result<Cuts, Http
     let at_time = match offset.is_some() || before.eq_ignore_ascii_case("end") {
         true => BTreeMap::new(),
         false => {
-            let time = positions::at_time(page.web.typed_time(fields, "before")?);
+            let time = positions::at_time(typed_time::read(fields, "before", service.clock.wall_ms())?);
             service.cursor(&page.caller.principal, page.name(), only, time).await?.next
         }
     };

@@ -180,11 +180,6 @@ fn head(columns: &[Column]) -> Markup {
     }
 }
 
-/// Renders a form field with its label and hint.
-fn field(label: &str, input: Markup, hint: &str) -> Markup {
-    html! { label { (label) (input) @if !hint.is_empty() { small { (hint) } } } }
-}
-
 /// Renders the pagination links.
 fn pages(page: usize, pages: usize, link: impl Fn(usize) -> String) -> Markup {
     html! {

@@ -1,7 +1,6 @@
 //! Parses the query that selects a topic's events, and reads them. The list and its download share
 //! this, so that they show the same events.
 
-use std::ops::Range;
 use std::time::Duration;
 
 use highwater_proto::v1;
@@ -13,6 +12,7 @@ use crate::service::{
 use crate::web::caller::Caller;
 use crate::web::console::dead_letters::{self, LetterState};
 use crate::web::console::text::url_encode;
+use crate::web::console::typed_time;
 use crate::web::filter::Filter;
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
@@ -30,7 +30,6 @@ const SEARCH_STEP: u32 = 1_000;
 
 /// Seconds from the year 2000 on. A smaller number is never taken for a time.
 const TIME_NUMBER_MIN: i64 = 946_684_800;
-const ZONE_MINUTES: Range<i64> = -24 * 60..24 * 60;
 
 /// Where the list starts.
 #[derive(Clone, Debug, PartialEq)]
@@ -92,17 +91,7 @@ impl<'a> EventQuery<'a> {
             (None, "offset") => Start::Offset(offset.ok_or_else(|| {
                 HttpError::invalid("at", "must be an offset, such as 1200, or PARTITION:OFFSET")
             })?),
-            (None, _) => {
-                let zone_minutes = parameters.number("zone")?.unwrap_or(0);
-                if !ZONE_MINUTES.contains(&zone_minutes) {
-                    return Err(HttpError::invalid(
-                        "zone",
-                        "must be an offset from UTC in minutes",
-                    ));
-                }
-                let time_ms = parse_typed_time(at, zone_minutes, now_ms);
-                Start::TimeMs(time_ms.map_err(|why| HttpError::invalid("at", why))?)
-            }
+            (None, _) => Start::TimeMs(typed_time::read(parameters, "at", now_ms)?),
         };
         let state = parameters.non_empty("state").map(LetterState::parse).transpose()?;
         if state.is_some() && !dead_letters::is_topic(&topic.name) {
@@ -216,51 +205,4 @@ pub(in crate::web::console) fn parse_position(text: &str) -> Option<(u32, i64)> 
     let (partition, offset) = text.split_once(':')?;
     let (partition, offset) = (partition.parse::<u32>().ok()?, offset.parse::<i64>().ok()?);
     (offset >= 0 && text == format!("{partition}:{offset}")).then_some((partition, offset))
-}
-
-/// Parses a time into Unix milliseconds. A date that names no zone is `zone_minutes` ahead of UTC.
-fn parse_typed_time(text: &str, zone_minutes: i64, now_ms: i64) -> Result<i64, String> {
-    let text = text.trim_start_matches('@');
-    let is_date = |(date, _): &(&str, &str)| date.get(4..5) == Some("-");
-    let Some((date, rest)) = text.split_at_checked("2026-01-31".len()).filter(is_date) else {
-        return positions::parse_time(text, now_ms);
-    };
-    let rest = rest.to_ascii_uppercase().replace(' ', "").replace("UTC", "Z").replace("GMT", "Z");
-    let rest = rest.trim_start_matches('T').replace("Z+", "+").replace("Z-", "-");
-    let (time, zone) = rest.split_at(rest.find(['Z', '+', '-']).unwrap_or(rest.len()));
-    let time = match time.matches(':').count() {
-        _ if time.is_empty() => "00:00:00".to_owned(),
-        1 => format!("{time:0>5}:00"),
-        _ => format!("{time:0>8}"),
-    };
-    let time_ms = positions::parse_time(&format!("{date}T{time}{zone}"), now_ms)?;
-    Ok(if zone.is_empty() { time_ms.saturating_sub(zone_minutes * 60_000) } else { time_ms })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn typed_time_is_in_the_users_zone_unless_it_names_one() {
-        const TEN_UTC_MS: i64 = 1_357_034_400_000;
-        for text in [
-            "2013-01-01 11:00",
-            "@2013-01-01t11:00:00.000",
-            "2013-01-01T10:00Z",
-            "2013-01-01 10:00:00 UTC",
-            "2013-01-01 5:00 -05:00",
-            "2013-01-01T15:30+05:30",
-            "1357034400",
-            "-15m",
-        ] {
-            assert_eq!(parse_typed_time(text, 60, TEN_UTC_MS + 900_000), Ok(TEN_UTC_MS), "{text}");
-        }
-        assert_eq!(parse_typed_time("2013-01-01", -600, 0), Ok(TEN_UTC_MS));
-        for invalid in
-            ["", "soon", "09:05", "2013-01-01 25:00", "2013-01-01 10:00 CET", "2013-01-0é"]
-        {
-            assert!(parse_typed_time(invalid, 0, 0).is_err(), "{invalid}");
-        }
-    }
 }

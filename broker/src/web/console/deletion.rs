@@ -72,7 +72,8 @@ async fn resolve(page: &TopicPage<'_>, fields: &Parameters) -> Result<Cuts, Http
     let at_time = match offset.is_some() || before.eq_ignore_ascii_case("end") {
         true => BTreeMap::new(),
         false => {
-            let time = positions::at_time(typed_time::read(fields, "before", service.clock.wall_ms())?);
+            let time =
+                positions::at_time(typed_time::read(fields, "before", service.clock.wall_ms())?);
             service.cursor(&page.caller.principal, page.name(), only, time).await?.next
         }
     };

@@ -87,6 +87,9 @@ async fn restarted_node_is_ready_only_once_it_has_caught_up() {
         publisher.send(&nodes, None, &value).await;
     }
     until_committed(&nodes, raft_group, EVENTS).await;
+    // A leader compares followers with its commit index of up to two election timeouts ago, but a
+    // new leader starts with the current one.
+    nodes.transfer("orders", 0, 1 - nodes.leader(raft_group).await).await;
     nodes.run_all().await;
     assert_eq!(nodes.status(2, raft_group).log_end_offset, EVENTS);
     nodes.stop_all().await;

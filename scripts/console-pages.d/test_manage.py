@@ -48,6 +48,8 @@ class Manage(BrowserTest):
 
     def test_partitions_and_replicas_are_changed(self):
         create_topic("shipments")
+        # Other tests stop nodes, and expect every topic to survive that.
+        self.addCleanup(cli, "topic", "delete", "shipments")
         page = self.open("/topics/shipments/partitions")
         field(page, "Partitions in total").fill("2")
         click(page, "Add partitions…")
@@ -95,16 +97,17 @@ class Manage(BrowserTest):
         page = self.open("/quotas")
         click(page, "New quota")
         field(page, "User").fill("importer")
-        field(page, "Published per second").fill("10 MiB")
+        field(page, "Published/s").fill("10 MiB")
         click(page, "Save quota")
         page.get_by_role("row", name="importer").get_by_role("link", name="Edit").click()
-        expect(field(page, "Published per second")).to_have_value("10MiB")
+        expect(field(page, "Published/s")).to_have_value("10MiB")
         field(page, "Connections").fill("37")
         click(page, "Save quota")
         until("the quota", lambda: all(it in cli("quota", "list") for it in ("10.0 MiB", "37")))
 
     def test_rebalance_is_started_and_followed(self):
         cli("topic", "create", "lopsided", "--partitions", "9", "--replication-factor", "1")
+        self.addCleanup(cli, "topic", "delete", "lopsided")
         on_every_node("/topics/lopsided/partitions")
         for partition in range(9):
             cli("cluster", "move", "lopsided", "-p", str(partition), "--to", "1")
@@ -119,4 +122,3 @@ class Manage(BrowserTest):
         click(page, "Start rebalance")
         shows(page, "All moves have finished.")
         until("the rebalance", lambda: len(holders()) > 1)
-        cli("topic", "delete", "lopsided")

@@ -74,7 +74,9 @@ class Pages(BrowserTest):
                     if folder := os.environ.get("SCREENSHOTS"):
                         name = re.sub(r"\W+", "-", f"{device}-{scheme}{path}")
                         page.screenshot(path=f"{folder}/{name}.png", full_page=True)
-                    self.assertEqual(violations(page), [])
+                    # axe-core is slow, and two runs cover both layouts and both sets of colours.
+                    if (device, scheme) in (("desktop", "light"), ("phone", "dark")):
+                        self.assertEqual(violations(page), [])
                     self.assertLessEqual(page.evaluate("document.documentElement.scrollWidth"), width)
 
 

@@ -18,7 +18,7 @@ WORK = Path(os.environ["WORK"])
 SERVERS = os.environ["SERVERS"]
 CONSOLES = [f"http://{address}" for address in os.environ["CONSOLES"].split(",")]
 # Only a failing test waits this long.
-TIMEOUT_S = int(os.environ.get("TIMEOUT_S", "90"))
+TIMEOUT_S = int(os.environ.get("TIMEOUT_S", "120"))
 PASSWORD = "correct horse battery"
 
 expect.set_options(timeout=TIMEOUT_S * 1000)

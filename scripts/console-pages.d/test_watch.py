@@ -24,7 +24,7 @@ class Watch(BrowserTest):
         cli("consume", "uploads", "-g", "thumbnails", "-n", "1")
         expect(page.locator("#worst-lag tbody tr").first).to_contain_text(re.compile("thumbnails.*4,999"))
         page.locator("#worst-lag").get_by_role("link", name="thumbnails").click()
-        shows(page, "stopped")
+        shows(page, "Stopped since")
 
     def test_rates_cover_the_whole_cluster(self):
         create_topic("metrics", partitions=3)

@@ -25,7 +25,6 @@ const CALL: &str = "HTTP";
 
 /// The result of a login.
 pub(crate) struct NewSession {
-    pub(crate) principal: Principal,
     /// What the browser must present. The cluster stores only its hash.
     pub(crate) secret: String,
     pub(crate) lifetime: Duration,
@@ -79,7 +78,7 @@ impl Service {
         self.audit_change(&principal, principal.to_string(), "logged in to the console".to_owned());
         let lifetime =
             Duration::from_millis((expires_at_ms - created_at_ms).try_into().unwrap_or(0));
-        Ok(NewSession { principal, secret, lifetime })
+        Ok(NewSession { secret, lifetime })
     }
 
     /// Returns the user of a session, or `None` if the session or its credential is not valid.

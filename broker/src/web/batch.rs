@@ -11,7 +11,7 @@ use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::http_error::HttpError;
-use super::views::ValueFormat;
+use super::json::ValueFormat;
 
 /// The most events in one request. The body's size does not bound the memory of tiny events.
 const EVENTS_MAX: usize = 100_000;

@@ -182,13 +182,12 @@ impl Web {
             }
             permit = self.bodies.acquire(bytes_max).await;
         }
-        let decompressed = self.service.tasks.run_blocking(move || {
+        let decompress = move || {
             let bytes = gunzip(&compressed, bytes_max)?;
             let exceeded = || too_large("decompressed request", bytes_max + 1, bytes_max);
             Ok(BufferedBody { bytes: bytes.ok_or_else(exceeded)?.into(), permit })
-        });
-        let failed = |error| BrokerError::Internal(format!("decompressing a body failed: {error}"));
-        decompressed.await.map_err(failed)?
+        };
+        self.service.run_blocking("decompressing a body", decompress).await
     }
 }
 

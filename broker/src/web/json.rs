@@ -3,10 +3,19 @@
 
 use std::io;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::budget::{MemoryBudget, Reservation};
 use crate::error::BrokerError;
+
+/// How the field `value` represents a record's bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum ValueFormat {
+    Json,
+    Text,
+    Base64,
+}
 
 /// Renders `value` as JSON. If the text exceeds `covered_bytes`, this first waits for a
 /// reservation, which the caller keeps until the text is sent.

@@ -5,10 +5,11 @@ use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use highwater_proto::v1;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 
 use super::cloud_event_view::CloudEventView;
+use super::json::ValueFormat;
 use crate::service::{Cursor, memory_bytes};
 
 /// The largest JSON text of a record's strings. A record that escapes would enlarge beyond this is
@@ -28,15 +29,6 @@ pub(super) enum EventFormat {
     /// Values that are JSON are embedded.
     Json,
     CloudEvents,
-}
-
-/// How the field `value` represents a record's bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum ValueFormat {
-    Json,
-    Text,
-    Base64,
 }
 
 /// Bytes as a string if they are UTF-8, otherwise as `{"base64": ...}`; or embedded JSON.

@@ -73,6 +73,7 @@ const UNCHECKED: &[(&str, &[&str])] = &[
         "`VisibleCluster` keeps the principal and filters each read",
         &["cluster_summary", "current_cluster", "visible_cluster"],
     ),
+    ("it runs the handler's own code", &["run_blocking"]),
     (
         "they return an ID or a memory budget, not data",
         &["allocate_producer_id", "forwarded_in_flight"],

@@ -11,7 +11,7 @@ use super::dead_letters::{self, LetterState};
 use super::events::EventTable;
 use super::form::Form;
 use super::text::{count, number, size, timestamp};
-use super::{events, requeue, table, topic};
+use super::{events, paths, requeue, table};
 use crate::service::{
     Action, CURSOR_PARTITIONS_MAX, Cursor, Page, ReturnedLetters, ScanDirection, is_internal,
     offset_range,
@@ -23,7 +23,6 @@ use crate::web::{Web, positions};
 pub(in crate::web) use download::Downloads;
 pub(super) use download::download;
 use query::{EventQuery, PARAMETERS, Start};
-pub(super) use query::{parse_position, read_cursor, read_search};
 
 const EVENTS_PER_PAGE: u32 = 50;
 
@@ -57,7 +56,7 @@ pub(super) async fn show(
     let parameters = Parameters::read(query.as_bytes(), &known)?;
     let publish = html! {
         @if web.may(caller, Action::Publish(&topic.name)) && !is_internal(&topic.name) {
-            a.button.publish href=(topic::path(&topic.name, "/publish")) { "Publish an event" }
+            a.button.publish href=(paths::topic(&topic.name, "/publish")) { "Publish an event" }
         }
     };
     if !web.may(caller, Action::Consume(&topic.name)) {
@@ -116,7 +115,7 @@ fn search_form(
     let numbers = numbers.iter().map(|number| (number.as_str(), number.as_str()));
     let partitions: Vec<(&str, &str)> = [("", "all")].into_iter().chain(numbers).collect();
     html! {
-        form.filter.event-search method="get" action=(topic::path(&topic.name, "")) role="search" {
+        form.filter.event-search method="get" action=(paths::topic(&topic.name, "")) role="search" {
             (typed.text("search", "Search").search().placeholder("text, key=customer-7, json.total>=100, or pasted JSON"))
             (choices.select("view", "Show", &VIEWS).value(view))
             (typed.text("at", "Offset or time").time().placeholder("1200, -15m, 2026-01-31 12:00"))
@@ -147,7 +146,7 @@ async fn list(
 ) -> Result<Markup, HttpError> {
     let from = query.cursor(web, caller).await?;
     let page = query.page(web, caller, &from, EVENTS_PER_PAGE, returned).await?;
-    let (topic, path) = (&query.topic.name, topic::path(&query.topic.name, ""));
+    let (topic, path) = (&query.topic.name, paths::topic(&query.topic.name, ""));
     let rows =
         EventTable { web, caller, topic, search: query.search, filter: &query.filter, returned };
     let is_search = !query.filter.is_empty();

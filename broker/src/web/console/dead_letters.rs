@@ -11,8 +11,8 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 use parking_lot::Mutex;
 
+use super::paths;
 use super::text::{UNKNOWN, excerpt, number};
-use super::{events, topic};
 pub(super) use crate::service::is_dead_letter_topic as is_topic;
 use crate::service::{Action, ReturnedLetters, TopicView};
 use crate::web::Web;
@@ -60,7 +60,7 @@ impl Origin {
     /// Renders a link to the original event.
     pub(super) fn link(&self) -> Markup {
         let Self { topic, partition, offset, .. } = self;
-        html! { a href=(events::path(topic, *partition, *offset)) { (topic) " " (partition) ":" (offset) } }
+        html! { a href=(paths::event(topic, *partition, *offset)) { (topic) " " (partition) ":" (offset) } }
     }
 
     /// Whether to offer to return a letter of `topic` to this origin.
@@ -131,7 +131,7 @@ pub(super) fn tabs(
         }
         nav.letter-tabs aria-label="Dead letters by state" {
             @for (state, label, count) in tabs {
-                a href={ (topic::path(&topic.name, "?")) (selection) @if let Some(state) = state { "&state=" (state.name()) } }
+                a href={ (paths::topic(&topic.name, "?")) (selection) @if let Some(state) = state { "&state=" (state.name()) } }
                     aria-current=[(state == current).then_some("true")] {
                     (label) " " strong { (count.map_or_else(|| UNKNOWN.to_owned(), number)) }
                 }

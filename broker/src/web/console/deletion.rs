@@ -13,8 +13,8 @@ use maud::{Markup, html};
 use super::Column::{Number, Text};
 use super::form::{CONFIRMED, Confirmation, Form, confirm};
 use super::text::{count, number, shell_quote};
-use super::topic::{Tab, TopicPage, path, question};
-use super::{PageResult, command, head, partitions, redirect, table, typed_time};
+use super::topic::{Tab, TopicPage};
+use super::{PageResult, command, head, partitions, paths, redirect, table, typed_time};
 use crate::service::{GatheredResults, GroupReport, offset_range};
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
@@ -31,7 +31,7 @@ type Cuts = BTreeMap<u32, i64>;
 
 pub(super) fn trim_form(topic: &str, form: &Form<'_>) -> Markup {
     html! {
-        form.card method="post" action=(path(topic, "/trim")) {
+        form.card method="post" action=(paths::topic(topic, "/trim")) {
             h2 { "Trim" }
             (form.text("before", "Delete the events before").time().required()
                 .hint("A time such as 2026-01-31 12:00 or -7d, an offset, or 'end' for all events."))
@@ -112,7 +112,7 @@ async fn ask(page: &TopicPage<'_>, fields: &Parameters) -> Result<Response, Http
                 (unread)
             },
             is_destructive: true,
-            action: &path(topic, "/trim"),
+            action: &paths::topic(topic, "/trim"),
             fields: &[(OFFSETS, &offsets.join(",")), (CONFIRMED, &page.view.id)],
             button: "Delete events",
             cancel: &Tab::PARTITIONS.path(topic),
@@ -128,7 +128,7 @@ async fn ask(page: &TopicPage<'_>, fields: &Parameters) -> Result<Response, Http
             } } }
         } }))
     };
-    Ok(question(page.web, page.caller, topic, &format!("Trim {topic}?"), content).into_response())
+    Ok(page.web.topic_task(page.caller, topic, &format!("Trim {topic}?"), content).into_response())
 }
 
 /// Trims to the offsets that the user saw, so that events published since then are kept.
@@ -220,14 +220,14 @@ pub(super) async fn ask_to_delete(
                 (unread)
             },
             is_destructive: true,
-            action: &path(&topic, "/delete"),
+            action: &paths::topic(&topic, "/delete"),
             fields: &[(CONFIRMED, &page.view.id)],
             button: "Delete topic",
             cancel: &Tab::SETTINGS.path(&topic),
         }))
         (command(&format!("broker-cli topic delete {}", shell_quote(&topic))))
     };
-    Ok(question(&web, &caller, &topic, &format!("Delete {topic}?"), content))
+    Ok(web.topic_task(&caller, &topic, &format!("Delete {topic}?"), content))
 }
 
 pub(super) async fn delete(
@@ -238,7 +238,7 @@ pub(super) async fn delete(
 ) -> Result<Response, HttpError> {
     let fields = web.read_form(request, &[CONFIRMED]).await?;
     let Some(topic_id) = fields.non_empty(CONFIRMED) else {
-        return Ok(redirect(&path(&topic, "/delete")));
+        return Ok(redirect(&paths::topic(&topic, "/delete")));
     };
     check_identity(&TopicPage::load(&web, &caller, &topic).await?, topic_id)?;
     web.service.delete_topic(&caller.principal, &topic).await?;

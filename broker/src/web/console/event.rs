@@ -10,18 +10,18 @@ use maud::{Markup, html};
 use prost::Message;
 
 use super::Column::Text;
-use super::browse::read_search;
+use super::arguments::read_search;
 use super::dead_letters::{self, LetterState, Origin};
+use super::lookup::{find, find_reserved};
 use super::payload::{self, TEXT_BYTES_MAX, highlight};
 use super::text::{excerpt, shell_quote, timestamp, url_encode};
-use super::{PageResult, command, events, head, redirect, requeue, table, topic};
-use crate::budget::Reservation;
+use super::{PageResult, command, head, paths, redirect, requeue, table};
 use crate::service::{Action, is_internal};
+use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::filter::{Filter, Part};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
-use crate::web::{Web, positions};
 
 /// The success messages, by the `done` parameter of the redirect.
 const SUCCESS_MESSAGES: [(&str, &str); 3] = [
@@ -29,43 +29,6 @@ const SUCCESS_MESSAGES: [(&str, &str); 3] = [
     ("again", "Published again: this is the copy."),
     ("returned", "Returned: the group that dead-lettered this event will receive it again."),
 ];
-
-/// Fetches the record at `offset`.
-pub(super) async fn find(
-    web: &Web,
-    caller: &Caller,
-    topic: &str,
-    partition: u32,
-    offset: i64,
-) -> Result<v1::FetchedRecord, HttpError> {
-    Ok(find_reserved(web, caller, topic, partition, offset).await?.0)
-}
-
-/// Fetches the record at `offset`, with the reservation to keep until it is sent.
-async fn find_reserved(
-    web: &Web,
-    caller: &Caller,
-    topic: &str,
-    partition: u32,
-    offset: i64,
-) -> Result<(v1::FetchedRecord, Reservation), HttpError> {
-    let fetch = v1::FetchRequest {
-        topic: topic.to_owned(),
-        partition,
-        position: Some(positions::offset(offset)),
-        records_max: 1,
-        bytes_max: 1,
-        ..Default::default()
-    };
-    let (fetched, memory) = web.service.fetch(&caller.principal, fetch).await?;
-    let found = fetched.records.into_iter().next().filter(|record| record.offset == offset);
-    found.map(|record| (record, memory)).ok_or_else(|| {
-        HttpError::invalid(
-            "offset",
-            format!("event {partition}:{offset} does not exist or was deleted"),
-        )
-    })
-}
 
 /// Publishes copies of records in order, and returns the offset of the first.
 ///
@@ -103,10 +66,10 @@ pub(super) async fn show(
     let returned = dead_letters::look_up(&web, &caller, &topic).await;
     let state = returned.map(|returned| LetterState::of(&returned, partition, offset));
     let record = find(&web, &caller, &topic, partition, offset).await?;
-    let path = events::path(&topic, partition, offset);
+    let path = paths::event(&topic, partition, offset);
     let origin = Origin::from_headers(&record);
     let main = html! {
-        p.crumbs { a href=(topic::path(&topic, "")) { (topic) } }
+        p.crumbs { a href=(paths::topic(&topic, "")) { (topic) } }
         h1 { "Event " (partition) ":" (offset) }
         @if let Some((_, text)) = done { p.notice.good role="status" { (text) } }
         dl.facts {
@@ -176,7 +139,7 @@ fn publish_again_form(topic: &str, partition: u32, offset: i64) -> Markup {
                 "A copy with the same key, value and headers goes to the end of partition " (partition) ". "
                 "Every consumer of the topic receives it."
             }
-            form method="post" action={ (events::path(topic, partition, offset)) "/again" } {
+            form method="post" action={ (paths::event(topic, partition, offset)) "/again" } {
                 button { "Publish again" }
             }
             (command(&format!(
@@ -211,5 +174,5 @@ pub(super) async fn publish_again(
     web.check_writable()?;
     let record = find(&web, &caller, &topic, partition, offset).await?;
     let offset = copy(&web, &caller, &topic, partition, vec![record]).await?;
-    Ok(redirect(&format!("{}?done=again", events::path(&topic, partition, offset))))
+    Ok(redirect(&format!("{}?done=again", paths::event(&topic, partition, offset))))
 }

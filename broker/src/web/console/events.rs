@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use super::dead_letters::{self, LetterState, Origin};
 use super::payload::highlight;
 use super::text::{excerpt, number, size, timestamp, url_encode};
-use super::{requeue, topic};
+use super::{paths, requeue};
 use crate::service::ReturnedLetters;
 use crate::web::Web;
 use crate::web::caller::Caller;
@@ -55,7 +55,7 @@ impl EventTable<'_> {
             tr {
                 @if has_letters { td.state { (self.state(partition, offset, origin.as_ref())) } }
                 td.position {
-                    a href={ (path(self.topic, partition, offset)) @if !self.search.is_empty() { "?search=" (url_encode(self.search)) } } {
+                    a href={ (paths::event(self.topic, partition, offset)) @if !self.search.is_empty() { "?search=" (url_encode(self.search)) } } {
                         (partition) ":" (offset)
                     }
                 }
@@ -96,7 +96,7 @@ impl EventTable<'_> {
         let marks = self.filter.marks(part, text);
         let distant = marks.first().filter(|first| first.end > EXCERPT_BYTES - CONTEXT_BYTES);
         let start = distant.map_or(0, |first| first.start.saturating_sub(CONTEXT_BYTES));
-        let [start, end] = [start, start + EXCERPT_BYTES].map(|at| floor_to_character(text, at));
+        let [start, end] = [start, start + EXCERPT_BYTES].map(|at| text.floor_char_boundary(at));
         html! {
             code { @if start > 0 { "…" } (highlight(text, start..end, &marks)) @if end < text.len() { "…" } }
         }
@@ -119,19 +119,9 @@ impl EventTable<'_> {
     }
 }
 
-/// Returns the last character boundary of `text` that is not after `index`.
-pub(super) fn floor_to_character(text: &str, index: usize) -> usize {
-    (0..=index.min(text.len())).rfind(|at| text.is_char_boundary(*at)).unwrap_or(0)
-}
-
 /// Describes a jump in a reader's position.
 pub(super) fn describe_gap(partition: u32, from: i64, to: i64) -> String {
     let (first, last) = (number(from.min(to)), number(from.max(to) - 1));
     let cause = if from < to { "have been deleted" } else { "were lost in a recovery" };
     format!("Offsets {first} to {last} of partition {partition} {cause}.")
-}
-
-/// Returns the path of an event's page.
-pub(super) fn path(topic: &str, partition: u32, offset: i64) -> String {
-    topic::path(topic, &format!("/{partition}/{offset}"))
 }

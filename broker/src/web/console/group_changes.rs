@@ -13,8 +13,8 @@ use maud::{Markup, html};
 
 use super::Column::{Number, Text};
 use super::form::{Confirmation, Form, confirm};
-use super::text::{count, number, number_if_known, shell_quote};
-use super::{PageResult, command, groups, head, redirect, table};
+use super::text::{count, number, number_if_known, rfc3339, shell_quote};
+use super::{PageResult, command, groups, head, redirect, table, typed_time};
 use crate::service::{Action, GroupReport};
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
@@ -22,7 +22,7 @@ use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 use crate::web::positions;
 
-const RESET_FIELDS: [&str; 2] = ["topic", "to"];
+const RESET_FIELDS: [&str; 3] = ["topic", "to", "zone"];
 
 /// Renders the changes that the caller may make to a group.
 pub(super) fn sections(web: &Web, caller: &Caller, report: &GroupReport) -> Markup {
@@ -48,16 +48,29 @@ pub(super) fn sections(web: &Web, caller: &Caller, report: &GroupReport) -> Mark
 
 fn reset_form(form: &Form<'_>, group: &str, topics: &BTreeSet<&str>) -> Markup {
     let options: Vec<(&str, &str)> = topics.iter().map(|topic| (*topic, *topic)).collect();
-    let hint = "start, end, an offset, or a time: @2026-01-31T12:00:00Z, @-15m";
+    let hint = "start, end, an offset, or a time such as 2026-01-31 12:00 or -15m";
     html! {
         form method="get" action={ (groups::path(group)) "/reset" } {
             (form.select("topic", "Topic", &options))
-            (form.text("to", "To").value("start").required().hint(hint))
+            (form.text("to", "To").time().value("start").required().hint(hint))
             (form.alert())
             button { "Preview the reset" }
         }
         (command(&format!("broker-cli group reset-offsets {} --to start", shell_quote(group))))
     }
+}
+
+fn required<'a>(fields: &'a Parameters, name: &str) -> Result<&'a str, HttpError> {
+    fields.non_empty(name).ok_or_else(|| HttpError::invalid(name, "is required"))
+}
+
+/// Returns the field `to` as the CLI takes it. A time becomes absolute, and is given in UTC.
+fn target(web: &Web, fields: &Parameters) -> Result<String, HttpError> {
+    let to = required(fields, "to")?;
+    if matches!(to, "start" | "end") || to.parse::<i64>().is_ok() {
+        return Ok(to.to_owned());
+    }
+    Ok(format!("@{}", rfc3339(typed_time::read(fields, "to", web.service.clock.wall_ms())?)))
 }
 
 /// Resets a group's offsets as `fields` specify, or only computes them. Returns the new offsets.
@@ -68,10 +81,8 @@ async fn run_reset(
     fields: &Parameters,
     dry_run: bool,
 ) -> Result<Vec<v1::CommittedOffset>, HttpError> {
-    let required =
-        |name: &str| fields.non_empty(name).ok_or_else(|| HttpError::invalid(name, "is required"));
-    let (topic, to) = (required("topic")?, required("to")?);
-    let position = positions::parse_position("to", to, web.service.clock.wall_ms())?;
+    let (topic, to) = (required(fields, "topic")?, target(web, fields)?);
+    let position = positions::parse_position("to", &to, web.service.clock.wall_ms())?;
     let position = position
         .ok_or_else(|| HttpError::invalid("to", "must be start, end, an offset or @TIME"))?;
     let request = v1::ResetOffsetsRequest {
@@ -130,7 +141,7 @@ pub(super) async fn preview_reset(
         Ok(offsets) => offsets,
         Err(error) => return reject_reset(&web, &caller, &group, &fields, error).await,
     };
-    let [topic, to] = RESET_FIELDS.map(|name| fields.non_empty(name).unwrap_or_default());
+    let (topic, to) = (required(&fields, "topic")?, &*target(&web, &fields)?);
     let of_topic = report.partitions.iter().filter(|it| it.topic == topic);
     let before: HashMap<u32, i64> =
         of_topic.filter_map(|it| Some((it.partition, it.committed_offset?))).collect();
@@ -207,9 +218,7 @@ pub(super) async fn reset(
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpError> {
-    web.check_writable()?;
-    let body = web.read_body(request.into_body()).await?;
-    let fields = Parameters::read(&body.bytes, &RESET_FIELDS)?;
+    let fields = web.read_form(request, &RESET_FIELDS).await?;
     let dry_run = false;
     match run_reset(&web, &caller, &group, &fields, dry_run).await {
         Ok(_) => Ok(redirect(&format!("{}?done=moved", groups::path(&group)))),

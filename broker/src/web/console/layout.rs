@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
 
-use super::assets;
+use super::{assets, paths};
 use crate::access::AuthMethod;
 use crate::service::Action;
 use crate::web::Web;
@@ -50,8 +50,23 @@ impl Web {
             }
             (main)
         };
-        let home = if self.may(caller, Action::SeeCluster) { "/" } else { "/topics" };
-        self.document(title, home, navigation, main)
+        self.document(title, navigation, main)
+    }
+
+    /// Renders a page with one form or question about a topic.
+    pub(super) fn topic_task(
+        &self,
+        caller: &Caller,
+        topic: &str,
+        title: &str,
+        content: Markup,
+    ) -> Html<String> {
+        let main = html! {
+            p.crumbs { a href=(paths::topic(topic, "")) { (topic) } }
+            h1 { (title) }
+            (content)
+        };
+        self.page(caller, "/topics", title, main)
     }
 
     /// Renders the user's name, and the way to log in or out.
@@ -69,13 +84,7 @@ impl Web {
     }
 
     /// Renders a page. `bar` follows the product's name in the header.
-    pub(super) fn document(
-        &self,
-        title: &str,
-        home: &str,
-        bar: Markup,
-        main: Markup,
-    ) -> Html<String> {
+    pub(super) fn document(&self, title: &str, bar: Markup, main: Markup) -> Html<String> {
         let page = html! {
             (DOCTYPE)
             html lang="en" {
@@ -89,7 +98,7 @@ impl Web {
                 body {
                     a.skip href="#main" { "Skip to content" }
                     header {
-                        a.brand href=(home) {
+                        a.brand href="/" {
                             img src=(assets::url("icon.svg")) alt="" width="24" height="24";
                             "Highwater"
                         }
@@ -115,7 +124,7 @@ impl Web {
     /// Renders an error for a request that has not been authenticated.
     pub(in crate::web) fn error_page(&self, error: &HttpError) -> Response {
         let (title, main) = explain(error);
-        (error.status(), self.document(title, "/", html! {}, main)).into_response()
+        (error.status(), self.document(title, html! {}, main)).into_response()
     }
 
     pub(super) fn error_page_for(&self, caller: &Caller, error: &HttpError) -> Html<String> {

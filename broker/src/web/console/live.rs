@@ -13,7 +13,7 @@ use axum::response::sse::Event;
 use futures::stream::{self, StreamExt};
 use highwater_proto::v1;
 
-use super::browse::{read_cursor, read_search};
+use super::arguments::{read_cursor, read_search};
 use super::dead_letters;
 use super::events::{EventTable, describe_gap};
 use crate::service::{CallError, Cursor, Page, PageBounds, ScanDirection};

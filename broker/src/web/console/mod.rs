@@ -2,6 +2,7 @@
 //!
 //! Pages are rendered on the server. Every task works without JavaScript, except the live view.
 
+mod arguments;
 mod assets;
 mod browse;
 mod clients;
@@ -16,10 +17,12 @@ mod groups;
 mod health;
 mod layout;
 mod live;
+mod lookup;
 mod new_topic;
 mod nodes;
 mod overview;
 mod partitions;
+mod paths;
 mod payload;
 mod progress;
 mod publish;

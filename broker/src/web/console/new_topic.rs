@@ -8,7 +8,7 @@ use maud::html;
 
 use super::form::Form;
 use super::settings::{self, POLICIES, SHORT_NAMES};
-use super::{command, redirect, topic};
+use super::{command, paths, redirect};
 use crate::error::Argument;
 use crate::service::NewTopic;
 use crate::web::Web;
@@ -54,7 +54,7 @@ pub(super) async fn create(
     let fields = web.read_form(request, &known).await?;
     let name = fields.non_empty("name").unwrap_or_default();
     let error = match try_create(&web, &caller, name, &fields).await {
-        Ok(()) => return Ok(redirect(&topic::path(name, ""))),
+        Ok(()) => return Ok(redirect(&paths::topic(name, ""))),
         Err(error) if error.reason == "TOPIC_EXISTS" => {
             error.with_field("field", "name".to_owned())
         }

@@ -10,8 +10,8 @@ use maud::{Markup, html};
 use super::Column::{Number, Text};
 use super::form::{CONFIRMED, Confirmation, Form, confirm};
 use super::text::{UNKNOWN, count, number_if_known, shell_quote, size};
-use super::topic::{Tab, TopicPage, path, question};
-use super::{command, deletion, done, head, redirect, table};
+use super::topic::{Tab, TopicPage};
+use super::{command, deletion, done, head, paths, redirect, table};
 use crate::service::{Action, offset_range, replication_factor};
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
@@ -70,7 +70,7 @@ fn render(page: &TopicPage<'_>, notice: Markup, form: &Form<'_>) -> Response {
                 }
             }
             @if page.may(|_| Action::AlterCluster) {
-                form.card method="post" action=(path(topic, "/replication")) {
+                form.card method="post" action=(paths::topic(topic, "/replication")) {
                     h2 { "Change replication" }
                     (form.text("replication_factor", "Replicas of each partition").required()
                         .value(&described.replication_factor.to_string())
@@ -171,7 +171,7 @@ async fn try_add(
         (command(&format!("broker-cli topic alter {} --partitions {partitions}", shell_quote(topic))))
     };
     let title = format!("Grow {topic} from {current} to {partitions} partitions?");
-    Ok(question(web, caller, topic, &title, content).into_response())
+    Ok(web.topic_task(caller, topic, &title, content).into_response())
 }
 
 pub(super) async fn replicate(
@@ -219,7 +219,7 @@ async fn try_replicate(
                 } }
             },
             is_destructive: is_lower,
-            action: &path(topic, "/replication"),
+            action: &paths::topic(topic, "/replication"),
             fields: &[("replication_factor", &factor.to_string()), (CONFIRMED, "true")],
             button: "Change replication",
             cancel: &tab,
@@ -227,5 +227,5 @@ async fn try_replicate(
         (command(&format!("broker-cli topic alter {} --replication-factor {factor}", shell_quote(topic))))
     };
     let title = format!("Change the replication factor of {topic} from {current} to {factor}?");
-    Ok(question(web, caller, topic, &title, content).into_response())
+    Ok(web.topic_task(caller, topic, &title, content).into_response())
 }

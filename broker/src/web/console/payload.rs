@@ -6,7 +6,6 @@ use std::ops::Range;
 use bytes::Bytes;
 use maud::{Markup, html};
 
-use super::events::floor_to_character;
 use super::text::size;
 use crate::web::filter::{Filter, Part};
 
@@ -33,7 +32,7 @@ pub(super) fn render(id: &str, part: Part<'_>, bytes: Option<&Bytes>, filter: &F
         views.push(("JSON", colour(json, &filter.marks(part, json)), *is_cut));
     }
     let shown =
-        utf8.map_or(bytes.len().min(TEXT_BYTES_MAX), |it| floor_to_character(it, TEXT_BYTES_MAX));
+        utf8.map_or(bytes.len().min(TEXT_BYTES_MAX), |it| it.floor_char_boundary(TEXT_BYTES_MAX));
     let text = String::from_utf8_lossy(&bytes[..shown]);
     let marks = filter.marks(part, utf8.unwrap_or(&text));
     views.push(("Text", highlight(&text, 0..text.len(), &marks), shown < bytes.len()));
@@ -103,9 +102,9 @@ fn indent(json: &str) -> (String, bool) {
         } else if previous == ":" {
             lines.push(' ');
         }
-        lines.push_str(&token[..floor_to_character(token, TEXT_BYTES_MAX)]);
+        lines.push_str(&token[..token.floor_char_boundary(TEXT_BYTES_MAX)]);
         if lines.len() >= TEXT_BYTES_MAX {
-            lines.truncate(floor_to_character(&lines, TEXT_BYTES_MAX));
+            lines.truncate(lines.floor_char_boundary(TEXT_BYTES_MAX));
             return (lines, true);
         }
         previous = token;

@@ -10,7 +10,7 @@ use maud::html;
 
 use super::form::Form;
 use super::text::shell_quote;
-use super::{PageResult, command, events, redirect, topic};
+use super::{PageResult, command, paths, redirect};
 use crate::service::PublishPermit;
 use crate::web::Web;
 use crate::web::body::declared_bytes;
@@ -31,7 +31,7 @@ pub(super) async fn show(
 
 fn page(web: &Web, caller: &Caller, topic: &str, form: &Form<'_>) -> Html<String> {
     let main = html! {
-        form method="post" action=(topic::path(topic, "/publish")) {
+        form method="post" action=(paths::topic(topic, "/publish")) {
             (form.text("key", "Key").hint("Events with the same key keep their order."))
             (form.text("value", "Value").lines(8))
             (form.text("headers", "Headers").lines(2).placeholder("name: value").hint("One per line."))
@@ -41,7 +41,7 @@ fn page(web: &Web, caller: &Caller, topic: &str, form: &Form<'_>) -> Html<String
         }
         (command(&format!("echo VALUE | broker-cli produce {} -k KEY -H NAME=VALUE", shell_quote(topic))))
     };
-    topic::question(web, caller, topic, "Publish an event", main)
+    web.topic_task(caller, topic, "Publish an event", main)
 }
 
 pub(super) async fn submit(
@@ -59,7 +59,7 @@ pub(super) async fn submit(
         Ok((partition, offset)) => {
             return Ok(redirect(&format!(
                 "{}?done=published",
-                events::path(&topic, partition, offset)
+                paths::event(&topic, partition, offset)
             )));
         }
         Err(error) if error.reason == "UNKNOWN_PARTITION" => {

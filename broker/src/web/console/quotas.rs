@@ -22,9 +22,9 @@ use crate::web::parameters::Parameters;
 const QUOTAS_PER_PAGE: usize = 100;
 /// The field and label of each limit, in the order of [`limits`].
 const LIMITS: [(&str, &str); 4] = [
-    ("publish_bytes_per_s", "Published per second"),
-    ("consume_bytes_per_s", "Consumed per second"),
-    ("requests_per_s", "Requests per second"),
+    ("publish_bytes_per_s", "Published/s"),
+    ("consume_bytes_per_s", "Consumed/s"),
+    ("requests_per_s", "Requests/s"),
     ("connections", "Connections"),
 ];
 
@@ -111,7 +111,7 @@ fn render(web: &Web, caller: &Caller, form: &Form<'_>, current: Option<&v1::Quot
             (form.text("client_id", "Client ID").hint("Optional. * is the default for every client ID."))
             @for (name, label, value) in limits(current.unwrap_or(&v1::Quota::default())) {
                 (form.text(name, label).value(&value).placeholder("not set")
-                    .hint(if Quantity::of(name) == Quantity::Size { "With a unit, such as 10MiB." } else { "" }))
+                    .hint(if Quantity::of(name) == Quantity::Size { "Bytes per second, with a unit such as 10MiB." } else { "" }))
             }
             p.none { "This replaces the quota's limits. Empty all four to remove the quota." }
             (form.alert())

@@ -11,11 +11,11 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::Column::Text;
-use super::browse::{parse_position, read_cursor};
+use super::arguments::{parse_position, read_cursor};
 use super::dead_letters::{self, LetterState, Origin};
 use super::form::{Confirmation, confirm};
 use super::text::{count, excerpt, number};
-use super::{PageResult, event, events, head, redirect, table, topic};
+use super::{PageResult, head, lookup, paths, redirect, table};
 use crate::service::{Action, Page, ReturnedLetters, offset_range, requeue_group_of};
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
@@ -30,7 +30,7 @@ const REASON_CHARS: usize = 160;
 const SELECTION_FORM: &str = "selected-letters";
 
 fn path(topic: &str) -> String {
-    topic::path(topic, "/return")
+    paths::topic(topic, "/return")
 }
 
 /// Renders the checkbox that selects a letter.
@@ -159,7 +159,7 @@ pub(super) async fn ask(
             p { "One request returns about " (number(LETTERS_MAX)) ", the oldest first. Repeat it for the rest." }
         }
     };
-    let (action, cancel) = (path(&topic), topic::path(&topic, ""));
+    let (action, cancel) = (path(&topic), paths::topic(&topic, ""));
     let again = if is_again { "true" } else { "false" };
     let question = Confirmation {
         effect,
@@ -173,7 +173,7 @@ pub(super) async fn ask(
         @if due == Some(0) { p.notice { "There is nothing to return." } } @else { (confirm(&question)) }
         (list)
     };
-    Ok(topic::question(&web, &caller, &topic, "Return dead letters", main))
+    Ok(web.topic_task(&caller, &topic, "Return dead letters", main))
 }
 
 /// Counts the letters that would be returned, and renders what would happen to each.
@@ -187,14 +187,14 @@ async fn preview(
 ) -> Result<(u64, Markup), HttpError> {
     let (mut due, mut rows) = (0, Vec::new());
     for &(partition, offset) in letters {
-        let record = event::find(web, caller, topic, partition, offset).await?;
+        let record = lookup::find(web, caller, topic, partition, offset).await?;
         let origin = Origin::from_headers(&record).filter(|origin| origin.topic != topic);
         let state = LetterState::of(returned, partition, offset);
         let destination = origin.as_ref().filter(|_| is_again || state == LetterState::Waiting);
         due += u64::from(destination.is_some());
         rows.push(html! {
             tr {
-                th scope="row" { a href=(events::path(topic, partition, offset)) { (partition) ":" (offset) } }
+                th scope="row" { a href=(paths::event(topic, partition, offset)) { (partition) ":" (offset) } }
                 td data-label="State" { (dead_letters::badge(Some(state))) }
                 td data-label="Goes to" { @match destination {
                     Some(origin) => { (origin.topic) ", partition " (origin.partition) }
@@ -238,12 +238,12 @@ pub(super) async fn many(
     let is_complete = letters.is_some() || sender.send_all(until).await?;
     for (partition, offset) in letters.unwrap_or_default() {
         if is_again || !sender.returned.contains(partition, offset) {
-            let record = event::find(&web, &caller, &topic, partition, offset).await?;
+            let record = lookup::find(&web, &caller, &topic, partition, offset).await?;
             sender.send(vec![(partition, record)]).await?;
         }
     }
     let (Outcome { returned, rejected, .. }, more) = (&sender.outcome, u8::from(!is_complete));
-    Ok(redirect(&topic::path(&topic, &format!("?returned={returned}-{rejected}-{more}"))))
+    Ok(redirect(&paths::topic(&topic, &format!("?returned={returned}-{rejected}-{more}"))))
 }
 
 /// Returns one letter, whatever its state, and redirects to the copy.
@@ -254,11 +254,11 @@ pub(super) async fn one(
     _: Request,
 ) -> Result<Response, HttpError> {
     let mut sender = Sender::begin(&web, &caller, &topic).await?;
-    let record = event::find(&web, &caller, &topic, partition, offset).await?;
+    let record = lookup::find(&web, &caller, &topic, partition, offset).await?;
     sender.send(vec![(partition, record)]).await?;
     let Outcome { last_copy, last_rejection, .. } = std::mem::take(&mut sender.outcome);
     let unexplained = || HttpError::invalid("event", "was not returned");
     let (topic, partition, offset) =
         last_copy.ok_or_else(|| last_rejection.unwrap_or_else(unexplained))?;
-    Ok(redirect(&format!("{}?done=returned", events::path(&topic, partition, offset))))
+    Ok(redirect(&format!("{}?done=returned", paths::event(&topic, partition, offset))))
 }

@@ -14,7 +14,7 @@ use super::form::Form;
 use super::redirect;
 use super::text::url_encode;
 use crate::config::WEB_LISTENER;
-use crate::service::{Action, NewSession};
+use crate::service::NewSession;
 use crate::web::caller::{self, Caller};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
@@ -97,7 +97,7 @@ fn login_page(web: &Web, fields: &Parameters, error: Option<&HttpError>) -> Resp
             button { "Log in" }
         }
     };
-    form.respond(web.document("Log in", "/", html! {}, main))
+    form.respond(web.document("Log in", html! {}, main))
 }
 
 pub(super) async fn log_in(
@@ -109,13 +109,12 @@ pub(super) async fn log_in(
     let fields = Parameters::read(&body.bytes, &["user", "password", "next"])?;
     let user = fields.non_empty("user").unwrap_or_default();
     let password = fields.text("password").unwrap_or_default();
-    let NewSession { principal, secret, lifetime } =
+    let NewSession { secret, lifetime } =
         match web.service.log_in(caller::connection(&parts)?, user, password).await {
             Ok(session) => session,
             Err(error) => return Ok(login_page(&web, &fields, Some(&error.into()))),
         };
-    let home = if web.service.permits(&principal, Action::SeeCluster) { "/" } else { "/topics" };
-    let next = fields.text("next").filter(|path| is_local_path(path)).unwrap_or(home);
+    let next = fields.text("next").filter(|path| is_local_path(path)).unwrap_or("/");
     Ok(web.with_cookie(redirect(next), &parts.headers, &secret, lifetime))
 }
 

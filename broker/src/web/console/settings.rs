@@ -12,9 +12,9 @@ use maud::{Markup, html};
 use super::Column::Text;
 use super::form::{CONFIRMED, Confirmation, Form, confirm};
 use super::text::shell_quote;
-use super::topic::{Tab, TopicPage, path, question};
+use super::topic::{Tab, TopicPage};
 use super::units::{self, UNLIMITED};
-use super::{command, done, head, redirect, table};
+use super::{command, done, head, paths, redirect, table};
 use crate::error::Argument;
 use crate::service::topic_config::{self, TOPIC_KEYS, TopicKey};
 use crate::service::{Action, UpdatePlan};
@@ -138,7 +138,7 @@ fn render(
         (form.alert())
         @if page.may(Action::DeleteTopic) {
             h2 { "Delete this topic" }
-            a.button.danger href=(path(topic, "/delete")) { "Delete topic…" }
+            a.button.danger href=(paths::topic(topic, "/delete")) { "Delete topic…" }
         }
     };
     form.respond(page.render(Tab::SETTINGS, content))
@@ -317,7 +317,8 @@ async fn change(
         }))
         (command(&format!("broker-cli topic alter {}{options}", shell_quote(topic))))
     };
-    Ok(question(web, caller, topic, &format!("Change the settings of {topic}?"), content)
+    Ok(web
+        .topic_task(caller, topic, &format!("Change the settings of {topic}?"), content)
         .into_response())
 }
 

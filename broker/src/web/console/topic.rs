@@ -9,9 +9,8 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::rates::{self, TopicRates};
-use super::text::url_encode;
 use super::topics::TopicTotals;
-use super::{PageResult, browse, groups, settings};
+use super::{PageResult, browse, groups, paths, settings};
 use crate::service::{Action, TopicView, is_internal};
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
@@ -23,18 +22,13 @@ pub(super) struct Tab(&'static str, &'static str);
 
 impl Tab {
     const EVENTS: Self = Self("", "Events");
-    const GROUPS: Self = Self("/groups", "Consumer groups");
+    const GROUPS: Self = Self("/groups", "Groups");
     pub(super) const PARTITIONS: Self = Self("/partitions", "Partitions");
     pub(super) const SETTINGS: Self = Self("/settings", "Settings");
 
     pub(super) fn path(self, topic: &str) -> String {
-        path(topic, self.0)
+        paths::topic(topic, self.0)
     }
-}
-
-/// Returns the path of a page or form of a topic.
-pub(super) fn path(topic: &str, end: &str) -> String {
-    format!("/topics/{}{end}", url_encode(topic))
 }
 
 /// A topic as its pages show it to one caller.
@@ -106,22 +100,6 @@ impl<'a> TopicPage<'a> {
     }
 }
 
-/// Renders a page that asks `title` about a topic.
-pub(super) fn question(
-    web: &Web,
-    caller: &Caller,
-    topic: &str,
-    title: &str,
-    content: Markup,
-) -> Html<String> {
-    let main = html! {
-        p.crumbs { a href=(path(topic, "")) { (topic) } }
-        h1 { (title) }
-        (content)
-    };
-    web.page(caller, "/topics", title, main)
-}
-
 pub(super) async fn show(
     State(web): State<Arc<Web>>,
     PathParams(topic): PathParams<String>,
@@ -131,7 +109,7 @@ pub(super) async fn show(
     let page = TopicPage::load(&web, &caller, &topic).await?;
     let query = request.uri().query().unwrap_or_default().to_owned();
     let (status, events) = browse::show(&web, &caller, &page.described, &query).await?;
-    let events = html! { section id="events" aria-label="Events" { (events) } };
+    let events = html! { div id="events" { (events) } };
     Ok((status, page.render(Tab::EVENTS, events)))
 }
 

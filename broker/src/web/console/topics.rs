@@ -65,9 +65,9 @@ pub(super) async fn show(
     let cluster = web.service.current_cluster(&caller.principal)?;
     let is_wanted = |topic: &&Arc<TopicView>| {
         (with_internal || !is_internal(&topic.name))
-            && topic.name.to_lowercase().contains(&name_filter)
+            && (name_filter.is_empty() || topic.name.to_lowercase().contains(&name_filter))
     };
-    let mut topics: Vec<Arc<TopicView>> = cluster.topics().filter(is_wanted).cloned().collect();
+    let mut topics: Vec<&Arc<TopicView>> = cluster.topics().filter(is_wanted).collect();
     let count = topics.len();
     let page_count = count.div_ceil(TOPICS_PER_PAGE).max(1);
     let page = parameters.number("page")?.unwrap_or(1).clamp(1, page_count);
@@ -83,7 +83,7 @@ pub(super) async fn show(
             if other == "partitions" {
                 topics.sort_by_key(|topic| std::cmp::Reverse(topic.partitions.len()));
             }
-            topics.into_iter().skip(first).take(TOPICS_PER_PAGE).collect()
+            topics.into_iter().skip(first).take(TOPICS_PER_PAGE).cloned().collect()
         }
     };
     let (sums, rates) =
@@ -133,7 +133,7 @@ fn rows(
     link: impl Fn(&str) -> String,
 ) -> Markup {
     html! {
-        table {
+        table.stack {
             thead { tr {
                 @for (name, heading) in SORTS {
                     th scope="col" .number[name != "name"]
@@ -148,15 +148,15 @@ fn rows(
                     @let sum = sums.get(&topic.name).copied().unwrap_or_default();
                     tr {
                         th scope="row" { a href={ "/topics/" (url_encode(&topic.name)) } { (topic.name) } }
-                        td.number { (number(topic.partitions.len())) }
-                        td.number {
+                        td.number data-label="Partitions" { (number(topic.partitions.len())) }
+                        td.number data-label="Events" {
                             (sum.events())
                             @if sum.unavailable > 0 { " " span.bad { "(" (sum.unavailable) " without leader)" } }
                         }
-                        td.number { (sum.size()) }
-                        td.number { (rates[&topic.name].published()) }
-                        td.number { (rates[&topic.name].consumed()) }
-                        td.number { (replication_factor(topic)) }
+                        td.number data-label="Size" { (sum.size()) }
+                        td.number data-label="Published" { (rates[&topic.name].published()) }
+                        td.number data-label="Consumed" { (rates[&topic.name].consumed()) }
+                        td.number data-label="Replicas" { (replication_factor(topic)) }
                     }
                 }
                 @if topics.is_empty() { tr { td colspan="7" { "No topics found." } } }

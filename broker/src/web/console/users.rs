@@ -27,14 +27,14 @@ pub(super) async fn show(
 fn render(web: &Web, caller: &Caller, form: &Form<'_>) -> Result<Response, HttpError> {
     let users = web.service.users(&caller.principal)?;
     let rows = html! {
-        table {
+        table.stack {
             (head(&[Text("User"), Text("Credentials"), Text("Permissions")]))
             tbody {
                 @for user in &users {
                     tr {
                         th scope="row" { a href=(user::path(&user.name)) { (user.name) } }
-                        td { (describe_credentials(user)) }
-                        td {
+                        td data-label="Credentials" { (describe_credentials(user)) }
+                        td data-label="Permissions" {
                             @for right in &user.rights { div { (rights::format_permission(right)) } }
                             @for right in &user.other_rights { div { (right) } }
                         }

@@ -10,6 +10,7 @@ use crate::service::{
     offset_range,
 };
 use crate::web::caller::Caller;
+use crate::web::console::arguments::{parse_position, read_cursor, read_search};
 use crate::web::console::dead_letters::{self, LetterState};
 use crate::web::console::text::url_encode;
 use crate::web::console::typed_time;
@@ -180,29 +181,4 @@ impl<'a> EventQuery<'a> {
         let partition = self.partition.map(|it| format!("partition={it}&")).unwrap_or_default();
         format!("{partition}search={}", url_encode(self.search))
     }
-}
-
-/// Returns the text of the parameter `search`, and its filter.
-pub(in crate::web::console) fn read_search(
-    parameters: &Parameters,
-) -> Result<(&str, Filter), HttpError> {
-    let search = parameters.non_empty("search").unwrap_or_default();
-    let filter = Filter::parse(search).map_err(|why| HttpError::invalid("search", why.to_string()));
-    Ok((search, filter?))
-}
-
-pub(in crate::web::console) fn read_cursor(
-    topic: &str,
-    field: &str,
-    text: &str,
-) -> Result<Cursor, HttpError> {
-    let cursor = positions::parse_cursor(topic, text);
-    cursor.ok_or_else(|| HttpError::invalid(field, "is not a valid cursor"))
-}
-
-/// Parses `PARTITION:OFFSET`, as the list shows it. `09:05` is a time of day, not a position.
-pub(in crate::web::console) fn parse_position(text: &str) -> Option<(u32, i64)> {
-    let (partition, offset) = text.split_once(':')?;
-    let (partition, offset) = (partition.parse::<u32>().ok()?, offset.parse::<i64>().ok()?);
-    (offset >= 0 && text == format!("{partition}:{offset}")).then_some((partition, offset))
 }

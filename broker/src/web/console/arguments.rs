@@ -1,0 +1,26 @@
+//! Reads the searches, cursors and positions that several pages accept.
+
+use crate::service::Cursor;
+use crate::web::filter::Filter;
+use crate::web::http_error::HttpError;
+use crate::web::parameters::Parameters;
+use crate::web::positions;
+
+/// Returns the text of the parameter `search`, and its filter.
+pub(super) fn read_search(parameters: &Parameters) -> Result<(&str, Filter), HttpError> {
+    let search = parameters.non_empty("search").unwrap_or_default();
+    let filter = Filter::parse(search).map_err(|why| HttpError::invalid("search", why.to_string()));
+    Ok((search, filter?))
+}
+
+pub(super) fn read_cursor(topic: &str, field: &str, text: &str) -> Result<Cursor, HttpError> {
+    let cursor = positions::parse_cursor(topic, text);
+    cursor.ok_or_else(|| HttpError::invalid(field, "is not a valid cursor"))
+}
+
+/// Parses `PARTITION:OFFSET`, as the list shows it. `09:05` is a time of day, not a position.
+pub(super) fn parse_position(text: &str) -> Option<(u32, i64)> {
+    let (partition, offset) = text.split_once(':')?;
+    let (partition, offset) = (partition.parse::<u32>().ok()?, offset.parse::<i64>().ok()?);
+    (offset >= 0 && text == format!("{partition}:{offset}")).then_some((partition, offset))
+}

@@ -1,0 +1,12 @@
+//! The paths of the pages of topics and events.
+
+use super::text::url_encode;
+
+/// Returns the path of a page or form of a topic.
+pub(super) fn topic(name: &str, end: &str) -> String {
+    format!("/topics/{}{end}", url_encode(name))
+}
+
+pub(super) fn event(topic_name: &str, partition: u32, offset: i64) -> String {
+    topic(topic_name, &format!("/{partition}/{offset}"))
+}

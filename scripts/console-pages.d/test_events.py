@@ -105,7 +105,7 @@ class Events(BrowserTest):
         expect(field(page, "Headers")).to_have_attribute("aria-invalid", "true")
         field(page, "Headers").fill("source: test")
         with page.expect_navigation():
-            click(page, "Publish")
+            page.get_by_role("button", name="Publish", exact=True).dblclick()
         self.assertEqual(cli("consume", "notes", "-o", "start"), "hello\n")
 
     def test_selected_dead_letter_returns_to_its_partition(self):

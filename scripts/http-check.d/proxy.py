@@ -62,6 +62,14 @@ def console_links_have_the_prefix() -> None:
         expect(200, request("GET", url.replace("&amp;", "&")))
 
 
+def encoded_slash_stays_in_a_name() -> None:
+    topic = create_topic("proxy.slash").rpartition("/")[2]
+    group = f"{PREFIX}/groups/dc-1%2Fbilling"
+    expect(303, request("POST", f"{group}/reset", f"topic={topic}&to=start"))
+    assert "<h1>dc-1/billing</h1>" in expect(200, request("GET", f"{group}?done=moved"))
+    expect(301, request("GET", PREFIX))
+
+
 def only_the_own_origin_may_post() -> None:
     """Over plain HTTP, browsers send Origin but not Sec-Fetch-Site."""
     form = "name=proxy.form"
@@ -104,6 +112,7 @@ def broker_keeps_idle_connections_longer_than_nginx() -> None:
 CHECKS: list[Callable[[], None]] = [
     api_urls_have_the_prefix,
     console_links_have_the_prefix,
+    encoded_slash_stays_in_a_name,
     only_the_own_origin_may_post,
     large_body_passes,
     stream_is_not_buffered_and_survives_silence,

@@ -154,7 +154,7 @@ use crate::config::Config;
 use crate::env::{Clock, Tasks};
 use crate::error::{Argument, BrokerError};
 use crate::groups::Groups;
-pub(crate) use crate::groups::{is_dead_letter_topic, requeue_group_of};
+pub(crate) use crate::groups::{dead_letter_topic_of, is_dead_letter_topic, requeue_group_of};
 pub(crate) use crate::internal_topics::is_internal;
 use crate::metrics::Metrics;
 use crate::net::{ConnectionCounts, KeyedLogThrottle};

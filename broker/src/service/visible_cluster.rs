@@ -50,7 +50,8 @@ impl VisibleCluster<'_> {
 
     /// The visible topics, by name.
     pub(crate) fn topics(&self) -> impl Iterator<Item = &Arc<TopicView>> {
-        self.view.topics.values().filter(|topic| self.may_see(&topic.name))
+        let is_open = self.view.access.state() == v1::AuthState::Open;
+        self.view.topics.values().filter(move |topic| is_open || self.may_see(&topic.name))
     }
 
     /// Whether the topic does not exist and the principal is allowed to know that.

@@ -11,7 +11,7 @@ use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::http_error::HttpError;
-use super::json::ValueFormat;
+use super::json::{ValueFormat, without_bom};
 
 /// The most events in one request. The body's size does not bound the memory of tiny events.
 const EVENTS_MAX: usize = 100_000;
@@ -45,7 +45,7 @@ impl Framing {
         body: &[u8],
         convert: impl Fn(&RawValue) -> Result<T, HttpError>,
     ) -> Result<Vec<T>, HttpError> {
-        let mut items = Vec::new();
+        let (body, mut items) = (without_bom(body), Vec::new());
         let outcome = match self {
             Self::Array => split_array(body, &mut items),
             Self::Lines => split_lines(body, &mut items),

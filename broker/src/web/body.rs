@@ -14,6 +14,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::Web;
 use super::content_coding::{ContentCoding, gunzip};
 use super::http_error::HttpError;
+use super::json::without_bom;
 use crate::error::BrokerError;
 use crate::service::PublishPermit;
 
@@ -104,11 +105,12 @@ impl Web {
         body: Body,
     ) -> Result<T, HttpError> {
         let body = self.decode_body(EncodedBody::new(headers, body)?, None).await?;
+        let json = without_bom(&body.bytes);
         // Serde would also read a struct's fields from an array.
-        if !body.bytes.trim_ascii_start().starts_with(b"{") {
+        if !json.trim_ascii_start().starts_with(b"{") {
             return Err(HttpError::invalid("body", "must be a JSON object"));
         }
-        serde_json::from_slice(&body.bytes).map_err(|it| HttpError::invalid("body", it.to_string()))
+        serde_json::from_slice(json).map_err(|it| HttpError::invalid("body", it.to_string()))
     }
 
     /// Reads and decompresses a body. The size limit applies before and after decompression; for a

@@ -17,6 +17,7 @@ use serde_json::value::RawValue;
 
 use super::batch::Framing;
 use super::http_error::HttpError;
+use super::json::without_bom;
 
 /// The prefix of all media types of the structured and batched modes.
 const MEDIA_TYPE_PREFIX: &str = "application/cloudevents";
@@ -51,7 +52,7 @@ pub(super) fn read(
         record
     };
     match kind.as_str() {
-        STRUCTURED_JSON => Ok(Records::One(keyed(event(&body)?))),
+        STRUCTURED_JSON => Ok(Records::One(keyed(event(without_bom(&body))?))),
         BATCH_JSON => {
             let records = Framing::Array.convert(&body, |it| event(it.get().as_bytes()).map(keyed));
             records.map(Records::Several)

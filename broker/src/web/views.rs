@@ -9,7 +9,7 @@ use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 
 use super::cloud_event_view::CloudEventView;
-use super::json::ValueFormat;
+use super::json::{ValueFormat, without_bom};
 use crate::service::{Cursor, memory_bytes};
 
 /// The largest JSON text of a record's strings. A record that escapes would enlarge beyond this is
@@ -62,7 +62,7 @@ impl<'a> From<&'a Bytes> for Text<'a> {
 /// Returns the bytes as JSON, unless they are invalid or nested too deeply. Numbers keep their
 /// digits, and objects the order of their members.
 pub(super) fn embeddable_json(bytes: &[u8]) -> Option<&RawValue> {
-    let json = serde_json::from_slice(bytes).ok()?;
+    let json = serde_json::from_slice(without_bom(bytes)).ok()?;
     let (mut depth, mut is_in_string, mut bytes) = (0, false, bytes.iter());
     while let Some(byte) = bytes.next() {
         match byte {

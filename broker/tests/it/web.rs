@@ -32,7 +32,7 @@ pub(crate) struct HttpResponse {
 }
 
 impl HttpResponse {
-    fn header(&self, name: &str) -> Option<&str> {
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
         let is_match = |line: &&str| line.to_lowercase().starts_with(&format!("{name}:"));
         self.head.lines().find(is_match)?.split_once(':').map(|(_, value)| value.trim())
     }
@@ -502,4 +502,26 @@ async fn openapi_document_matches_the_api() {
             assert!(found.get(name.as_str().unwrap()).is_some(), "{schema} has no {name}: {found}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn json_may_begin_with_a_byte_order_mark() {
+    let site = WebBroker::start().await;
+    let event = r#"{"specversion":"1.0","id":"1","source":"s","type":"t","data":{"a":1}}"#;
+    for (path, content_type, json) in [
+        ("/v1/topics", "application/json", r#"{"name":"orders"}"#),
+        ("/v1/topics/orders/events", "application/json", r#"{"a":1}"#),
+        ("/v1/topics/orders/batch", "application/x-ndjson", "{\"value\":{\"a\":1}}\r\n"),
+        ("/v1/topics/orders/batch", "application/json", r#"[{"value":{"a":1}}]"#),
+        ("/v1/topics/orders/events", "application/cloudevents+json", event),
+        ("/v1/topics/orders/events", "application/cloudevents-batch+json", &format!("[{event}]")),
+    ] {
+        let head = format!("content-type: {content_type}\r\n");
+        let response = site.send_request("POST", path, &head, &format!("\u{feff}{json}")).await;
+        assert_eq!(response.code, 201, "{content_type}: {response:?}");
+    }
+    let page =
+        site.page_of("/v1/topics/orders/events?from=start&format=json&filter=json.a=1").await;
+    let values: Vec<_> = page["events"].as_array().unwrap().iter().map(|it| &it["value"]).collect();
+    assert_eq!(values, [&json!({"a": 1}); 5]);
 }

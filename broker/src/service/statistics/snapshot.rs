@@ -215,7 +215,8 @@ impl Service {
             0 if self.node.is_caught_up() => None,
             0 => Some("this node is still catching up with the cluster's metadata".to_owned()),
             missing => Some(format!(
-                "no coordinator responded for {missing} of the partitions of {OFFSETS_TOPIC}"
+                "no coordinator responded for {missing} of the partitions of {OFFSETS_TOPIC}; a \
+                 node is down, or runs a version without statistics"
             )),
         };
         let snapshot = Snapshot {

@@ -1,4 +1,6 @@
-//! Reads the searches, cursors and positions that several pages accept.
+//! Reads the searches, cursors, offsets and confirmations that several pages accept.
+
+use axum::http::StatusCode;
 
 use crate::service::Cursor;
 use crate::web::filter::Filter;
@@ -23,4 +25,27 @@ pub(super) fn parse_position(text: &str) -> Option<(u32, i64)> {
     let (partition, offset) = text.split_once(':')?;
     let (partition, offset) = (partition.parse::<u32>().ok()?, offset.parse::<i64>().ok()?);
     (offset >= 0 && text == format!("{partition}:{offset}")).then_some((partition, offset))
+}
+
+/// The field in which a confirmation lists the offsets that the user was shown.
+pub(super) const OFFSETS: &str = "offsets";
+
+pub(super) fn format_offsets(offsets: impl IntoIterator<Item = (u32, i64)>) -> String {
+    let format = |(partition, offset)| format!("{partition}:{offset}");
+    offsets.into_iter().map(format).collect::<Vec<_>>().join(",")
+}
+
+pub(super) fn read_offsets(fields: &Parameters) -> Result<Vec<(u32, i64)>, HttpError> {
+    let offsets: Option<_> =
+        fields.text(OFFSETS).unwrap_or_default().split(',').map(parse_position).collect();
+    offsets.ok_or_else(|| HttpError::invalid(OFFSETS, "must be PARTITION:OFFSET,..."))
+}
+
+/// Rejects a confirmation that was given for an earlier topic of the same name.
+pub(super) fn check_topic_id(confirmed: &str, current: &str) -> Result<(), HttpError> {
+    if confirmed == current {
+        return Ok(());
+    }
+    let detail = "nothing was changed: the topic has been re-created since you were asked";
+    Err(HttpError::new(StatusCode::CONFLICT, "TOPIC_ID_MISMATCH", detail))
 }

@@ -1,6 +1,8 @@
 // What every page shares: copy buttons, times in the chosen zone, and parts that refresh themselves.
 
 const REFRESH_MS = 5000;
+/** How long a page ignores further submissions while it waits for a response. */
+const RESUBMIT_MS = 15_000;
 const ZONE_KEY = "highwater-zone";
 
 /** Reads or writes a preference. A browser may deny access to its storage. */
@@ -97,6 +99,17 @@ document.addEventListener("click", async ({ target }) => {
 for (const type of ["input", "submit"]) {
   document.addEventListener(type, ({ target }) => setZone(target.form ?? target));
 }
+
+// A double click must not make a change twice.
+let submittedAt = -Infinity;
+document.addEventListener("submit", (submit) => {
+  if (submit.target.method !== "post") return;
+  if (submit.timeStamp - submittedAt < RESUBMIT_MS) submit.preventDefault();
+  else submittedAt = submit.timeStamp;
+});
+addEventListener("pageshow", () => { submittedAt = -Infinity; });
+// Nor must a reload: this turns it into a GET request.
+if (document.querySelector("[data-once]")) history.replaceState(null, "");
 
 const zoneChoice = document.querySelector("#zone");
 zoneChoice.hidden = false;

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::Column::{Number, Text};
+use super::arguments::{OFFSETS, check_topic_id, format_offsets, read_offsets};
 use super::form::{CONFIRMED, Confirmation, Form, confirm};
 use super::text::{count, number, shell_quote};
 use super::topic::{Tab, TopicPage};
@@ -23,8 +23,6 @@ use crate::web::{Web, positions};
 
 /// How many partitions are trimmed at once.
 const CONCURRENCY: usize = 16;
-/// The field in which the confirmation lists the new log start offsets, as `PARTITION:OFFSET,...`.
-const OFFSETS: &str = "offsets";
 
 /// By partition, the offset before which events are deleted.
 type Cuts = BTreeMap<u32, i64>;
@@ -102,8 +100,7 @@ async fn ask(page: &TopicPage<'_>, fields: &Parameters) -> Result<Response, Http
     let (topic, cuts) = (page.name(), resolve(page, fields).await?);
     let start = |partition: u32| page.described.partitions[partition as usize].log_start_offset;
     let lost = count(cuts.iter().map(|(partition, cut)| cut - start(*partition)).sum(), "event");
-    let offsets: Vec<_> =
-        cuts.iter().map(|(partition, cut)| format!("{partition}:{cut}")).collect();
+    let offsets = format_offsets(cuts.clone());
     let unread = unread_by_groups(page, &cuts).await;
     let content = html! {
         (confirm(&Confirmation {
@@ -113,7 +110,7 @@ async fn ask(page: &TopicPage<'_>, fields: &Parameters) -> Result<Response, Http
             },
             is_destructive: true,
             action: &paths::topic(topic, "/trim"),
-            fields: &[(OFFSETS, &offsets.join(",")), (CONFIRMED, &page.view.id)],
+            fields: &[(OFFSETS, &offsets), (CONFIRMED, &page.view.id)],
             button: "Delete events",
             cancel: &Tab::PARTITIONS.path(topic),
         }))
@@ -137,34 +134,17 @@ async fn apply(
     topic_id: &str,
     fields: &Parameters,
 ) -> Result<Response, HttpError> {
-    check_identity(page, topic_id)?;
-    let request = |cut: &str| {
-        let (partition, offset) = cut.split_once(':')?;
-        let to = Some(positions::offset(offset.parse().ok()?));
-        Some(v1::TopicServiceTrimRequest {
-            name: page.name().to_owned(),
-            partition: partition.parse().ok()?,
-            to,
-        })
-    };
-    let requests: Option<Vec<_>> =
-        fields.text(OFFSETS).unwrap_or_default().split(',').map(request).collect();
-    let requests =
-        requests.ok_or_else(|| HttpError::invalid(OFFSETS, "must be PARTITION:OFFSET,..."))?;
+    check_topic_id(topic_id, &page.view.id)?;
+    let requests = read_offsets(fields)?.into_iter().map(|(partition, offset)| {
+        let (name, to) = (page.name().to_owned(), Some(positions::offset(offset)));
+        v1::TopicServiceTrimRequest { name, partition, to }
+    });
+    let requests: Vec<_> = requests.collect();
     let (service, principal) = (&page.web.service, &page.caller.principal);
     let trims = stream::iter(requests)
         .map(|request| async move { service.trim(principal, &request).await.map(drop) });
     trims.buffer_unordered(CONCURRENCY).try_collect::<()>().boxed().await?;
     Ok(redirect(&format!("{}?done=trimmed", Tab::PARTITIONS.path(page.name()))))
-}
-
-/// Rejects the confirmation for an earlier topic of the same name.
-fn check_identity(page: &TopicPage<'_>, topic_id: &str) -> Result<(), HttpError> {
-    if page.view.id == topic_id {
-        return Ok(());
-    }
-    let detail = "nothing was deleted: the topic has been re-created since you were asked";
-    Err(HttpError::new(StatusCode::CONFLICT, "TOPIC_ID_MISMATCH", detail))
 }
 
 fn is_compacted(page: &TopicPage<'_>) -> bool {
@@ -240,7 +220,7 @@ pub(super) async fn delete(
     let Some(topic_id) = fields.non_empty(CONFIRMED) else {
         return Ok(redirect(&paths::topic(&topic, "/delete")));
     };
-    check_identity(&TopicPage::load(&web, &caller, &topic).await?, topic_id)?;
+    check_topic_id(topic_id, &web.service.topic_for(&caller.principal, &topic)?.id)?;
     web.service.delete_topic(&caller.principal, &topic).await?;
     Ok(redirect("/topics"))
 }

@@ -14,6 +14,8 @@ use crate::web::parameters::Parameters;
 
 /// The field that a [`Confirmation`] adds, and without which a destructive request only asks.
 pub(super) const CONFIRMED: &str = "confirmed";
+/// The field that [`Form::initial`] adds.
+pub(super) const INITIAL: &str = "initial";
 
 impl Web {
     /// Reads the fields of a form that makes a change.
@@ -77,6 +79,15 @@ impl<'a> Form<'a> {
         options: &'a [(&'a str, &'a str)],
     ) -> Field<'a> {
         Field { control: Control::Select(options), ..self.text(name, label) }
+    }
+
+    /// Records the values with which the form was first shown. A handler that changes only what the
+    /// user has edited does not undo a change that was made while the form was open.
+    pub(super) fn initial<'n>(&self, values: impl Iterator<Item = (&'n str, String)>) -> Markup {
+        let encode =
+            || form_urlencoded::Serializer::new(String::new()).extend_pairs(values).finish();
+        let submitted = self.submitted.and_then(|fields| fields.text(INITIAL));
+        html! { input type="hidden" name=(INITIAL) value=(submitted.map_or_else(encode, str::to_owned)); }
     }
 
     /// Renders the error, unless a field has.

@@ -10,9 +10,10 @@ use maud::{Markup, html};
 use super::Column::{Number, Text};
 use super::rates::rate;
 use super::text::{count, duration, number, number_if_known, url_encode};
-use super::{PageResult, group_changes, groups, head, progress, table};
+use super::{PageResult, group_changes, groups, head, paths, progress, table};
 use crate::service::{
     Backlog, ConsumptionState, GroupReport, GroupStatistics, Lag, PartitionReport, Progress, Rate,
+    dead_letter_topic_of,
 };
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
@@ -62,7 +63,11 @@ pub(super) async fn show(
         h1 { (group) }
         @if was_reset { p.notice.good role="status" { "The offsets were reset." } }
         div id="progress" data-refresh {
-            (status_summary(&report, &backlog))
+            @if let Some(topic) = dead_letter_topic_of(&group) {
+                p.notice { "This group has no consumers. It records which dead letters of " a href=(paths::topic(topic, "")) { (topic) } " were returned." }
+            } @else {
+                (status_summary(&report, &backlog))
+            }
             dl.facts {
                 div { dt { "Consumed" } dd { (rate(backlog.consumed)) } }
                 div { dt { "Published" } dd { (rate(backlog.published)) } }

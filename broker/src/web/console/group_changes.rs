@@ -2,7 +2,7 @@
 //!
 //! The coordinator rejects both while the group has members.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
@@ -12,6 +12,7 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::Column::{Number, Text};
+use super::arguments::{OFFSETS, check_topic_id, format_offsets, read_offsets};
 use super::form::{Confirmation, Form, confirm};
 use super::text::{count, number, number_if_known, rfc3339, shell_quote};
 use super::{PageResult, command, groups, head, redirect, table, typed_time};
@@ -22,7 +23,7 @@ use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 use crate::web::positions;
 
-const RESET_FIELDS: [&str; 3] = ["topic", "to", "zone"];
+const RESET_FIELDS: [&str; 5] = ["topic", "to", "zone", "topic_id", OFFSETS];
 
 /// Renders the changes that the caller may make to a group.
 pub(super) fn sections(web: &Web, caller: &Caller, report: &GroupReport) -> Markup {
@@ -150,6 +151,8 @@ pub(super) async fn preview_reset(
     let reprocessed: i64 = -moves.filter(|ahead| *ahead < 0).sum::<i64>();
     let path = groups::path(&group);
     let action = format!("{path}/reset");
+    let topic_id = offsets.first().map_or("", |it| &it.topic_id);
+    let shown = format_offsets(offsets.iter().map(|it| (it.partition, it.offset)));
     let question = Confirmation {
         effect: html! {
             p {
@@ -161,7 +164,7 @@ pub(super) async fn preview_reset(
         },
         is_destructive: skipped > 0,
         action: &action,
-        fields: &[("topic", topic), ("to", to)],
+        fields: &[("topic", topic), ("to", to), ("topic_id", topic_id), (OFFSETS, &shown)],
         button: "Reset offsets",
         cancel: &path,
     };
@@ -219,11 +222,39 @@ pub(super) async fn reset(
     request: Request,
 ) -> Result<Response, HttpError> {
     let fields = web.read_form(request, &RESET_FIELDS).await?;
-    let dry_run = false;
-    match run_reset(&web, &caller, &group, &fields, dry_run).await {
-        Ok(_) => Ok(redirect(&format!("{}?done=moved", groups::path(&group)))),
+    match apply_reset(&web, &caller, &group, &fields).await {
+        Ok(()) => Ok(redirect(&format!("{}?done=moved", groups::path(&group)))),
         Err(error) => reject_reset(&web, &caller, &group, &fields, error).await,
     }
+}
+
+/// Moves the group to the offsets of the preview, so that it skips no event published since then.
+async fn apply_reset(
+    web: &Web,
+    caller: &Caller,
+    group: &str,
+    fields: &Parameters,
+) -> Result<(), HttpError> {
+    let topic = required(fields, "topic")?;
+    if let Some(topic_id) = fields.non_empty("topic_id") {
+        check_topic_id(topic_id, &web.service.topic_for(&caller.principal, topic)?.id)?;
+    }
+    // Retention may have moved the start past the offsets of the preview.
+    if fields.text(OFFSETS).is_none() || fields.non_empty("to") == Some("start") {
+        let dry_run = false;
+        return run_reset(web, caller, group, fields, dry_run).await.map(drop);
+    }
+    let mut by_offset: BTreeMap<i64, Vec<u32>> = BTreeMap::new();
+    for (partition, offset) in read_offsets(fields)? {
+        by_offset.entry(offset).or_default().push(partition);
+    }
+    for (offset, partitions) in by_offset {
+        let (group, topic, to) =
+            (group.to_owned(), topic.to_owned(), Some(positions::offset(offset)));
+        let request = v1::ResetOffsetsRequest { group, topic, to, dry_run: false, partitions };
+        web.service.reset_offsets_anywhere(&caller.principal, request).await?;
+    }
+    Ok(())
 }
 
 pub(super) async fn preview_deletion(

@@ -170,6 +170,9 @@ fn cells(group: &GroupStatistics, backlog: Backlog) -> Markup {
         td.number data-label="Events behind" { (lag(backlog.lag)) }
         td.number data-label="Time behind" { (time_lag(backlog.lag.complete(), backlog.lag_ms)) }
         td.number data-label="Consumed" { (rate(backlog.consumed)) }
-        td data-label="Progress" { (progress::label(backlog.progress(group.members > 0))) }
+        td data-label="Progress" {
+            @if group.tracks_dead_letters() { span.none { "records returned letters" } }
+            @else { (progress::label(backlog.progress(group.members > 0))) }
+        }
     }
 }

@@ -103,9 +103,9 @@ pub(super) fn routes(web: &Arc<Web>) -> Router<Arc<Web>> {
         .route("/quotas", get(quotas::show).merge(post(quotas::save)))
         .route("/quotas/edit", get(quotas::edit))
         .route("/rebalance", get(rebalance::show).merge(post(rebalance::start)))
-        .route("/logout", post(session::log_out))
         .route_layer(middleware::from_fn_with_state(Arc::clone(web), session::authenticate))
         // These need no authentication.
+        .route("/logout", post(session::log_out))
         .route("/login", get(session::show_login).merge(post(session::log_in)))
         .route("/assets/{name}", get(assets::serve))
 }

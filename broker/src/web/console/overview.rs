@@ -109,7 +109,7 @@ fn worst_lag(statistics: &Statistics) -> Markup {
             (table("Worst lag", rows))
         } @else if statistics.missing_groups.is_none() {
             p.none {
-                @if statistics.groups.is_empty() { "There are no consumer groups yet." }
+                @if statistics.groups.is_empty() { "No consumer group is visible to you." }
                 @else { "Every consumer group has caught up." }
             }
         }
@@ -120,7 +120,7 @@ fn worst_lag(statistics: &Statistics) -> Markup {
 fn waiting_letters(letters: &[WaitingLetters]) -> Markup {
     html! {
         h2 { "Dead letters" }
-        @if letters.is_empty() { p.none { "No dead letters are waiting." } } @else {
+        @if letters.is_empty() { p.none { "No dead letters are waiting in the topics that you may read." } } @else {
             a.more href="/topics?q=.dead-letter" { "All dead-letter topics" }
             ul.letters {
                 @for it in letters.iter().take(ROWS_MAX) {
@@ -160,7 +160,7 @@ fn busiest_topics(statistics: &Statistics) -> Markup {
         h2 { "Busiest topics" }
         a.more href="/topics" { "All topics" }
         @if statistics.totals.topics > 0 { (table("Busiest topics", rows)) } @else {
-            p.none { "There are no topics yet." }
+            p.none { "No topic is visible to you." }
         }
     }
 }

@@ -21,7 +21,7 @@ pub(super) fn render(id: &str, part: Part<'_>, bytes: Option<&Bytes>, filter: &F
     let utf8 = std::str::from_utf8(bytes).ok();
     let is_json = |text: &&str| serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
     let is_readable = |text: &str| text.chars().all(|it| !it.is_control() || it.is_whitespace());
-    let json = utf8.filter(is_json).map(indent);
+    let json = utf8.map(|text| text.trim_start_matches('\u{feff}')).filter(is_json).map(indent);
     let best = match (&json, utf8.is_some_and(is_readable)) {
         (Some(_), _) => "JSON",
         (None, true) => "Text",

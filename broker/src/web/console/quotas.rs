@@ -10,7 +10,7 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::Column::{Number, Text};
-use super::form::Form;
+use super::form::{Form, INITIAL};
 use super::text::{count, url_encode};
 use super::{PageResult, head, pages, redirect, table, units};
 use crate::service::Action;
@@ -99,21 +99,31 @@ pub(super) async fn edit(
     let fields = Parameters::read(query.as_bytes(), &["user", "client_id"])?;
     let [user, client_id] = ["user", "client_id"].map(|name| fields.text(name).unwrap_or_default());
     let quotas = web.service.quotas(&caller.principal)?;
-    Ok(render(&web, &caller, &Form::submitted(&fields, None), quotas.get(user, client_id)))
+    let current = quotas.get(user, client_id).map(|quota| (client_id, quota));
+    Ok(render(&web, &caller, &Form::submitted(&fields, None), current))
 }
 
-fn render(web: &Web, caller: &Caller, form: &Form<'_>, current: Option<&v1::Quota>) -> Response {
+fn render(
+    web: &Web,
+    caller: &Caller,
+    form: &Form<'_>,
+    current: Option<(&str, &v1::Quota)>,
+) -> Response {
+    let none = v1::Quota::default();
+    let (client_id, quota) = current.unwrap_or(("", &none));
+    let names = [("user", quota.user.clone()), ("client_id", client_id.to_owned())];
     let main = html! {
         p.crumbs { a href="/quotas" { "Quotas" } }
         h1 { "Set a quota" }
         form.card method="post" action="/quotas" {
             (form.text("user", "User").hint("* is the default for every user. Leave it empty for a client ID of any user."))
             (form.text("client_id", "Client ID").hint("Optional. * is the default for every client ID."))
-            @for (name, label, value) in limits(current.unwrap_or(&v1::Quota::default())) {
+            @for (name, label, value) in limits(quota) {
                 (form.text(name, label).value(&value).placeholder("not set")
                     .hint(if Quantity::of(name) == Quantity::Size { "Bytes per second, with a unit such as 10MiB." } else { "" }))
             }
-            p.none { "This replaces the quota's limits. Empty all four to remove the quota." }
+            p.none { "Only the limits that you edit are changed. To remove one, empty its field." }
+            (form.initial(limits(quota).map(|(name, _, value)| (name, value)).chain(names)))
             (form.alert())
             div.actions { button { "Save quota" } a.button href="/quotas" { "Cancel" } }
         }
@@ -127,18 +137,27 @@ pub(super) async fn save(
     request: Request,
 ) -> Result<Response, HttpError> {
     let known: Vec<&str> =
-        LIMITS.iter().map(|(name, _)| *name).chain(["user", "client_id"]).collect();
+        LIMITS.iter().map(|(name, _)| *name).chain(["user", "client_id", INITIAL]).collect();
     let fields = web.read_form(request, &known).await?;
-    let saved =
-        async { Ok(web.service.alter_quota(&caller.principal, read(&fields)?, false).await?) };
+    let saved = async {
+        Ok(web.service.alter_quota(&caller.principal, read(&fields, &known)?, false).await?)
+    };
     Ok(match saved.await {
         Ok(()) => redirect("/quotas"),
         Err(error) => render(&web, &caller, &Form::submitted(&fields, Some(&error)), None),
     })
 }
 
-fn read(fields: &Parameters) -> Result<AlterQuota, HttpError> {
-    let limit = |name: &str| {
+fn read(fields: &Parameters, known: &[&str]) -> Result<AlterQuota, HttpError> {
+    let initial = Parameters::read(fields.text(INITIAL).unwrap_or_default().as_bytes(), known)?;
+    let is_unedited = |name| fields.text(name) == initial.text(name);
+    // If the user has named another quota, the form has not shown its limits.
+    let is_shown = is_unedited("user") && is_unedited("client_id");
+    let limit = |name: &'static str| {
+        let is_kept = if is_shown { is_unedited(name) } else { fields.non_empty(name).is_none() };
+        if is_kept {
+            return Ok(None);
+        }
         let Some(typed) = fields.non_empty(name) else { return Ok(Some(0)) };
         let (quantity, typed) = (Quantity::of(name), typed.trim_end_matches("/s"));
         let value = match quantity {
@@ -154,9 +173,11 @@ fn read(fields: &Parameters) -> Result<AlterQuota, HttpError> {
         }
     };
     let [publish, consume, requests, connections] = LIMITS.map(|(name, _)| limit(name));
+    // A stored client ID may end with a space, but a pasted one is not meant to.
+    let client_id = if is_shown { fields.text("client_id") } else { fields.non_empty("client_id") };
     Ok(AlterQuota {
         user: fields.non_empty("user").unwrap_or_default().to_owned(),
-        client_id: fields.text("client_id").filter(|id| !id.is_empty()).map(str::to_owned),
+        client_id: client_id.filter(|id| !id.is_empty()).map(str::to_owned),
         publish_bytes_per_s: publish?,
         consume_bytes_per_s: consume?,
         requests_per_s: requests?,

@@ -55,7 +55,7 @@ pub(super) async fn show(
 
 fn plan(moves: &[v1::PlannedMove]) -> Markup {
     if moves.is_empty() {
-        return html! { p.notice.good role="status" { "The cluster is balanced. There is nothing to move." } };
+        return html! { p.notice.good role="status" { "The nodes that are up are balanced. There is nothing to move." } };
     }
     let copied =
         moves.iter().filter(|it| it.to_node_ids.iter().any(|to| !it.from_node_ids.contains(to)));

@@ -235,13 +235,22 @@ pub(super) async fn many(
     if fields.non_empty("topic_id").is_some_and(|id| id != sender.returned.topic_id()) {
         return Err(HttpError::invalid("topic_id", "the topic was deleted and created again"));
     }
-    let is_complete = letters.is_some() || sender.send_all(until).await?;
-    for (partition, offset) in letters.unwrap_or_default() {
-        if is_again || !sender.returned.contains(partition, offset) {
-            let record = lookup::find(&web, &caller, &topic, partition, offset).await?;
-            sender.send(vec![(partition, record)]).await?;
+    let sent = async {
+        let Some(letters) = letters else { return sender.send_all(until).await };
+        for (partition, offset) in letters {
+            if is_again || !sender.returned.contains(partition, offset) {
+                let record = lookup::find(&web, &caller, &topic, partition, offset).await?;
+                sender.send(vec![(partition, record)]).await?;
+            }
         }
-    }
+        Ok(true)
+    };
+    let is_complete = sent.await.map_err(|error| match sender.outcome.returned {
+        0 => error,
+        done => {
+            error.after(&format!("{done} were returned before this error; return the rest again"))
+        }
+    })?;
     let (Outcome { returned, rejected, .. }, more) = (&sender.outcome, u8::from(!is_complete));
     Ok(redirect(&paths::topic(&topic, &format!("?returned={returned}-{rejected}-{more}"))))
 }

@@ -61,9 +61,13 @@ fn ask_to_log_in(parts: &Parts, error: HttpError) -> Response {
     if accept.is_some_and(|it| it.contains("text/html"))
         && !parts.headers.contains_key(header::AUTHORIZATION)
     {
-        let page = parts.uri.path_and_query().filter(|it| parts.method.is_safe() && *it != "/");
-        let query = page.map(|page| format!("?next={}", url_encode(page.as_str())));
-        return redirect(&format!("/login{}", query.unwrap_or_default()));
+        return redirect(&match (parts.method.is_safe(), parts.uri.path_and_query()) {
+            (false, _) => "/login?unsent=true".to_owned(),
+            (true, Some(page)) if page != "/" => {
+                format!("/login?next={}", url_encode(page.as_str()))
+            }
+            (true, _) => "/login".to_owned(),
+        });
     }
     let mut response = error.into_response();
     if accept == Some("text/event-stream") {
@@ -81,7 +85,7 @@ pub(super) async fn show_login(
         return Ok(redirect("/"));
     }
     let query = request.uri().query().unwrap_or_default();
-    Ok(login_page(&web, &Parameters::read(query.as_bytes(), &["next"])?, None))
+    Ok(login_page(&web, &Parameters::read(query.as_bytes(), &["next", "unsent"])?, None))
 }
 
 fn login_page(web: &Web, fields: &Parameters, error: Option<&HttpError>) -> Response {
@@ -89,6 +93,9 @@ fn login_page(web: &Web, fields: &Parameters, error: Option<&HttpError>) -> Resp
     let main = html! {
         form.card.login method="post" action="/login" {
             h1 { "Log in" }
+            @if fields.text("unsent").is_some() {
+                p.notice.busy role="status" { "Your session has ended, so nothing was changed. Log in, and go back to your form." }
+            }
             (form.text("user", "User").autocomplete("username"))
             (form.password("password", "Password", "current-password").required()
                 .hint("Or leave the user empty, and enter an API key or a token."))
@@ -124,14 +131,20 @@ fn is_local_path(path: &str) -> bool {
     path.starts_with('/') && !path.starts_with("//") && path.bytes().all(is_plain)
 }
 
-pub(super) async fn log_out(
-    State(web): State<Arc<Web>>,
-    caller: Caller,
-    request: Request,
-) -> Result<Response, HttpError> {
+/// Removes the cookie even if the cluster cannot end the session, as during an outage.
+pub(super) async fn log_out(State(web): State<Arc<Web>>, request: Request) -> Response {
     let (parts, _) = request.into_parts();
-    web.service.log_out(&caller.principal).await?;
-    Ok(web.with_cookie(redirect("/login"), &parts.headers, "", Duration::ZERO))
+    let ended = async {
+        let caller = Caller::authenticate(&web, &parts, web.session_secret(&parts.headers)).await?;
+        Ok::<_, HttpError>(web.service.log_out(&caller.principal).await?)
+    };
+    let response = match ended.await {
+        Err(error) if error.status() != StatusCode::UNAUTHORIZED => web.error_page(
+            &error.after("this browser is logged out, but the session was not revoked"),
+        ),
+        _ => redirect("/login"),
+    };
+    web.with_cookie(response, &parts.headers, "", Duration::ZERO)
 }
 
 impl Web {

@@ -10,7 +10,8 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::Column::Text;
-use super::form::{CONFIRMED, Confirmation, Form, confirm};
+use super::arguments::check_topic_id;
+use super::form::{CONFIRMED, Confirmation, Form, INITIAL, confirm};
 use super::text::shell_quote;
 use super::topic::{Tab, TopicPage};
 use super::units::{self, UNLIMITED};
@@ -62,9 +63,8 @@ pub(super) const POLICIES: [(&str, &str); 3] = [
 /// The short field names that `/topics` and `/topics/{topic}/retention` accept, and their keys.
 pub(super) const SHORT_NAMES: [(&str, &str); 3] =
     [("retention", "retention.ms"), ("size", "retention.bytes"), ("policy", "cleanup.policy")];
-/// The field that holds the form's initial values. Only what the user has edited is changed, so
-/// the form does not undo a change that was made while it was open.
-const INITIAL: &str = "initial";
+/// The field in which a confirmation identifies its topic.
+const TOPIC_ID: &str = "topic_id";
 
 /// Formats a stored value for people.
 fn display(key: &str, stored: &str) -> String {
@@ -110,16 +110,10 @@ pub(super) async fn show(
     let notices = [("saved", "The settings were saved."), ("nothing", "No setting was changed.")];
     let notice = done(request.uri(), &notices)?;
     let page = TopicPage::load(&web, &caller, &topic).await?;
-    Ok(render(&page, notice, &Form::default(), None))
+    Ok(render(&page, notice, &Form::default()))
 }
 
-/// `initial` is the submitted value of [`INITIAL`].
-fn render(
-    page: &TopicPage<'_>,
-    notice: Markup,
-    form: &Form<'_>,
-    initial: Option<&str>,
-) -> Response {
+fn render(page: &TopicPage<'_>, notice: Markup, form: &Form<'_>) -> Response {
     let (topic, set) = (page.name(), &page.view.config);
     let is_native = |name: &str| TOPIC_KEYS.iter().any(|key| key.name == name);
     let content = html! {
@@ -127,7 +121,7 @@ fn render(
         @if page.described.config.is_empty() {
             p.notice { "A deny rule for DESCRIBE_CONFIGS hides this topic's configuration from you." }
         } @else if page.may(Action::ConfigureTopic) {
-            (settings_form(topic, set, form, initial))
+            (settings_form(topic, set, form))
             @if set.keys().any(|name| !is_native(name)) {
                 h2 { "Set for Kafka's tools" }
                 (settings_table(set.iter().filter(|(name, _)| !is_native(name))))
@@ -156,19 +150,12 @@ fn settings_table<'a>(settings: impl Iterator<Item = (&'a String, &'a String)>) 
     )
 }
 
-fn settings_form(
-    topic: &str,
-    set: &BTreeMap<String, String>,
-    form: &Form<'_>,
-    initial: Option<&str>,
-) -> Markup {
+fn settings_form(topic: &str, set: &BTreeMap<String, String>, form: &Form<'_>) -> Markup {
     // A browser does not distinguish an empty value from a missing one.
     let value = |key: &str| match set.get(key).map(String::as_str) {
         Some("") => "[]".to_owned(),
         stored => stored.map(|stored| display(key, stored)).unwrap_or_default(),
     };
-    let mut current = form_urlencoded::Serializer::new(String::new());
-    current.extend_pairs(TOPIC_KEYS.iter().map(|key| (key.name, value(key.name))));
     html! {
         form.settings method="post" action=(Tab::SETTINGS.path(topic)) {
             p.none { "Write durations and sizes with a unit, such as 12h, 30d or 10GiB, or write 'unlimited'. An empty field has the default value." }
@@ -182,7 +169,7 @@ fn settings_form(
                     }
                 }
             }
-            input type="hidden" name=(INITIAL) value=(initial.map_or_else(|| current.finish(), str::to_owned));
+            (form.initial(TOPIC_KEYS.iter().map(|key| (key.name, value(key.name)))))
             (form.alert())
             button { "Save settings" }
         }
@@ -225,7 +212,7 @@ pub(super) async fn save(
     request: Request,
 ) -> Result<Response, HttpError> {
     let keys = || TOPIC_KEYS.iter().map(|key| key.name);
-    let known: Vec<&str> = keys().chain([INITIAL, CONFIRMED]).collect();
+    let known: Vec<&str> = keys().chain([INITIAL, CONFIRMED, TOPIC_ID]).collect();
     let fields = web.read_form(request, &known).await?;
     let initial = Parameters::read(fields.text(INITIAL).unwrap_or_default().as_bytes(), &known)?;
     let edit = |key| {
@@ -241,24 +228,24 @@ pub(super) async fn save(
         Err(error) => error,
     };
     let page = TopicPage::load(&web, &caller, &topic).await?;
-    Ok(render(&page, html! {}, &Form::submitted(&fields, Some(&error)), fields.text(INITIAL)))
+    Ok(render(&page, html! {}, &Form::submitted(&fields, Some(&error))))
 }
 
 /// How far a request may take a change.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Step {
+enum Step<'a> {
     Preview,
     ApplyIfHarmless,
-    Apply,
+    /// The user has agreed to delete records, of the topic with this ID if it is known.
+    Apply(Option<&'a str>),
 }
 
-impl From<&Parameters> for Step {
+impl<'a> From<&'a Parameters> for Step<'a> {
     /// A change that was harmless when it was confirmed may delete events by now.
-    fn from(fields: &Parameters) -> Self {
-        if fields.non_empty(CONFIRMED) == Some("delete") {
-            Self::Apply
-        } else {
-            Self::ApplyIfHarmless
+    fn from(fields: &'a Parameters) -> Self {
+        match fields.non_empty(CONFIRMED) {
+            Some("delete") => Self::Apply(fields.non_empty(TOPIC_ID)),
+            _ => Self::ApplyIfHarmless,
         }
     }
 }
@@ -268,7 +255,7 @@ async fn change(
     caller: &Caller,
     topic: &str,
     edits: &Edits,
-    step: Step,
+    step: Step<'_>,
 ) -> Result<Response, HttpError> {
     let mut request =
         v1::TopicServiceUpdateRequest { name: topic.to_owned(), ..Default::default() };
@@ -287,15 +274,21 @@ async fn change(
     let update = web.service.begin_topic_update(&caller.principal, request).await?;
     let UpdatePlan { current, planned, deletion } = update.plan().await?;
     let (tab, is_destructive) = (Tab::SETTINGS.path(topic), deletion.is_destructive());
-    if step == Step::Apply || (step == Step::ApplyIfHarmless && !is_destructive) {
+    if let Step::Apply(Some(topic_id)) = step {
+        check_topic_id(topic_id, &planned.id)?;
+    }
+    if matches!((step, is_destructive), (Step::Apply(_), _) | (Step::ApplyIfHarmless, false)) {
         update.apply().await?;
         return Ok(redirect(&format!("{tab}?done=saved")));
     }
     let before = current.map(|it| topic_config::complete(&it.config)).unwrap_or_default();
     let after = topic_config::complete(&planned.config);
     let confirmed = (CONFIRMED, if is_destructive { "delete" } else { "keep" });
-    let fields: Vec<_> =
-        edits.iter().map(|(key, typed)| (*key, typed.as_str())).chain([confirmed]).collect();
+    let fields: Vec<_> = edits
+        .iter()
+        .map(|(key, typed)| (*key, typed.as_str()))
+        .chain([confirmed, (TOPIC_ID, &planned.id)])
+        .collect();
     let content = html! {
         (table("Changes", html! { table {
             (head(&[Text("Setting"), Text("From"), Text("To")]))
@@ -330,16 +323,12 @@ pub(super) async fn change_retention(
     request: Request,
 ) -> Result<Response, HttpError> {
     let known: Vec<&str> = SHORT_NAMES.iter().map(|(name, _)| *name).chain([CONFIRMED]).collect();
-    let (fields, step) = if request.method().is_safe() {
-        (
-            Parameters::read(request.uri().query().unwrap_or_default().as_bytes(), &known)?,
-            Step::Preview,
-        )
-    } else {
-        let fields = web.read_form(request, &known).await?;
-        let step = Step::from(&fields);
-        (fields, step)
+    let is_preview = request.method().is_safe();
+    let fields = match is_preview {
+        true => Parameters::read(request.uri().query().unwrap_or_default().as_bytes(), &known)?,
+        false => web.read_form(request, &known).await?,
     };
+    let step = if is_preview { Step::Preview } else { Step::from(&fields) };
     let edit = |(name, key): (&str, &'static str)| Some((key, fields.non_empty(name)?.to_owned()));
     let edits: Edits = SHORT_NAMES.into_iter().filter_map(edit).collect();
     if edits.is_empty() {

@@ -65,7 +65,7 @@ pub(super) async fn show(
     let cluster = web.service.current_cluster(&caller.principal)?;
     let is_wanted = |topic: &&Arc<TopicView>| {
         (with_internal || !is_internal(&topic.name))
-            && (name_filter.is_empty() || topic.name.to_lowercase().contains(&name_filter))
+            && contains_in_any_case(&topic.name, &name_filter)
     };
     let mut topics: Vec<&Arc<TopicView>> = cluster.topics().filter(is_wanted).collect();
     let count = topics.len();
@@ -111,6 +111,12 @@ pub(super) async fn show(
         (pages(page, page_count, |page| link(sort, page)))
     };
     Ok(web.page(&caller, "/topics", "Topics", main))
+}
+
+/// Topic names are ASCII. This runs for every topic, so it allocates nothing.
+fn contains_in_any_case(name: &str, part: &str) -> bool {
+    part.is_empty()
+        || name.as_bytes().windows(part.len()).any(|it| it.eq_ignore_ascii_case(part.as_bytes()))
 }
 
 async fn sums(

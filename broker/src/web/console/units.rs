@@ -36,7 +36,9 @@ pub(super) fn parse(quantity: Quantity, text: &str) -> Result<u64, String> {
     while !rest.is_empty() {
         let (number, tail) = rest.split_at(rest.find(|c| !is_number(c)).unwrap_or(rest.len()));
         let (unit, tail) = tail.split_at(tail.find(is_number).unwrap_or(tail.len()));
-        let term = term(quantity, number, &unit.trim().to_lowercase());
+        // A capital M is more likely to mean months than minutes.
+        let unit = Some(unit.trim()).filter(|unit| *unit != "M").map(str::to_lowercase);
+        let term = unit.and_then(|unit| term(quantity, number, &unit));
         sum = term
             .and_then(|term| sum.checked_add(term))
             .ok_or_else(|| format!("'{}' is not valid; write it as in {example}", text.trim()))?;
@@ -94,9 +96,10 @@ mod tests {
         assert_eq!(parse(Duration, "2 weeks"), parse(Duration, "14d"));
         assert_eq!((parse(Size, "1.5 GiB"), parse(Size, ".5kb")), (Ok(3 << 29), Ok(500)));
         assert_eq!((parse(Size, "0"), parse(Size, "7 bytes")), (Ok(0), Ok(7)));
-        for text in
-            ["", "30", "1d 12", "1d 0", "d", "-5m", "1,5h", "1.2.3h", "1GiB", "1 month", "9e99d"]
-        {
+        for text in [
+            "", "30", "1d 12", "1d 0", "d", "-5m", "1,5h", "1.2.3h", "1GiB", "1 month", "6M",
+            "9e99d",
+        ] {
             assert!(parse(Duration, text).is_err(), "{text}");
         }
     }

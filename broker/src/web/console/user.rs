@@ -259,7 +259,7 @@ fn new_key(web: &Web, caller: &Caller, name: &str, key: &str) -> Response {
     let main = html! {
         p.crumbs { a href=(path(name)) { (name) } }
         h1 { "A key for " (name) }
-        p.notice.good role="status" { "Copy this key now. It will not be shown again." }
+        p.notice.good role="status" data-once { "Copy this key now. It will not be shown again." }
         div.command {
             code { (key) }
             button type="button" data-copy=(key) hidden { "Copy" }

@@ -217,5 +217,11 @@ async fn console_session_is_valid_on_every_node_and_through_restarts_until_the_l
     for index in 0..3 {
         until("the session's end", || browser.is_logged_out(console(&rig, index))).await;
     }
+
+    let browser = Browser::log_in(console(&rig, 0), "ada", &ada.secret).await;
+    rig.nodes.stop(1).await;
+    rig.nodes.stop(2).await;
+    let without_majority = browser.post(console(&rig, 0), "/logout", "").await;
+    assert!(without_majority.header("set-cookie").unwrap().contains("Max-Age=0"));
     rig.nodes.stop_all().await;
 }

@@ -90,7 +90,7 @@ impl<'a> EventQuery<'a> {
             (None, "newest") => Start::Newest,
             (None, "oldest") => Start::Oldest,
             (None, "offset") => Start::Offset(offset.ok_or_else(|| {
-                HttpError::invalid("at", "must be an offset, such as 1200, or PARTITION:OFFSET")
+                HttpError::invalid("at", "must be an offset, such as 1200, or PARTITION:OFFSET with a partition of this topic")
             })?),
             (None, _) => Start::TimeMs(typed_time::read(parameters, "at", now_ms)?),
         };

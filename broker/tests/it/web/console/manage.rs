@@ -149,12 +149,32 @@ async fn deletion_needs_a_confirmation_for_this_very_topic() {
     let (clients, path) = (site.broker.clients(), "/topics/orders/delete");
     clients.publish("orders", 0, &["a", "b"]).await;
     assert_eq!(site.submit(path, "").await, path);
+    let settings = "/topics/orders/settings";
+    let shorter = hidden_fields(&site.question(settings, "retention.ms=30s").await);
     let question = site.page(path).await;
     assert!(text(&question).contains("all its events: 2"), "{question}");
     assert_eq!(site.submit(path, &hidden_fields(&question)).await, "/topics");
     let successor = clients.create_topic("orders", 1).await;
     assert_eq!(site.send_request("POST", path, "", &hidden_fields(&question)).await.code, 409);
-    assert_eq!(site.orders().await.id, successor.id);
+    assert_eq!(site.send_request("POST", settings, "", &shorter).await.code, 409);
+    let orders = site.orders().await;
+    assert_eq!((orders.id, orders.config), (successor.id, successor.config));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reset_skips_only_the_events_that_it_showed() {
+    let site = WebBroker::with_orders(2).await;
+    let (clients, path) = (site.broker.clients(), "/groups/billing/reset");
+    clients.publish("orders", 0, &["a", "b"]).await;
+    until("the group", || async {
+        site.send_request("POST", path, "", "topic=orders&to=start").await.code == 303
+    })
+    .await;
+    let question = site.page(&format!("{path}?topic=orders&to=end")).await;
+    clients.publish("orders", 1, &["published while the user decides"]).await;
+    site.submit(path, &hidden_fields(&question)).await;
+    let committed = site.rust_client().await.admin().group_offsets("billing").await.unwrap();
+    assert_eq!(committed.iter().map(|it| it.offset).collect::<Vec<_>>(), [2, 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -165,9 +185,26 @@ async fn quotas_are_set_edited_and_removed() {
     let quota = admin.quotas().await.unwrap().remove(0);
     assert_eq!((quota.publish_bytes_per_s, quota.requests_per_s), (Some(3 << 19), Some(20)));
     assert!(text(&site.page("/quotas").await).contains("etl any 1536KiB 20"));
-    assert!(site.page("/quotas/edit?user=etl&client_id=").await.contains(r#"value="1536KiB""#));
-    site.submit("/quotas", "user=etl&publish_bytes_per_s=&requests_per_s=").await;
-    assert!(admin.quotas().await.unwrap().is_empty());
+    let edit = site.page("/quotas/edit?user=etl&client_id=").await;
+    assert!(edit.contains(r#"value="1536KiB""#));
+    // Neither a new quota of this user nor a stale form removes a limit that it did not show.
+    let submit = async |page: &str, limits: [&str; 3]| {
+        let ([publish, requests, connections], hidden) = (limits, hidden_fields(page));
+        let limits = format!(
+            "publish_bytes_per_s={publish}&requests_per_s={requests}&connections={connections}"
+        );
+        site.submit(
+            "/quotas",
+            &format!("{hidden}&user=etl&client_id=&consume_bytes_per_s=&{limits}"),
+        )
+        .await;
+        let quota = admin.quotas().await.unwrap().pop()?;
+        Some([quota.publish_bytes_per_s, quota.requests_per_s, quota.connections])
+    };
+    let new = site.page("/quotas/edit").await;
+    assert_eq!(submit(&new, ["", "", "5"]).await, Some([Some(3 << 19), Some(20), Some(5)]));
+    assert_eq!(submit(&edit, ["", "20", ""]).await, Some([None, Some(20), Some(5)]));
+    assert_eq!(submit(&site.page("/quotas/edit?user=etl").await, [""; 3]).await, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -105,9 +105,8 @@ async fn session_changes_nothing_for_another_site_and_is_no_credential_for_the_a
         "origin: null\r\n",
         "sec-fetch-site: same-site\r\n",
     ] {
-        for (path, form) in [("/topics", "name=foreign"), ("/logout", "")] {
-            assert_eq!(bob.send(address, "POST", path, head, form).await.code, 403, "{head}");
-        }
+        let response = bob.send(address, "POST", "/topics", head, "name=foreign").await;
+        assert_eq!(response.code, 403, "{head}");
     }
     let foreign =
         try_to_log_in(address, "origin: https://example.org\r\n", "user=bob&password=x").await;
@@ -140,6 +139,8 @@ async fn session_ends_with_a_logout_and_with_its_credential() {
     let response = browsers[0].post(address, "/logout", "").await;
     assert!(response.header("set-cookie").unwrap().contains("Max-Age=0"), "{response:?}");
     assert_ended(1).await;
+    let late = browsers[0].post(address, "/topics", "name=late").await;
+    assert_eq!(late.header("location"), Some("/login?unsent=true"));
     soon("the live view's end", tokio::io::copy(&mut live.lines, &mut tokio::io::sink()))
         .await
         .unwrap();

@@ -59,6 +59,8 @@ class Pages(BrowserTest):
         for path in ("/groups/billing", "/users/anna"):
             on_every_node(path)
         page = self.open("/")
+        # A hidden page does not refresh itself, so it stays as it is during a check.
+        page.add_init_script("Object.defineProperty(document, 'hidden', { value: true })")
         for path in PAGES:
             self.check(page, path, 404 if path == "/nothing" else 400 if path.endswith(">") else 200)
         with authorization():

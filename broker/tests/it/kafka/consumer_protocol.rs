@@ -136,12 +136,17 @@ async fn describe(conn: &mut KafkaConnection) -> consumer_group_describe_respons
 
 /// Returns the type and state of the only group.
 async fn listed(conn: &mut KafkaConnection) -> (String, String) {
-    let request = RequestKind::ListGroups(ListGroupsRequest::default());
-    let ResponseKind::ListGroups(response) =
-        conn.send_request(ApiKey::ListGroups, 5, request).await
-    else {
-        panic!("wrong response type")
+    // The list needs every offsets partition, and those of other groups may still be loading.
+    let complete = async {
+        loop {
+            let request = RequestKind::ListGroups(ListGroupsRequest::default());
+            match conn.send_request(ApiKey::ListGroups, 5, request).await {
+                ResponseKind::ListGroups(response) if response.error_code == 0 => break response,
+                _ => tokio::task::yield_now().await,
+            }
+        }
     };
+    let response = soon("a complete list of groups", complete).await;
     (response.groups[0].group_type.to_string(), response.groups[0].group_state.to_string())
 }
 

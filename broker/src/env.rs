@@ -62,6 +62,22 @@ impl Clock for SystemClock {
     }
 }
 
+/// A clock whose monotonic time a test sets. Its wall time is always zero.
+#[cfg(test)]
+#[derive(Debug, Default)]
+pub(crate) struct ManualClock(pub(crate) parking_lot::Mutex<Duration>);
+
+#[cfg(test)]
+impl Clock for ManualClock {
+    fn monotonic(&self) -> Duration {
+        *self.0.lock()
+    }
+
+    fn wall_ms(&self) -> i64 {
+        0
+    }
+}
+
 /// Spawns tasks on a [`crate::Broker`]'s runtime, and tracks them so that shutdown can wait for
 /// them.
 #[derive(Clone, Debug)]

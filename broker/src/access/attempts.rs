@@ -198,19 +198,7 @@ mod tests {
     use tokio::task::unconstrained;
 
     use super::*;
-
-    #[derive(Debug, Default)]
-    struct ManualClock(Mutex<Duration>);
-
-    impl Clock for ManualClock {
-        fn monotonic(&self) -> Duration {
-            *self.0.lock()
-        }
-
-        fn wall_ms(&self) -> i64 {
-            0
-        }
-    }
+    use crate::env::ManualClock;
 
     #[derive(Default)]
     struct Node {

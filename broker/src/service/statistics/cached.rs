@@ -110,19 +110,7 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
-
-    #[derive(Debug, Default)]
-    struct ManualClock(Mutex<Duration>);
-
-    impl Clock for ManualClock {
-        fn monotonic(&self) -> Duration {
-            *self.0.lock()
-        }
-
-        fn wall_ms(&self) -> i64 {
-            0
-        }
-    }
+    use crate::env::ManualClock;
 
     #[tokio::test]
     async fn large_value_is_reused_then_replaced_in_the_background_and_finally_expires() {

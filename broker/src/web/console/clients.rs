@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use super::Column::{Number, Text};
 use super::form::Form;
 use super::text::{count, number, timestamp, url_encode};
-use super::{PageResult, head, nodes, pages, table};
+use super::{PageResult, head, nodes, pages, select_page, table};
 use crate::service::{ClientStatistics, Statistics};
 use crate::web::Web;
 use crate::web::caller::Caller;
@@ -36,8 +36,7 @@ pub(super) async fn show(
         filter.is_empty() || texts.iter().any(|text| text.to_lowercase().contains(&filter))
     };
     let found: Vec<&ClientStatistics> = statistics.clients.iter().filter(is_match).collect();
-    let page_count = found.len().div_ceil(CLIENTS_PER_PAGE).max(1);
-    let page = parameters.number("page")?.unwrap_or(1).clamp(1, page_count);
+    let (page, page_count) = select_page(&parameters, found.len(), CLIENTS_PER_PAGE)?;
     let shown = found.chunks(CLIENTS_PER_PAGE).nth(page - 1).unwrap_or_default();
     let form = Form::submitted(&parameters, None);
     let main = html! {

@@ -10,7 +10,7 @@ use super::Column::{Number, Text};
 use super::form::Form;
 use super::rates::rate;
 use super::text::{UNKNOWN, count, duration, number, partial_sum, url_encode};
-use super::{PageResult, head, pages, progress, table};
+use super::{PageResult, head, pages, progress, select_page, table};
 use crate::service::{Backlog, GroupStatistics, Lag, Statistics};
 use crate::web::Web;
 use crate::web::caller::Caller;
@@ -78,8 +78,7 @@ pub(super) async fn show(
     if !name_filter.is_empty() {
         found.retain(|group| group.name.to_lowercase().contains(&name_filter));
     }
-    let page_count = found.len().div_ceil(GROUPS_PER_PAGE).max(1);
-    let page = parameters.number("page")?.unwrap_or(1).clamp(1, page_count);
+    let (page, page_count) = select_page(&parameters, found.len(), GROUPS_PER_PAGE)?;
     let shown = found.iter().skip((page - 1) * GROUPS_PER_PAGE).take(GROUPS_PER_PAGE);
     let is_complete = statistics.missing_groups.is_none();
     let link =

@@ -183,6 +183,16 @@ fn head(columns: &[Column]) -> Markup {
     }
 }
 
+/// Returns the existing page that is nearest to the requested one, and the number of pages.
+fn select_page(
+    parameters: &Parameters,
+    items: usize,
+    items_per_page: usize,
+) -> Result<(usize, usize), HttpError> {
+    let page_count = items.div_ceil(items_per_page).max(1);
+    Ok((parameters.number("page")?.unwrap_or(1).clamp(1, page_count), page_count))
+}
+
 /// Renders the pagination links.
 fn pages(page: usize, pages: usize, link: impl Fn(usize) -> String) -> Markup {
     html! {

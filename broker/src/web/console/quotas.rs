@@ -12,7 +12,7 @@ use maud::{Markup, html};
 use super::Column::{Number, Text};
 use super::form::{Form, INITIAL};
 use super::text::{count, url_encode};
-use super::{PageResult, head, pages, redirect, table, units};
+use super::{PageResult, head, pages, redirect, select_page, table, units};
 use crate::service::Action;
 use crate::web::Web;
 use crate::web::caller::Caller;
@@ -56,8 +56,7 @@ pub(super) async fn show(
     let (quotas, may_change) =
         (web.service.quotas(&caller.principal)?, web.may(&caller, Action::AlterQuotas));
     let total = quotas.iter().count();
-    let page_count = total.div_ceil(QUOTAS_PER_PAGE).max(1);
-    let page = query.number("page")?.unwrap_or(1).clamp(1, page_count);
+    let (page, page_count) = select_page(&query, total, QUOTAS_PER_PAGE)?;
     let columns =
         [Text("User"), Text("Client ID")].into_iter().chain(LIMITS.map(|(_, label)| Number(label)));
     let columns: Vec<_> = columns.chain([Text("")]).collect();

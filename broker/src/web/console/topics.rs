@@ -9,7 +9,7 @@ use maud::{Markup, html};
 
 use super::rates::{self, TopicRates};
 use super::text::{number, partial_sum, size, url_encode};
-use super::{PageResult, pages, table};
+use super::{PageResult, pages, select_page, table};
 use crate::service::{
     Action, TopicOrder, TopicView, is_internal, offset_range, replication_factor,
 };
@@ -69,8 +69,7 @@ pub(super) async fn show(
     };
     let mut topics: Vec<&Arc<TopicView>> = cluster.topics().filter(is_wanted).collect();
     let count = topics.len();
-    let page_count = count.div_ceil(TOPICS_PER_PAGE).max(1);
-    let page = parameters.number("page")?.unwrap_or(1).clamp(1, page_count);
+    let (page, page_count) = select_page(&parameters, count, TOPICS_PER_PAGE)?;
     let first = (page - 1) * TOPICS_PER_PAGE;
     let topics: Vec<Arc<TopicView>> = match sort {
         "events" | "size" => {

@@ -4,12 +4,14 @@
 mod argument;
 mod capacity;
 mod file_access;
+mod transaction;
 
 use highwater_proto::batch::BatchError;
 
 pub(crate) use self::argument::Argument;
 pub(crate) use self::capacity::CapacityLimit;
 pub(crate) use self::file_access::{data_dir_advice, read_advice};
+pub use self::transaction::TransactionErrorKind;
 use crate::ids::NodeId;
 
 /// A failed request. Clients branch on [`BrokerError::reason`].
@@ -96,6 +98,14 @@ pub enum BrokerError {
     UnknownProducer {
         /// The producer.
         producer_id: i64,
+    },
+    /// A transactional request failed.
+    #[error("{why}")]
+    Transaction {
+        /// The kind of failure.
+        kind: TransactionErrorKind,
+        /// What failed, and what to do.
+        why: String,
     },
     /// The offset is outside the readable range of the log.
     #[error(
@@ -273,6 +283,7 @@ impl BrokerError {
             Self::OutOfOrderSequence { .. } => "OUT_OF_ORDER_SEQUENCE",
             Self::ProducerFenced { .. } => "PRODUCER_FENCED",
             Self::UnknownProducer { .. } => "UNKNOWN_PRODUCER",
+            Self::Transaction { kind, .. } => kind.reason(),
             Self::OffsetOutOfRange { .. } => "OFFSET_OUT_OF_RANGE",
             Self::FencedLeaderEpoch { .. } => "FENCED_LEADER_EPOCH",
             Self::NotCoordinator { .. } => "NOT_COORDINATOR",
@@ -300,6 +311,9 @@ impl BrokerError {
 
     /// Whether a retry may succeed, on this node or on the leader that the error specifies.
     pub fn is_retriable(&self) -> bool {
+        if let Self::Transaction { kind, .. } = self {
+            return kind.is_retriable();
+        }
         matches!(
             self,
             Self::NotLeader { .. }

@@ -22,6 +22,7 @@ pub mod quantity;
 pub mod quota_mask;
 pub mod responder;
 pub mod stall;
+pub mod transaction;
 pub mod typed;
 
 #[cfg(feature = "transport")]

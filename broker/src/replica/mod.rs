@@ -42,6 +42,7 @@ mod inbox;
 mod input;
 mod key_map;
 mod logging;
+mod marker;
 #[cfg(feature = "instructions")]
 #[doc(hidden)]
 pub mod measured;
@@ -79,6 +80,9 @@ pub use engine::{
 pub(crate) use epochs::EpochEnd;
 pub use handle::{AppendTicket, PartitionHandle, PartitionStatus, Source};
 pub(crate) use input::MaySync;
+pub(crate) use marker::{
+    Marker, OpenTransaction, Outcome, ProducerEpoch, TRANSACTIONS_LEVEL, Verification,
+};
 pub(crate) use members::{Follower, ReplicaPosition};
 pub use members::{Members, Step};
 pub use partition_reader::Stored;

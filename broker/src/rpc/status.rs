@@ -15,11 +15,16 @@ pub(super) const DOMAIN: &str = "highwater";
 /// The gRPC code of a reason. Reasons are those of [`BrokerError::reason`].
 pub(super) fn code(reason: &str) -> Code {
     match reason {
-        "UNKNOWN_TOPIC" | "UNKNOWN_PARTITION" | "UNKNOWN_GROUP" | "UNKNOWN_INSTANCE" => {
-            Code::NotFound
-        }
+        "UNKNOWN_TOPIC"
+        | "UNKNOWN_PARTITION"
+        | "UNKNOWN_GROUP"
+        | "UNKNOWN_INSTANCE"
+        | "UNKNOWN_TRANSACTION" => Code::NotFound,
+        "TRANSACTION_ABORTED" => Code::Aborted,
         "TOPIC_EXISTS" => Code::AlreadyExists,
-        "INVALID_BATCH" | "TOO_LARGE" | "INVALID_ARGUMENT" => Code::InvalidArgument,
+        "INVALID_BATCH" | "TOO_LARGE" | "INVALID_ARGUMENT" | "INVALID_TRANSACTION_TIMEOUT" => {
+            Code::InvalidArgument
+        }
         "OFFSET_OUT_OF_RANGE" => Code::OutOfRange,
         "TOPIC_ID_MISMATCH"
         | "OUT_OF_ORDER_SEQUENCE"
@@ -27,6 +32,7 @@ pub(super) fn code(reason: &str) -> Code {
         | "FENCED_LEADER_EPOCH"
         | "UNKNOWN_PRODUCER"
         | "GROUP_NOT_EMPTY"
+        | "INVALID_TRANSACTION_STATE"
         | "MEMBER_FENCED" => Code::FailedPrecondition,
         // Libraries retry UNAVAILABLE automatically, so use it only when nothing was written.
         "NOT_LEADER" | "NOT_COORDINATOR" | "NOT_READY" | "QUARANTINED" | "NO_RESPONDERS" => {

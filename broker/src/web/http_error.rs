@@ -31,9 +31,11 @@ pub(super) struct HttpError {
 /// Maps a reason code, as in [`BrokerError::reason`], to an HTTP status.
 fn status(reason: &str) -> StatusCode {
     match reason {
-        "UNKNOWN_TOPIC" | "UNKNOWN_PARTITION" | "UNKNOWN_GROUP" | "UNKNOWN_INSTANCE" => {
-            StatusCode::NOT_FOUND
-        }
+        "UNKNOWN_TOPIC"
+        | "UNKNOWN_PARTITION"
+        | "UNKNOWN_GROUP"
+        | "UNKNOWN_INSTANCE"
+        | "UNKNOWN_TRANSACTION" => StatusCode::NOT_FOUND,
         "INVALID_BATCH" | "INVALID_ARGUMENT" | "OFFSET_OUT_OF_RANGE" => StatusCode::BAD_REQUEST,
         "NOT_AUTHENTICATED" => StatusCode::UNAUTHORIZED,
         "NOT_ALLOWED" => StatusCode::FORBIDDEN,
@@ -41,6 +43,7 @@ fn status(reason: &str) -> StatusCode {
         "TOPIC_EXISTS"
         | "TOPIC_ID_MISMATCH"
         | "GROUP_NOT_EMPTY"
+        | "INVALID_TRANSACTION_STATE"
         | "MEMBER_FENCED"
         | "OUT_OF_ORDER_SEQUENCE"
         | "PRODUCER_FENCED"

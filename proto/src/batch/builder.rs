@@ -31,6 +31,7 @@ pub struct BatchBuilder {
     producer_id: i64,
     producer_epoch: i16,
     base_sequence: i32,
+    is_transactional: bool,
 }
 
 impl BatchBuilder {
@@ -53,6 +54,7 @@ impl BatchBuilder {
             producer_id: -1,
             producer_epoch: -1,
             base_sequence: -1,
+            is_transactional: false,
         }
     }
 
@@ -83,6 +85,11 @@ impl BatchBuilder {
         self.producer_id = id;
         self.producer_epoch = epoch;
         self.base_sequence = base_sequence;
+    }
+
+    /// Sets whether this and later batches belong to their producer's transaction.
+    pub fn set_transactional(&mut self, is_transactional: bool) {
+        self.is_transactional = is_transactional;
     }
 
     /// Adds a record. `timestamp_ms` is its create time in milliseconds since the Unix epoch.
@@ -246,7 +253,8 @@ impl BatchBuilder {
             producer_epoch: self.producer_epoch,
             base_sequence: self.base_sequence,
             record_count,
-        };
+        }
+        .with_transactional(self.is_transactional);
         if header.is_idempotent() {
             self.base_sequence = sequence_add(self.base_sequence, self.record_count);
         }

@@ -184,6 +184,12 @@ impl BatchHeader {
         self.attributes & ATTRIBUTE_TRANSACTIONAL != 0
     }
 
+    /// Sets or clears the flag that makes the batch part of a transaction.
+    pub(super) fn with_transactional(self, is_transactional: bool) -> Self {
+        let flag = if is_transactional { ATTRIBUTE_TRANSACTIONAL } else { 0 };
+        Self { attributes: self.attributes & !ATTRIBUTE_TRANSACTIONAL | flag, ..self }
+    }
+
     /// Whether this is a control batch, whose records are markers rather than user data.
     pub fn is_control(&self) -> bool {
         self.attributes & ATTRIBUTE_CONTROL != 0

@@ -1,0 +1,52 @@
+//! What a partition and a transaction coordinator exchange: markers and verifications.
+
+/// The feature level from which transactional batches and markers may be written.
+pub(crate) const TRANSACTIONS_LEVEL: u32 = 6;
+
+/// One incarnation of a transactional producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct ProducerEpoch {
+    pub(crate) id: i64,
+    pub(crate) epoch: i16,
+}
+
+/// How a transaction ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum Outcome {
+    Abort,
+    Commit,
+}
+
+/// Ends a producer's transaction in one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Marker {
+    /// The partition rejects later batches of older epochs. The epoch is one above that of the
+    /// transaction's batches, unless a TV1 producer ended the transaction itself.
+    pub(crate) producer: ProducerEpoch,
+    pub(crate) outcome: Outcome,
+    /// The Raft term of the coordinator's partition.
+    pub(crate) coordinator_epoch: u64,
+    /// Counts the transactions of a transactional ID, from 1. It identifies a duplicate marker.
+    pub(crate) transaction_number: u64,
+}
+
+/// The coordinator's confirmation that a partition takes part in an ongoing transaction.
+///
+/// Every participant gets a marker. So a batch may open the transaction in the partition for as
+/// long as that marker has not been appended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Verification {
+    pub(crate) transaction_number: u64,
+    /// The partition's high watermark before the coordinator was asked. The verification is void if
+    /// the partition has since forgotten a marker at or after this offset.
+    pub(crate) requested_at_offset: u64,
+}
+
+/// A transaction that has records in a partition, and no committed marker yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct OpenTransaction {
+    pub(crate) producer: ProducerEpoch,
+    pub(crate) first_offset: u64,
+    /// The append time of its first batch, in milliseconds since the Unix epoch.
+    pub(crate) started_at_ms: i64,
+}

@@ -7,6 +7,7 @@ mod groups;
 mod names;
 mod plain;
 mod process;
+mod transactions;
 
 use std::fmt;
 
@@ -26,6 +27,7 @@ use groups::GroupSeries;
 use names::TopicSeries;
 pub use names::{GroupLag, SERIES_MAX, TopicTraffic};
 pub use plain::{PLAIN_TYPE, plain};
+use transactions::TransactionSeries;
 
 /// Prefix of every series.
 const PREFIX: &str = "highwater";
@@ -177,6 +179,7 @@ pub struct Metrics {
     tls_files_refused: Gauge,
     tls_certificate_expires: Family<PortLabels, Gauge>,
     groups: GroupSeries,
+    transactions: TransactionSeries,
     access: AccessSeries,
     budget: BudgetSeries,
     topics: TopicSeries,
@@ -241,6 +244,7 @@ impl Metrics {
             tls_files_refused: Gauge::default(),
             tls_certificate_expires: Family::default(),
             groups: GroupSeries::default(),
+            transactions: TransactionSeries::default(),
             access: AccessSeries::default(),
             budget: BudgetSeries::default(),
             topics: TopicSeries::new(series_max),
@@ -248,6 +252,7 @@ impl Metrics {
         metrics.register_log_and_raft();
         metrics.register_requests();
         metrics.groups.register(&mut metrics.registry);
+        metrics.transactions.register(&mut metrics.registry);
         metrics.access.register(&mut metrics.registry);
         metrics.budget.register(&mut metrics.registry);
         metrics

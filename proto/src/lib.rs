@@ -17,6 +17,7 @@ pub mod escape;
 pub mod media_type;
 pub mod partitioner;
 pub mod pem;
+pub mod permission;
 #[doc(hidden)]
 pub mod quantity;
 pub mod quota_mask;

@@ -263,7 +263,7 @@ pub enum RightWord {
     Unspecified = 0,
     /// View the resource, but not record contents.
     See = 1,
-    /// Write events to a topic.
+    /// Write events to a topic, or use a transaction's name.
     Publish = 2,
     /// Read events from a topic, or join a group.
     Consume = 3,
@@ -296,7 +296,8 @@ impl RightWord {
         }
     }
 }
-/// The type of resource that a permission applies to.
+/// The type of resource that a permission applies to. The number 4 is valid too, and means a
+/// transaction's name. It has no value here, because generated enums may be matched exhaustively.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ResourceKind {
@@ -526,7 +527,9 @@ pub mod access_service_client {
                 .insert(GrpcMethod::new("highwater.v1.AccessService", "RemoveUser"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lists all users with their API keys and permissions. Secrets are never returned.
+        /// Lists all users with their API keys and permissions. Secrets are never returned. Permissions on
+        /// transactions are in `other_rights`, unless the request has the header
+        /// `highwater-resource-kind-max: 4`.
         pub async fn list_users(
             &mut self,
             request: impl tonic::IntoRequest<super::ListUsersRequest>,
@@ -739,7 +742,9 @@ pub mod access_service_server {
             tonic::Response<super::RemoveUserResponse>,
             tonic::Status,
         >;
-        /// Lists all users with their API keys and permissions. Secrets are never returned.
+        /// Lists all users with their API keys and permissions. Secrets are never returned. Permissions on
+        /// transactions are in `other_rights`, unless the request has the header
+        /// `highwater-resource-kind-max: 4`.
         async fn list_users(
             &self,
             request: tonic::Request<super::ListUsersRequest>,
@@ -9259,10 +9264,10 @@ pub struct AclCheck {
     /// The operation.
     #[prost(enumeration = "AclOperation", tag = "3")]
     pub operation: i32,
-    /// A topic, a group or the cluster.
+    /// A topic, a group, a transactional ID or the cluster.
     #[prost(enumeration = "AclResourceType", tag = "4")]
     pub resource_type: i32,
-    /// The name of the topic or group.
+    /// The name of the resource; ignored for the cluster.
     #[prost(string, tag = "5")]
     pub name: ::prost::alloc::string::String,
 }
@@ -10676,6 +10681,10 @@ pub struct TransactionServiceAbortRequest {
     /// open; its producer then gets TRANSACTION_ABORTED.
     #[prost(message, optional, tag = "2")]
     pub producer: ::core::option::Option<TransactionProducer>,
+    /// Without `producer`: aborts only the transaction that Describe reported with this start time. If
+    /// that one has ended, nothing changes and `was_open` is false.
+    #[prost(int64, optional, tag = "3")]
+    pub started_at_ms: ::core::option::Option<i64>,
 }
 /// No transaction is open.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -21,6 +21,7 @@ mod broker;
 mod budget;
 pub mod cluster;
 pub mod config;
+mod coordinator;
 pub mod env;
 pub mod error;
 mod groups;

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use highwater_proto::internal::{ClassicChunk, ClassicGroupValue};
 use prost::Message;
 
-use super::records::{self, EncodedRecord};
+use super::records;
+use crate::coordinator::EncodedRecord;
 
 const CHUNK_BYTES: usize = 256 << 10;
 /// Maximum stored size of a group's classic members.

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 use super::classic::{ClassicDescription, ClassicError, JoinRequest, Phase, Reply};
 use super::consumer_protocol::{HeartbeatRequest, HeartbeatResponse, MemberError, TopicFilter};
@@ -13,6 +13,7 @@ use super::engine::{
 };
 use super::offsets::{CommittedOffset, NewOffset};
 use super::state::GroupState;
+pub(super) use crate::coordinator::ResponseSender;
 use crate::error::BrokerError;
 
 /// A message from the coordinator to a member.
@@ -161,9 +162,6 @@ pub(crate) struct MemberSession {
     pub(crate) member_id: String,
     pub(super) stream_id: u64,
 }
-
-/// The channel for a command's response. If it is dropped, the command's outcome is unknown.
-pub(super) type ResponseSender<T> = oneshot::Sender<Result<T, BrokerError>>;
 
 /// Reads a coordinator's groups, by name, at a monotonic time.
 pub(super) type Inspection = Box<dyn FnOnce(&HashMap<String, GroupState>, Duration) + Send>;

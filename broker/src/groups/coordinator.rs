@@ -1,16 +1,9 @@
 //! Routes requests to a group's coordinator, or returns a hint to the node that runs it.
-//!
-//! Creates the offsets topic on demand, and starts a coordinator (`shard`) for each of its
-//! partitions that this node leads.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
-use highwater_proto::partitioner::partition_for_key;
-use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 use super::classic::{ClassicError, JoinRequest, Reply};
 use super::commands::{
@@ -26,12 +19,11 @@ use super::options::{
 };
 use super::shard::{CoordinatorDeps, Shard};
 use crate::cluster::{Node, NodeId};
+use crate::coordinator::{Coordinators, InternalTopic, call};
 use crate::env::{Clock, Tasks};
 use crate::error::{Argument, BrokerError};
 use crate::metrics::Metrics;
 
-/// Capacity of a coordinator's command queue. Senders wait when it is full.
-const COMMANDS_MAX: usize = 1_024;
 /// Capacity of a member's outbox. The member is disconnected when it overflows.
 const OUTBOX_MAX: usize = 256;
 
@@ -39,22 +31,10 @@ const OUTBOX_MAX: usize = 256;
 /// send hundreds of KiB.
 const CLASSIC_METADATA_BYTES_MAX: usize = 2 << 20;
 
-/// Interval between checks for partitions of the offsets topic that have no coordinator.
-const START_INTERVAL: Duration = Duration::from_secs(5);
-
-/// `segment.bytes` of the offsets topic.
-const SEGMENT_BYTES: &str = "8388608";
-
-/// A handle to a running coordinator.
-struct ShardHandle {
-    leader_epoch: u64,
-    commands: mpsc::Sender<Command>,
-}
-
 struct Inner {
     deps: CoordinatorDeps,
-    tasks: Tasks,
-    shards: Mutex<HashMap<u32, ShardHandle>>,
+    clock: Arc<dyn Clock>,
+    coordinators: Arc<Coordinators<Shard>>,
     next_stream_id: AtomicU64,
 }
 
@@ -79,29 +59,34 @@ impl Groups {
         metrics: Arc<Metrics>,
         options: GroupOptions,
     ) -> Self {
-        let deps =
-            CoordinatorDeps { node, clock, metrics, options, rejected_joins: Arc::default() };
-        let (shards, next_stream_id) = (Mutex::default(), AtomicU64::new(0));
-        let groups = Self { inner: Arc::new(Inner { deps, tasks, shards, next_stream_id }) };
-        groups.inner.tasks.spawn(groups.clone().start_coordinators());
-        groups
+        let topic = InternalTopic {
+            name: OFFSETS_TOPIC,
+            partitions: options.offsets_partitions,
+            replication_factor: options.offsets_replication_factor,
+        };
+        let deps = CoordinatorDeps {
+            node: node.clone(),
+            metrics,
+            options,
+            rejected_joins: Arc::default(),
+        };
+        let shard_deps = deps.clone();
+        let coordinators =
+            Coordinators::start(topic, node, Arc::clone(&clock), tasks, move |startup| {
+                Shard::new(shard_deps.clone(), startup.handle)
+            });
+        let next_stream_id = AtomicU64::new(0);
+        Self { inner: Arc::new(Inner { deps, clock, coordinators, next_stream_id }) }
     }
 
-    /// Starts coordinators without waiting for a request, so that the sessions of members that
-    /// never return expire.
-    async fn start_coordinators(self) {
-        let mut stopping = self.inner.deps.node.watch_stopping();
-        while tokio::time::timeout(START_INTERVAL, stopping.wait_for(|it| *it)).await.is_err() {
-            // An error means that this node is not ready, so the next round tries again.
-            let _ = self.local_shards();
-        }
+    pub(super) fn coordinators(&self) -> &Coordinators<Shard> {
+        &self.inner.coordinators
     }
 
     /// Returns one line for each group that recently rejected a join on this node because of a
     /// limit.
     pub(crate) fn problems(&self) -> Vec<String> {
-        let CoordinatorDeps { rejected_joins, clock, .. } = &self.inner.deps;
-        rejected_joins.problems(clock.monotonic())
+        self.inner.deps.rejected_joins.problems(self.inner.clock.monotonic())
     }
 
     /// Returns the group configuration.
@@ -128,7 +113,7 @@ impl Groups {
             return Err(self.inner.deps.node.unknown_topic(topic));
         }
         truncate_client_id(&mut spec.client_id);
-        let commands = self.coordinator(group).await?;
+        let commands = self.coordinators().queue_for(group).await?;
         let session = MemberSession {
             group: group.to_owned(),
             member_id: spec.member_id.clone(),
@@ -136,14 +121,8 @@ impl Groups {
         };
         let (outbox, inbox) = mpsc::channel(OUTBOX_MAX);
         let connection = MemberConnection { session: session.clone(), commands: commands.clone() };
-        call_coordinator(&commands, |reply_to| Command::Join {
-            session,
-            spec,
-            is_rejoin,
-            outbox,
-            reply_to,
-        })
-        .await?;
+        call(&commands, |reply_to| Command::Join { session, spec, is_rejoin, outbox, reply_to })
+            .await?;
         Ok((connection, inbox))
     }
 
@@ -155,14 +134,9 @@ impl Groups {
     ) -> Result<(), BrokerError> {
         check_name(Argument::Group.name(), group)?;
         check_partition_count(offsets.len())?;
-        let commands = self.coordinator(group).await?;
+        let commands = self.coordinators().queue_for(group).await?;
         let group = group.to_owned();
-        call_coordinator(&commands, |reply_to| Command::CommitAsNonMember {
-            group,
-            offsets,
-            reply_to,
-        })
-        .await
+        call(&commands, |reply_to| Command::CommitAsNonMember { group, offsets, reply_to }).await
     }
 
     /// Resets the committed offsets of a group without members. `dry_run` only validates the
@@ -175,10 +149,9 @@ impl Groups {
     ) -> Result<(), BrokerError> {
         check_name(Argument::Group.name(), group)?;
         check_partition_count(offsets.len())?;
-        let commands = self.coordinator(group).await?;
+        let commands = self.coordinators().queue_for(group).await?;
         let group = group.to_owned();
-        call_coordinator(&commands, |reply_to| Command::Reset { group, offsets, dry_run, reply_to })
-            .await
+        call(&commands, |reply_to| Command::Reset { group, offsets, dry_run, reply_to }).await
     }
 
     /// Returns a group's committed offsets.
@@ -186,44 +159,33 @@ impl Groups {
         &self,
         group: &str,
     ) -> Result<Vec<(TopicPartition, CommittedOffset)>, BrokerError> {
-        let commands = self.coordinator(group).await?;
+        let commands = self.coordinators().queue_for(group).await?;
         let group = group.to_owned();
-        call_coordinator(&commands, |reply_to| Command::Fetch { group, reply_to }).await
+        call(&commands, |reply_to| Command::Fetch { group, reply_to }).await
     }
 
     /// Describes a group with its members and partitions.
     pub(crate) async fn describe(&self, group: &str) -> Result<DescribedGroup, BrokerError> {
-        let commands = self.coordinator(group).await?;
+        let commands = self.coordinators().queue_for(group).await?;
         let group = group.to_owned();
-        call_coordinator(&commands, |reply_to| Command::Describe { group, reply_to }).await
+        call(&commands, |reply_to| Command::Describe { group, reply_to }).await
     }
 
     /// Deletes a group without members.
     pub(crate) async fn delete(&self, group: &str) -> Result<(), BrokerError> {
-        let commands = self.coordinator(group).await?;
+        let commands = self.coordinators().queue_for(group).await?;
         let group = group.to_owned();
-        call_coordinator(&commands, |reply_to| Command::Delete { group, reply_to }).await
+        call(&commands, |reply_to| Command::Delete { group, reply_to }).await
     }
 
     /// Lists the groups that this node coordinates, sorted by name.
     pub(crate) async fn list(&self) -> Result<Vec<GroupSummary>, BrokerError> {
         let mut listed = Vec::new();
-        for commands in self.local_shards()? {
-            listed
-                .extend(call_coordinator(&commands, |reply_to| Command::List { reply_to }).await?);
+        for commands in self.coordinators().local_queues()? {
+            listed.extend(call(&commands, |reply_to| Command::List { reply_to }).await?);
         }
         listed.sort_by(|a, b| a.group.cmp(&b.group));
         Ok(listed)
-    }
-
-    /// Returns the command queues of all coordinators on this node.
-    pub(super) fn local_shards(&self) -> Result<Vec<mpsc::Sender<Command>>, BrokerError> {
-        let view = self.inner.deps.node.shared_member_view()?;
-        let partitions = view.topics.get(OFFSETS_TOPIC).map_or(0, |topic| topic.partitions.len());
-        let all = (0..u32::try_from(partitions).unwrap_or(u32::MAX)).map(|it| self.shard(it));
-        let is_remote =
-            |found: &Result<_, _>| matches!(found, Err(BrokerError::NotCoordinator { .. }));
-        all.filter(|found| !is_remote(found)).collect()
     }
 
     /// Deletes committed offsets. Returns the partitions that were skipped because members
@@ -233,24 +195,16 @@ impl Groups {
         group: &str,
         topic_partitions: Vec<TopicPartition>,
     ) -> Result<Vec<TopicPartition>, BrokerError> {
-        let commands = self.coordinator(group).await?;
+        let commands = self.coordinators().queue_for(group).await?;
         let group = group.to_owned();
-        call_coordinator(&commands, |reply_to| Command::DeleteOffsets {
-            group,
-            topic_partitions,
-            reply_to,
-        })
-        .await
+        call(&commands, |reply_to| Command::DeleteOffsets { group, topic_partitions, reply_to })
+            .await
     }
 
     /// Returns the node that coordinates a group.
     pub(crate) async fn find(&self, group: &str) -> Result<NodeId, BrokerError> {
         check_name(Argument::Group.name(), group)?;
-        match self.coordinator(group).await {
-            Ok(_) => Ok(self.inner.deps.node.id()),
-            Err(BrokerError::NotCoordinator { leader: Some(leader) }) => Ok(leader),
-            Err(error) => Err(error),
-        }
+        self.coordinators().find(group).await
     }
 
     /// Handles `JoinGroup` for a classic member. Returns when the join phase ends.
@@ -282,9 +236,9 @@ impl Groups {
         protocol: Option<(String, String)>,
         assignments: Vec<(String, bytes::Bytes)>,
     ) -> Result<Reply, BrokerError> {
-        let call =
+        let request =
             |reply_to| ClassicCall::Sync { member, generation, protocol, assignments, reply_to };
-        self.call_classic(group, call).await
+        self.call_classic(group, request).await
     }
 
     /// Handles `Heartbeat` for a classic member.
@@ -294,8 +248,8 @@ impl Groups {
         member: MemberName,
         generation: i32,
     ) -> Result<Result<(), ClassicError>, BrokerError> {
-        let call = |reply_to| ClassicCall::Heartbeat { member, generation, reply_to };
-        self.call_classic(group, call).await
+        let request = |reply_to| ClassicCall::Heartbeat { member, generation, reply_to };
+        self.call_classic(group, request).await
     }
 
     /// Handles `LeaveGroup`, with one outcome per member.
@@ -317,10 +271,10 @@ impl Groups {
         check_name(Argument::Group.name(), &request.group)?;
         check_member(&request.member_id, request.static_id.as_deref().unwrap_or_default())?;
         truncate_client_id(&mut request.client_id);
-        let commands = self.coordinator(&request.group).await?;
+        let commands = self.coordinators().queue_for(&request.group).await?;
         let request = Box::new(request);
         let command = |reply_to| Command::ConsumerHeartbeat { request, is_visible, reply_to };
-        call_coordinator(&commands, command).await?
+        call(&commands, command).await?
     }
 
     /// Commits offsets for a member of either Kafka protocol, or for a non-member while the group
@@ -334,90 +288,21 @@ impl Groups {
     ) -> Result<KafkaCommitResult, BrokerError> {
         check_name(Argument::Group.name(), group)?;
         check_partition_count(offsets.len())?;
-        let commands = self.coordinator(group).await?;
+        let commands = self.coordinators().queue_for(group).await?;
         let group = group.to_owned();
         let command =
             |reply_to| Command::KafkaCommit { group, member, generation, offsets, reply_to };
-        call_coordinator(&commands, command).await
+        call(&commands, command).await
     }
 
     async fn call_classic<T>(
         &self,
         group: &str,
-        call: impl FnOnce(ResponseSender<T>) -> ClassicCall,
+        request: impl FnOnce(ResponseSender<T>) -> ClassicCall,
     ) -> Result<T, BrokerError> {
-        let commands = self.coordinator(group).await?;
+        let commands = self.coordinators().queue_for(group).await?;
         let group = group.to_owned();
-        call_coordinator(&commands, |reply_to| Command::Classic { group, call: call(reply_to) })
-            .await
-    }
-
-    /// Returns the command queue of a group's coordinator. The first request for any group creates
-    /// the offsets topic.
-    async fn coordinator(&self, group: &str) -> Result<mpsc::Sender<Command>, BrokerError> {
-        let node = &self.inner.deps.node;
-        let view = node.shared_member_view()?;
-        if !node.is_caught_up() {
-            // Topics that this node has not seen yet would appear deleted.
-            return Err(node.unknown_topic(OFFSETS_TOPIC));
-        }
-        let partitions = match view.topics.get(OFFSETS_TOPIC) {
-            Some(topic) => topic.partitions.len(),
-            None => self.create_offsets_topic().await?,
-        };
-        let partitions = u32::try_from(partitions).unwrap_or(u32::MAX).max(1);
-        self.shard(partition_for_key(group.as_bytes(), partitions))
-    }
-
-    /// Creates the offsets topic, and returns its number of partitions.
-    async fn create_offsets_topic(&self) -> Result<usize, BrokerError> {
-        let CoordinatorDeps { node, options, .. } = &self.inner.deps;
-        let nodes = u32::try_from(node.shared_view().nodes.len()).unwrap_or(u32::MAX);
-        let replicas = options.offsets_replication_factor.min(nodes);
-        // Small segments bound the uncompacted tail that a new coordinator must read.
-        let config = [("cleanup.policy", "compact"), ("segment.bytes", SEGMENT_BYTES)]
-            .map(|(key, value)| (key.to_owned(), value.to_owned()))
-            .into();
-        let partitions = options.offsets_partitions;
-        match node.create_topic(OFFSETS_TOPIC, partitions, replicas, config).await {
-            Ok(topic) => Ok(topic.partitions.len()),
-            // A concurrent request created it.
-            Err(BrokerError::TopicExists { .. }) => {
-                let topic = node.shared_view().topics.get(OFFSETS_TOPIC).cloned();
-                topic.map(|topic| topic.partitions.len()).ok_or_else(|| BrokerError::NotReady {
-                    why: "the consumer offsets topic is being created".into(),
-                })
-            }
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Returns the command queue of one partition's coordinator, starting one if none runs in the
-    /// current leader epoch.
-    fn shard(&self, partition: u32) -> Result<mpsc::Sender<Command>, BrokerError> {
-        let Inner { deps, tasks, shards, .. } = &*self.inner;
-        let (_, handle) = match deps.node.route(OFFSETS_TOPIC, "", partition) {
-            Err(BrokerError::NotLeader { leader }) => {
-                return Err(BrokerError::NotCoordinator { leader });
-            }
-            routed => routed?,
-        };
-        if deps.node.is_stopping() {
-            return Err(BrokerError::NotCoordinator { leader: None });
-        }
-        let leader_epoch = handle.leader_epoch();
-        let mut shards = shards.lock();
-        if let Some(existing) = shards.get(&partition)
-            && existing.leader_epoch == leader_epoch
-            && !existing.commands.is_closed()
-        {
-            return Ok(existing.commands.clone());
-        }
-        let (commands, received) = mpsc::channel(COMMANDS_MAX);
-        let shard = Shard::new(deps.clone(), handle, leader_epoch);
-        tasks.spawn(shard.run(received));
-        shards.insert(partition, ShardHandle { leader_epoch, commands: commands.clone() });
-        Ok(commands)
+        call(&commands, |reply_to| Command::Classic { group, call: request(reply_to) }).await
     }
 }
 
@@ -457,18 +342,6 @@ impl MemberConnection {
         // If the coordinator has stopped, the member sees its receiver close.
         let _ = self.commands.send(command).await;
     }
-}
-
-/// Sends a command and waits for the response. Fails with `NotCoordinator` if the coordinator stops
-/// first.
-pub(super) async fn call_coordinator<T>(
-    commands: &mpsc::Sender<Command>,
-    command: impl FnOnce(ResponseSender<T>) -> Command,
-) -> Result<T, BrokerError> {
-    let (reply_to, response) = oneshot::channel();
-    let not_coordinator = || BrokerError::NotCoordinator { leader: None };
-    commands.send(command(reply_to)).await.map_err(|_| not_coordinator())?;
-    response.await.map_err(|_| not_coordinator())?
 }
 
 /// Validates the ids that a native or KIP-848 member chose.

@@ -6,9 +6,10 @@
 use std::time::Duration;
 
 use super::commands::{Command, DescribedGroup};
-use super::coordinator::{Groups, call_coordinator};
+use super::coordinator::Groups;
 use super::engine::TopicPartition;
 use super::state::GroupState;
+use crate::coordinator::call;
 use crate::error::BrokerError;
 
 /// A group's name and its description.
@@ -43,9 +44,9 @@ impl Groups {
         read: impl Fn(&str, &GroupState, Duration) -> Option<T> + Clone + Send + 'static,
     ) -> Result<Vec<T>, BrokerError> {
         let mut all = Vec::new();
-        for commands in self.local_shards()? {
+        for commands in self.coordinators().local_queues()? {
             let read = read.clone();
-            let found = call_coordinator::<Vec<T>>(&commands, move |reply_to| {
+            let found = call::<_, Vec<T>>(&commands, move |reply_to| {
                 Command::Inspect(Box::new(move |groups, now| {
                     let found = groups.iter().filter_map(|(name, state)| read(name, state, now));
                     // The caller may have stopped waiting.

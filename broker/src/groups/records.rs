@@ -18,6 +18,7 @@ use super::engine::{
 };
 use super::offsets::CommittedOffset;
 use super::options::GROUP_BYTES_MAX;
+use crate::coordinator::EncodedRecord;
 
 /// Format version of keys and values.
 const VERSION: u32 = 1;
@@ -27,9 +28,6 @@ const PARTITION_BYTES_MAX: usize = 5 + 10;
 const TOPIC_ID_BYTES: usize = 36;
 /// Maximum encoded overhead of one topic in a member's assignment.
 const OWNED_TOPIC_BYTES_MAX: usize = 24;
-
-/// A record to write: its key, and its value or `None` for a tombstone.
-pub(super) type EncodedRecord = (Bytes, Option<Bytes>);
 
 /// A decoded record.
 #[derive(Debug)]
@@ -50,8 +48,8 @@ fn key(subject: Subject) -> Bytes {
     GroupKey { version: VERSION, subject: Some(subject) }.encode_to_vec().into()
 }
 
-/// Encodes the marker that a coordinator commits before it loads the log.
-pub(super) fn leadership_marker() -> EncodedRecord {
+/// Encodes the record that a coordinator commits before it loads the log.
+pub(super) fn leadership() -> EncodedRecord {
     (key(Subject::Coordinator(CoordinatorKey {})), Some(Bytes::new()))
 }
 

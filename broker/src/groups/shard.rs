@@ -1,9 +1,4 @@
-//! The coordinator for one partition of the offsets topic, during one leader epoch.
-//!
-//! A single task loads the partition and then loops. Each iteration processes a batch of commands,
-//! writes the resulting records, and responds once they are committed, while further commands queue
-//! up. Any write failure stops the task and discards its state. The next coordinator reloads the
-//! log.
+//! The state machine of one partition of the offsets topic: executes commands on its groups.
 
 mod kafka;
 mod truncation;
@@ -12,7 +7,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::batch::{BatchBuilder, BatchView, Compression};
 use tokio::sync::mpsc;
 
 use self::truncation::to_committed_offset;
@@ -26,26 +20,16 @@ use super::engine::{Group, JoinSpec, OwnedPartition, TopicPartition};
 use super::loader::Loader;
 use super::offsets::{CommittedOffset, NewOffset};
 use super::options::{GroupOptions, LEADERSHIP_LEASE, METADATA_BYTES_MAX, PROGRESS_TIMEOUT_MAX};
-use super::records::{self, EncodedRecord};
+use super::records;
 use super::rejected_joins::RejectedJoins;
 use super::returned;
 use super::state::{GroupState, Message, PendingOutput};
 use crate::cluster::{Node, SharedView};
-use crate::env::Clock;
+use crate::coordinator::{EncodedRecord, Now, Output, StateMachine, StoredRecord};
 use crate::error::{Argument, BrokerError, CapacityLimit};
 use crate::metrics::{GroupGauges, Metrics};
-use crate::replica::{PartitionHandle, Source};
+use crate::replica::PartitionHandle;
 
-/// Maximum number of commands per iteration.
-const COMMANDS_PER_ITERATION_MAX: usize = 256;
-/// Approximate size of one record batch.
-const BATCH_BYTES: usize = 512 << 10;
-/// Size of each read while loading.
-const LOAD_BYTES: u64 = 1 << 20;
-/// Interval between checks for lost leadership and changed topics.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Poll interval while waiting for the metadata to catch up.
-const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between checks for expired groups.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(30);
 /// Number of times per retention period that an empty group's age is stored. A change of
@@ -56,7 +40,6 @@ const AGE_STEPS: u32 = 16;
 #[derive(Clone)]
 pub(super) struct CoordinatorDeps {
     pub(super) node: Node,
-    pub(super) clock: Arc<dyn Clock>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) options: GroupOptions,
     pub(super) rejected_joins: Arc<RejectedJoins>,
@@ -66,10 +49,12 @@ pub(super) struct CoordinatorDeps {
 pub(super) struct Shard {
     deps: CoordinatorDeps,
     handle: PartitionHandle,
-    /// The leader epoch in which the log was loaded. The state is valid only in this epoch.
-    leader_epoch: u64,
+    /// The records restored so far. Empty once the coordinator has started.
+    loader: Loader,
     groups: HashMap<String, GroupState>,
     output: PendingOutput,
+    /// The time at which the current iteration began.
+    time: Now,
     /// The view for the current iteration, fixed so that all of its commands see the same topics.
     view: Arc<SharedView>,
     /// The metadata index up to which topic changes have been applied.
@@ -77,188 +62,98 @@ pub(super) struct Shard {
     /// The highest `applied_index` that is stored in the offsets topic.
     stored_index: u64,
     next_expiry_check: Duration,
-    /// When the last committed write or leadership check was started. No other coordinator had
-    /// taken over by then.
-    leadership_confirmed_at: Duration,
     gauges: GroupGauges,
 }
 
+impl StateMachine for Shard {
+    type Command = Command;
+
+    const LEADERSHIP_LEASE: Duration = LEADERSHIP_LEASE;
+
+    fn leadership_record() -> EncodedRecord {
+        records::leadership()
+    }
+
+    fn restore(&mut self, record: StoredRecord) {
+        self.loader.apply(records::read(record.key, record.value));
+    }
+
+    fn required_metadata_index(&self) -> u64 {
+        self.loader.metadata_index
+    }
+
+    fn start(&mut self, now: Now, log_end: u64) {
+        self.stored_index = self.loader.metadata_index;
+        self.groups = std::mem::take(&mut self.loader).finish(now.monotonic, log_end);
+        tracing::info!(groups = self.groups.len(), "coordinating consumer groups");
+    }
+
+    fn begin_iteration(&mut self, now: Now, view: Arc<SharedView>) {
+        self.time = now;
+        self.apply_topic_changes(view);
+    }
+
+    fn handle(&mut self, command: Command) {
+        let affected = command.affected_group().map(str::to_owned);
+        self.handle_command(command);
+        if let Some(state) = affected.and_then(|name| self.groups.get_mut(&name)) {
+            state.due = Duration::ZERO;
+        }
+    }
+
+    fn tick(&mut self) {
+        self.tick_groups();
+        self.update_gauges();
+    }
+
+    fn next_deadline(&self) -> Option<Duration> {
+        self.groups.values().map(|state| state.due).min()
+    }
+
+    fn take_output(&mut self) -> Output<Self> {
+        let PendingOutput { records, messages, responses, has_rebalanced } =
+            std::mem::take(&mut self.output);
+        let mut output = Output::<Self>::default();
+        output.records = records;
+        if !output.records.is_empty() && self.applied_index > self.stored_index {
+            self.stored_index = self.applied_index;
+            output.records.push(records::metadata_index(self.stored_index));
+        }
+        if has_rebalanced {
+            output.after_commit(|shard| shard.deps.metrics.group_rebalanced());
+        }
+        if !messages.is_empty() || !responses.is_empty() {
+            output.after_commit(|shard| {
+                shard.deliver(messages);
+                responses.into_iter().for_each(|send| send());
+            });
+        }
+        output
+    }
+}
+
 impl Shard {
-    pub(super) fn new(deps: CoordinatorDeps, handle: PartitionHandle, leader_epoch: u64) -> Self {
+    pub(super) fn new(deps: CoordinatorDeps, handle: PartitionHandle) -> Self {
         Self {
             gauges: deps.metrics.group_gauges(),
             deps,
             handle,
-            leader_epoch,
+            loader: Loader::default(),
             groups: HashMap::new(),
             output: PendingOutput::default(),
+            time: Now::default(),
             view: Arc::default(),
             applied_index: 0,
             stored_index: 0,
             next_expiry_check: Duration::ZERO,
-            leadership_confirmed_at: Duration::ZERO,
         }
-    }
-
-    /// Runs until this node stops leading the partition in this leader epoch.
-    pub(super) async fn run(mut self, mut commands: mpsc::Receiver<Command>) {
-        if let Err(error) = self.load().await {
-            tracing::info!(%error, "a group coordinator could not start");
-            return;
-        }
-        let mut command_batch = Vec::with_capacity(COMMANDS_PER_ITERATION_MAX);
-        while self.is_leader() {
-            let wait = self.time_until_next_deadline();
-            let received = commands.recv_many(&mut command_batch, COMMANDS_PER_ITERATION_MAX);
-            // A timeout or a command starts an iteration. Zero commands means that the channel is
-            // closed.
-            if let Ok(0) = tokio::time::timeout(wait, received).await {
-                return;
-            }
-            if self.deps.node.is_stopping() {
-                return;
-            }
-            self.apply_topic_changes();
-            for command in command_batch.drain(..) {
-                let affected = command.affected_group().map(str::to_owned);
-                self.handle_command(command);
-                if let Some(state) = affected.and_then(|name| self.groups.get_mut(&name)) {
-                    state.due = Duration::ZERO;
-                }
-            }
-            self.tick();
-            if let Err(error) = self.flush().await {
-                tracing::info!(%error, "a group coordinator stopped");
-                return;
-            }
-            self.update_gauges();
-        }
-    }
-
-    fn is_leader(&self) -> bool {
-        self.handle.is_leader() && self.handle.leader_epoch() == self.leader_epoch
     }
 
     fn now(&self) -> Duration {
-        self.deps.clock.monotonic()
+        self.time.monotonic
     }
 
-    fn time_until_next_deadline(&self) -> Duration {
-        let due = self.groups.values().map(|state| state.due).min();
-        let wait = due.map_or(POLL_INTERVAL, |due| due.saturating_sub(self.now()));
-        // A timer may fire early. Wait at least a millisecond, and accept an idle iteration rather
-        // than a late one.
-        wait.clamp(Duration::from_millis(1), POLL_INTERVAL)
-    }
-
-    /// Loads everything committed before this leader epoch, up to a marker that it writes first.
-    async fn load(&mut self) -> Result<(), BrokerError> {
-        let end = self.write(vec![records::leadership_marker()]).await?;
-        let mut loader = Loader::default();
-        let mut from = self.handle.log_start_offset();
-        while from < end {
-            self.handle.wait_readable(from, Source::Leader).await?;
-            let stored = self.handle.read(from, LOAD_BYTES, Source::Leader)?;
-            if stored.entries.is_empty() && stored.next_offset <= from {
-                break;
-            }
-            for entry in stored.entries {
-                let unreadable = |error: highwater_proto::batch::BatchError| {
-                    BrokerError::Internal(format!(
-                        "cannot decode a batch in the offsets topic: {error}"
-                    ))
-                };
-                let batch = BatchView::parse(entry.payload).map_err(unreadable)?;
-                for record in batch.records().map_err(unreadable)? {
-                    let record = record.map_err(unreadable)?;
-                    loader.apply(records::read(record.key, record.value));
-                }
-            }
-            from = stored.next_offset;
-            // Let other tasks run.
-            tokio::task::yield_now().await;
-        }
-        self.stored_index = loader.metadata_index;
-        self.wait_for_metadata().await?;
-        // Only this coordinator can have written after the marker, so the state is complete.
-        self.groups = loader.finish(self.now(), end);
-        tracing::info!(groups = self.groups.len(), "coordinating consumer groups");
-        Ok(())
-    }
-
-    /// Waits until this node's metadata is as recent as that of earlier coordinators. Otherwise
-    /// newer topics would appear deleted, along with their assignments and offsets.
-    async fn wait_for_metadata(&mut self) -> Result<(), BrokerError> {
-        let node = &self.deps.node;
-        while !node.is_caught_up() || node.shared_view().metadata_index < self.stored_index {
-            if !self.is_leader() || node.is_stopping() {
-                return Err(BrokerError::NotCoordinator { leader: None });
-            }
-            tokio::time::sleep(METADATA_POLL_INTERVAL).await;
-        }
-        Ok(())
-    }
-
-    /// Writes records, waits until they are committed, and returns the offset after the last one.
-    async fn write(&mut self, records: Vec<EncodedRecord>) -> Result<u64, BrokerError> {
-        let invalid = |error: highwater_proto::batch::BatchError| BrokerError::InvalidBatch(error);
-        let (started, timestamp_ms) = (self.now(), self.deps.clock.wall_ms());
-        let mut appends = Vec::new();
-        let mut records = records.into_iter().peekable();
-        while records.peek().is_some() {
-            let mut builder = BatchBuilder::new(Compression::None);
-            let mut bytes = 0;
-            while bytes < BATCH_BYTES
-                && let Some((key, value)) = records.next()
-            {
-                bytes += key.len() + value.as_ref().map_or(0, bytes::Bytes::len);
-                builder.push(timestamp_ms, Some(&key), value.as_deref(), &[]).map_err(invalid)?;
-            }
-            let batch = builder.build().map_err(invalid)?;
-            let header = *BatchView::parse(batch.clone()).map_err(invalid)?.header();
-            appends.push((self.handle.append_in_epoch(batch, &header, self.leader_epoch)?, header));
-        }
-        let mut end = 0;
-        for (append, header) in appends {
-            let appended = append.await?;
-            end = appended.base_offset + u64::from(header.offset_span());
-        }
-        self.leadership_confirmed_at = started;
-        Ok(end)
-    }
-
-    /// Confirms leadership if half of the lease has passed, since this node may have been deposed.
-    /// ReadIndex writes nothing, so stable groups do not grow the log.
-    async fn renew_lease(&mut self) -> Result<(), BrokerError> {
-        let started = self.now();
-        if started.saturating_sub(self.leadership_confirmed_at) <= LEADERSHIP_LEASE / 2 {
-            return Ok(());
-        }
-        self.handle.end_offset().await?;
-        if !self.is_leader() {
-            return Err(BrokerError::NotCoordinator { leader: None });
-        }
-        self.leadership_confirmed_at = started;
-        Ok(())
-    }
-
-    /// Commits this iteration's records, then sends its messages and responses.
-    async fn flush(&mut self) -> Result<(), BrokerError> {
-        let PendingOutput { mut records, messages, responses, has_rebalanced } =
-            std::mem::take(&mut self.output);
-        let has_output = !messages.is_empty() || !responses.is_empty();
-        if !records.is_empty() {
-            if self.applied_index > self.stored_index {
-                self.stored_index = self.applied_index;
-                records.push(records::metadata_index(self.stored_index));
-            }
-            self.write(records).await?;
-        } else if has_output {
-            self.renew_lease().await?;
-        }
-        if has_rebalanced {
-            self.deps.metrics.group_rebalanced();
-        }
+    fn deliver(&mut self, messages: Vec<Message>) {
         for Message { outbox, body, to } in messages {
             // The stream is closed or full, so disconnect it. The member will reconnect.
             if outbox.try_send(body).is_err()
@@ -267,10 +162,6 @@ impl Shard {
                 state.disconnected(&to.member_id, to.stream_id);
             }
         }
-        for send in responses {
-            send();
-        }
-        Ok(())
     }
 
     /// Updates the gauges of groups and members.
@@ -281,9 +172,9 @@ impl Shard {
 
     /// Applies topic changes. Runs first in each iteration, so that no response includes offsets of
     /// a deleted topic.
-    fn apply_topic_changes(&mut self) {
-        let previous_view = std::mem::replace(&mut self.view, self.deps.node.shared_view());
-        let (now, now_ms) = (self.now(), self.deps.clock.wall_ms());
+    fn apply_topic_changes(&mut self, view: Arc<SharedView>) {
+        let previous_view = std::mem::replace(&mut self.view, view);
+        let (now, now_ms) = (self.now(), self.time.wall_ms);
         let is_new = self.view.metadata_index != self.applied_index;
         self.applied_index = self.view.metadata_index;
         for (name, state) in &mut self.groups {
@@ -300,7 +191,7 @@ impl Shard {
     }
 
     /// Processes timeouts and expires groups.
-    fn tick(&mut self) {
+    fn tick_groups(&mut self) {
         let now = self.now();
         let retention = self.deps.options.offsets_retention;
         let is_expiry_due = now >= self.next_expiry_check;
@@ -498,7 +389,7 @@ impl Shard {
     }
 
     fn commit(&mut self, session: &MemberSession, request_id: u64, offsets: Vec<MemberOffset>) {
-        let (now, wall_ms) = (self.now(), self.deps.clock.wall_ms());
+        let (now, wall_ms) = (self.now(), self.time.wall_ms);
         let Some(state) = self.groups.get_mut(&session.group) else { return };
         if !state.is_current(&session.member_id, session.stream_id) {
             return;
@@ -531,7 +422,7 @@ impl Shard {
     /// Advances committed offsets that retention has overtaken to the log start, and reports the
     /// skipped events.
     fn skip_deleted(&mut self, session: &MemberSession, starts: Vec<(OwnedPartition, i64)>) {
-        let now_ms = self.deps.clock.wall_ms();
+        let now_ms = self.time.wall_ms;
         let Some(state) = self.groups.get_mut(&session.group) else { return };
         for (owned, start) in starts {
             let topic_partition = (owned.topic.clone(), owned.partition);
@@ -595,7 +486,7 @@ impl Shard {
         store: fn(&mut GroupState, &str, TopicPartition, CommittedOffset, &mut PendingOutput),
     ) -> Result<(), BrokerError> {
         self.check_non_member_commit(group, &offsets)?;
-        let (now, wall_ms) = (self.now(), self.deps.clock.wall_ms());
+        let (now, wall_ms) = (self.now(), self.time.wall_ms);
         let view = Arc::clone(&self.view);
         self.create_group(group)?;
         let state = self.groups.entry(group.to_owned()).or_default();

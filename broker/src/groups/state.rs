@@ -27,7 +27,8 @@ use super::engine::{Group, JoinSpec, OwnedPartition, RemovalReason, Topic, Topic
 use super::loader::StoredGroup;
 use super::offsets::{CommittedOffset, Offsets};
 use super::options::LEADERSHIP_LEASE;
-use super::records::{self, EncodedRecord};
+use super::records;
+use crate::coordinator::EncodedRecord;
 use crate::error::BrokerError;
 
 /// A connected member's stream.

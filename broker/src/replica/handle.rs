@@ -296,7 +296,7 @@ impl PartitionHandle {
     /// Confirms leadership with a ReadIndex round and returns the replica's state. Its high
     /// watermark covers every batch acknowledged as durable on a quorum before the call. Fails with
     /// `NotLeader` if the replica was deposed.
-    async fn read_index(&self) -> Result<ReplicaView, BrokerError> {
+    pub(crate) async fn read_index(&self) -> Result<ReplicaView, BrokerError> {
         self.check_is_leader()?;
         let (sender, response) = oneshot::channel();
         let input = Input::ReadIndex { group: self.shared.group, response: sender };

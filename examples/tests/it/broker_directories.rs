@@ -16,7 +16,8 @@ const DIRECTORIES: &[(&str, &str)] = &[
     ("web", "service access budget config error metrics net"),
     // The layers below them, from the top down.
     ("service", "groups cluster replica access budget config error metrics net traces"),
-    ("groups", "cluster replica error metrics"),
+    ("groups", "coordinator cluster replica error metrics"),
+    ("coordinator", "cluster replica error"),
     ("cluster", "replica access config error metrics"),
     ("replica", "budget error metrics"),
     // Shared by several layers.

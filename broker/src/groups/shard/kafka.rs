@@ -105,7 +105,7 @@ impl Shard {
         generation: i32,
         offsets: Vec<NewOffset>,
     ) -> Result<KafkaCommitResult, BrokerError> {
-        let (now, wall_ms) = (self.now(), self.deps.clock.wall_ms());
+        let (now, wall_ms) = (self.now(), self.time.wall_ms);
         if !member.0.is_empty() && !self.groups.contains_key(group) {
             return Ok(Err(CommitRejection::Classic(ClassicError::UnknownMember)));
         }

@@ -16,6 +16,7 @@ use tokio::sync::oneshot;
 
 use super::super::{GroupState, PendingOutput};
 use super::clients::{Classic, Client, Consumer, Native, Partitions, Protocol};
+use crate::coordinator::EncodedRecord;
 use crate::error::BrokerError;
 use crate::groups::commands::GroupStatus;
 use crate::groups::consumer_protocol::{
@@ -25,7 +26,7 @@ use crate::groups::context::{Catalog, Context};
 use crate::groups::engine::{Assignor, Topic};
 use crate::groups::loader::Loader;
 use crate::groups::options::GroupOptions;
-use crate::groups::records::{self, EncodedRecord};
+use crate::groups::records;
 
 pub(super) const GROUP: &str = "billing";
 pub(super) const SESSION: Duration = Duration::from_secs(45);

@@ -44,7 +44,7 @@ public final class JavaLoad {
     /** By subscription and partition, the offset after the highest one that was read. */
     private final Map<String, AtomicLongArray> reached = new HashMap<>();
 
-    private interface Task {
+    interface Task {
         void run() throws Exception;
     }
 
@@ -70,7 +70,7 @@ public final class JavaLoad {
     }
 
     /** Runs a task in a thread. Its failure terminates the process, which fails the round. */
-    private static Thread spawn(Task task) {
+    static Thread spawn(Task task) {
         var thread = new Thread(() -> {
             try {
                 task.run();

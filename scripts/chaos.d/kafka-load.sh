@@ -31,10 +31,19 @@ install_java() {
             skip "Kafka's Java client cannot be installed"
         cp "$pom" "$folder/installed.xml"
     fi
-    if ! cmp -s "$chaos_sources/JavaLoad.java" "$folder/compiled.java"; then
-        javac -cp "$folder/lib/*" -d "$folder/classes" "$chaos_sources/JavaLoad.java"
-        cp "$chaos_sources/JavaLoad.java" "$folder/compiled.java"
+    if ! cat "$chaos_sources"/*.java | cmp -s - "$folder/compiled.java"; then
+        javac -cp "$folder/lib/*" -d "$folder/classes" "$chaos_sources"/*.java
+        cat "$chaos_sources"/*.java >"$folder/compiled.java"
     fi
+}
+
+# Sets `java` to the command that runs a class. A round is too short for the optimizing compiler to
+# pay off. The codecs unpack native libraries into the temporary folder, $1, where a killed JVM
+# would leave them.
+set_java_command() {
+    java=(java -Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData "-Djava.io.tmpdir=$1"
+        -Dorg.slf4j.simpleLogger.defaultLogLevel=error
+        -cp "$chaos_installed/java/lib/*:$chaos_installed/java/classes")
 }
 
 install_kafka_clients() {
@@ -44,6 +53,12 @@ install_kafka_clients() {
 }
 
 kafka_cli() { "${client[@]}" "$bin/broker-cli" --server "$(servers)" --timeout 60s "$@"; }
+
+create_kafka_topic() {
+    local output
+    output=$(kafka_cli topic create "$1" --partitions "$partitions" --replication-factor "$replicas" -c segment.ms=5000 2>&1) ||
+        die "cannot create $1: $output"
+}
 
 kafka_client_failed() {
     tail -n 20 "$kafka_round/$1.out" | cut -c 1-300 >&2
@@ -64,22 +79,14 @@ await_kafka_clients() {
 }
 
 begin_kafka_load() {
-    local name command late protocols=(consumer classic)
+    local name command java late protocols=(consumer classic)
     kafka_topic=kafka-$round kafka_round=$work/kafka-$round
     mkdir "$kafka_round"
-    kafka_cli topic create "$kafka_topic" --partitions "$partitions" --replication-factor "$replicas" \
-        -c segment.ms=5000 >"$kafka_round/create.out" 2>&1 ||
-        die "cannot create $kafka_topic: $(cat "$kafka_round/create.out")"
+    create_kafka_topic "$kafka_topic"
     for name in "${kafka_clients[@]}"; do
         case $name in
         librdkafka) command=("$chaos_installed/python/bin/python" "$chaos_sources/librdkafka_load.py") ;;
-        # A round is too short for the optimizing compiler to pay off. The codecs unpack native
-        # libraries into the temporary folder, where a killed JVM would leave them.
-        java)
-            command=(java -Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 "-Djava.io.tmpdir=$kafka_round"
-                -Dorg.slf4j.simpleLogger.defaultLogLevel=error
-                -cp "$chaos_installed/java/lib/*:$chaos_installed/java/classes" JavaLoad)
-            ;;
+        java) set_java_command "$kafka_round"; command=("${java[@]}" JavaLoad) ;;
         esac
         "${client[@]}" "${command[@]}" "$(addresses 3)" "$kafka_topic" "$partitions" \
             "${protocols[round % 2]}" "$kafka_round" >"$kafka_round/$name.out" 2>&1 </dev/null &

@@ -399,6 +399,13 @@ pub(crate) struct Produce {
     /// Compression codec: none, gzip, snappy, lz4 or zstd.
     #[arg(short = 'z', long, value_name = "CODEC", default_value = "none", value_parser = parse_compression)]
     pub(crate) compression: Compression,
+    /// Publish all records or none, in a transaction with this name. It commits at the end of the
+    /// input; an invalid line, an error or Ctrl-C aborts it.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) transaction: Option<String>,
+    /// How long the transaction may stay open, from its first record. Default: 60s.
+    #[arg(long, value_name = "TIME", requires = "transaction", value_parser = parse_duration)]
+    pub(crate) transaction_timeout: Option<Duration>,
     /// With json or yaml, print each record's partition and offset.
     #[command(flatten)]
     pub(crate) out: OutputArgs,

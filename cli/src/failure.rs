@@ -5,7 +5,9 @@
 use std::io;
 
 use highwater_client::ask::AskError;
-use highwater_client::{AdminError, ConnectError, ConsumeError, Refusal, SendError, reason};
+use highwater_client::{
+    AdminError, ConnectError, ConsumeError, Refusal, SendError, TransactionError, reason,
+};
 
 use crate::output::notice;
 
@@ -144,7 +146,7 @@ fn exit_and_hint(reason_code: &str) -> (Exit, Option<&'static str>) {
         "PERMISSION_DENIED" | "UNAUTHENTICATED" => {
             (Exit::NotAllowed, Some("ask the cluster's administrator for access"))
         }
-        reason::INVALID_ARGUMENT => (Exit::Usage, None),
+        reason::INVALID_ARGUMENT | reason::INVALID_TRANSACTION_TIMEOUT => (Exit::Usage, None),
         reason::CONNECTION => (
             Exit::TimedOut,
             Some(
@@ -214,6 +216,12 @@ impl From<ConsumeError> for Failure {
 impl From<SendError> for Failure {
     fn from(error: SendError) -> Self {
         Self::from_broker_error(error.reason(), error.to_string(), error.refusal())
+    }
+}
+
+impl From<TransactionError> for Failure {
+    fn from(error: TransactionError) -> Self {
+        Self::from_reason(error.reason(), error.to_string())
     }
 }
 

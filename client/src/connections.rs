@@ -27,6 +27,7 @@ use highwater_proto::v1::consumer_service_client::ConsumerServiceClient;
 use highwater_proto::v1::group_service_client::GroupServiceClient;
 use highwater_proto::v1::registry_service_client::RegistryServiceClient;
 use highwater_proto::v1::topic_service_client::TopicServiceClient;
+use highwater_proto::v1::transaction_service_client::TransactionServiceClient;
 use highwater_transport::grpc;
 use parking_lot::Mutex;
 use prost::Message;
@@ -354,6 +355,12 @@ pub(crate) fn group_service(channel: GuardedChannel) -> GroupServiceClient<Guard
     GroupServiceClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+pub(crate) fn transaction_service(
+    channel: GuardedChannel,
+) -> TransactionServiceClient<GuardedChannel> {
+    TransactionServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 pub(crate) fn registry_service(channel: GuardedChannel) -> RegistryServiceClient<GuardedChannel> {

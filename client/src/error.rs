@@ -37,6 +37,14 @@ pub mod reason {
     pub const PRODUCER_FENCED: &str = "PRODUCER_FENCED";
     /// The partition has no state for this producer.
     pub const UNKNOWN_PRODUCER: &str = "UNKNOWN_PRODUCER";
+    /// The transaction was aborted, as after its timeout. Its producer can begin another.
+    pub const TRANSACTION_ABORTED: &str = "TRANSACTION_ABORTED";
+    /// No transaction has this name.
+    pub const UNKNOWN_TRANSACTION: &str = "UNKNOWN_TRANSACTION";
+    /// The request is not valid in the transaction's state.
+    pub const INVALID_TRANSACTION_STATE: &str = "INVALID_TRANSACTION_STATE";
+    /// The transaction's timeout exceeds the brokers' limit.
+    pub const INVALID_TRANSACTION_TIMEOUT: &str = "INVALID_TRANSACTION_TIMEOUT";
     /// The offset is not in the log.
     pub const OFFSET_OUT_OF_RANGE: &str = "OFFSET_OUT_OF_RANGE";
     /// A recovery truncated the log before the reader's position.
@@ -486,6 +494,9 @@ pub enum SendError {
     /// The producer was closed before it accepted the event.
     #[error("the producer is closed")]
     Closed,
+    /// An exactly-once handler's attempt has ended, or has reached its limit on output.
+    #[error("the event cannot join the worker's transaction: {0}")]
+    NotInTransaction(Refusal),
 }
 
 fn outcome_text(may_have_been_written: bool) -> &'static str {
@@ -506,7 +517,8 @@ impl SendError {
             Self::InvalidRecord { .. }
             | Self::NotEncoded(_)
             | Self::TooLarge { .. }
-            | Self::Closed => false,
+            | Self::Closed
+            | Self::NotInTransaction(_) => false,
         }
     }
 
@@ -525,6 +537,7 @@ impl SendError {
         match self {
             Self::Refused { refusal, .. }
             | Self::Unroutable(refusal)
+            | Self::NotInTransaction(refusal)
             | Self::SequenceBroken { refusal } => refusal.reason(),
             Self::TimedOut { may_have_been_written: true, .. } => reason::OUTCOME_UNKNOWN,
             Self::TimedOut { .. } => reason::TIMEOUT,

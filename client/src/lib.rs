@@ -34,7 +34,8 @@
 //! ```
 //!
 //! [`event`] adds typed events, [`worker`] runs handlers for them, and [`ask`] provides request and
-//! response between services.
+//! response between services. [`Client::transaction`] publishes to several partitions and commits
+//! consumer offsets atomically.
 //!
 //! # A complete example
 //!
@@ -108,6 +109,7 @@ mod stored;
 mod stream_end;
 mod tasks;
 mod topic;
+mod transaction;
 mod types;
 pub mod worker;
 
@@ -125,7 +127,7 @@ pub use error::{
 };
 pub use group::{
     Delivery, GroupConsumerBuilder, GroupDescription, GroupEvents, GroupList, GroupListing,
-    GroupMember, GroupOffset, GroupPartition, GroupState, PartitionFlow,
+    GroupMember, GroupOffset, GroupPartition, GroupState, PartitionFlow, TransactionalEvents,
 };
 /// Shared with `broker-cli`, which depends only on this crate.
 #[doc(hidden)]
@@ -147,6 +149,10 @@ pub use registry::{Instance, Instances, NewInstance, Registration, Registry};
 pub use stored::{CommittedOffset, FetchedBatches, StoredBatch};
 /// The gRPC status code of a [`Refusal`].
 pub use tonic::Code;
+pub use transaction::{
+    AbortCause, PendingAck, Transaction, TransactionBuilder, TransactionError,
+    TransactionalProducer, UnresolvedCommit,
+};
 pub use types::{
     BrokerDescription, ClusterHealth, ClusterInfo, ClusterMetadata, FetchOptions, Fetched,
     NewTopic, NodeDescription, NodeState, PartitionDescription, PartitionRouting, PartitionState,

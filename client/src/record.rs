@@ -194,7 +194,8 @@ impl std::fmt::Display for Acks {
 pub struct Ack {
     /// The partition.
     pub partition: u32,
-    /// The event's offset. Provisional with [`Acks::Leader`].
+    /// The event's offset. Provisional with [`Acks::Leader`], and -1 in the handler of an
+    /// [exactly-once worker](crate::worker::WorkerBuilder::exactly_once).
     pub offset: i64,
     /// The leader epoch in which the event was appended.
     pub epoch: u64,

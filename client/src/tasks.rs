@@ -41,6 +41,12 @@ pub(crate) enum Task {
     /// Handles a worker's events for one key, or one event without a key. The worker fails with
     /// [`WorkerError::Ended`](crate::worker::WorkerError::Ended), and the events are redelivered.
     WorkerKeyQueue,
+    /// Commits an exactly-once worker's transactions. The worker fails with
+    /// [`WorkerError::Ended`](crate::worker::WorkerError::Ended), and the events are redelivered.
+    WorkerCommitter,
+    /// Aborts a dropped transaction, or resolves its commit. The producer's next `begin` does so
+    /// instead, or else the transaction times out.
+    TransactionEnd,
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! which lines were written. Batching and retries are left to the client library.
 
 mod records;
+mod transaction;
 
 use std::io::{self, IsTerminal, Write};
 use std::pin::pin;
@@ -12,7 +13,9 @@ use std::time::Duration;
 use futures::future::{Fuse, FusedFuture};
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
-use highwater_client::{Ack, Header, Producer, Record, SendError, Ticket, reason};
+use highwater_client::{
+    Ack, Acks, Client, Header, Producer, Record, SendError, Ticket, Transaction, reason,
+};
 use indicatif::ProgressBar;
 use tokio::io::BufReader;
 use tokio::time::Instant;
@@ -30,6 +33,8 @@ use records::{LineFormat, RecordParser};
 const UNACKNOWLEDGED_MAX: usize = 10_000;
 /// The minimum delivery timeout for records after the first.
 const DELIVERY_TIMEOUT_MIN: Duration = Duration::from_secs(30);
+/// How long a record waits for others to join its batch.
+const LINGER: Duration = Duration::from_millis(2);
 
 pub(crate) async fn run(session: &Session, produce: Produce) -> Result<(), Failure> {
     if let Some(text) = produce.misplaced.first() {
@@ -40,51 +45,45 @@ pub(crate) async fn run(session: &Session, produce: Produce) -> Result<(), Failu
             Failure::usage(message).hint(format!("echo 'the record' | broker-cli produce {topic}"))
         );
     }
-    let format = session.format(produce.out);
+    if produce.transaction.is_some() && produce.acks != Acks::QuorumFsync {
+        let message = format!("--acks {} cannot be used with --transaction", produce.acks);
+        return Err(Failure::usage(message).hint("a transaction always uses quorum-fsync"));
+    }
     let records = records(&produce)?;
     let client = session.connect().await?;
     // Fail immediately, with exit code 3, if the topic does not exist.
     session.with_timeout("looking up the topic", client.admin().get_topic(&produce.topic)).await?;
+    if let Some(name) = &produce.transaction {
+        return transaction::run(session, &client, name, &produce, &records).await;
+    }
     let mut builder = client
         .producer(&produce.topic)
         .acks(produce.acks)
         .compression(produce.compression)
         .retry_on_disk_full(false)
-        .linger(Duration::from_millis(2));
+        .linger(LINGER);
     if let Some(partition) = produce.partition {
         builder = builder.partition(partition);
     }
-    let stall_timeout =
-        session.timeout.saturating_sub(diagnosis::DIAGNOSIS_TIMEOUT).max(session.timeout / 2);
     // The first record has a short delivery timeout, so that the client reports its own, more
     // specific error within `--timeout`. Later records may take longer while acknowledgements keep
     // arriving.
-    let first = builder.clone().delivery_timeout(stall_timeout.mul_f32(0.9)).build();
+    let first = builder.clone().delivery_timeout(stall_timeout(session).mul_f32(0.9)).build();
     let producer = builder.delivery_timeout(session.timeout.max(DELIVERY_TIMEOUT_MIN)).build();
-    let mut publisher = Publisher {
-        first: &first,
-        producer: &producer,
-        records: &records,
-        report: Report::new(&produce.topic, format),
-        stall_timeout,
-        blank: None,
-        last_completed: 0,
-        failed: None,
-        written_after_failure: 0,
-        non_utf8_lines: 0,
-    };
+    let sink = Sink::Producers { first: &first, others: &producer };
+    let mut publisher = Publisher::new(session, &produce, sink, &records);
     let done = publisher.run().await;
     publisher.report.finish();
     done?;
     match publisher.failure() {
         None => Ok(producer.close().await?),
-        Some((error, is_stall)) => {
-            let is_late = is_stall
-                || error.has_reason(reason::TIMEOUT)
-                || error.has_reason(reason::OUTCOME_UNKNOWN);
-            Err(if is_late { diagnosis::diagnose(&client, error).await } else { error })
-        }
+        Some(failed) => Err(failed.diagnose(&client).await),
     }
+}
+
+/// Returns how long to wait without any acknowledgement, leaving time for the diagnosis.
+fn stall_timeout(session: &Session) -> Duration {
+    session.timeout.saturating_sub(diagnosis::DIAGNOSIS_TIMEOUT).max(session.timeout / 2)
 }
 
 fn records(produce: &Produce) -> Result<RecordParser, Failure> {
@@ -111,11 +110,57 @@ struct FailedLine {
     is_stall: bool,
 }
 
+impl FailedLine {
+    /// Returns the error, with the cluster's problems if the line timed out.
+    async fn diagnose(self, client: &Client) -> Failure {
+        let Self { error, is_stall, .. } = self;
+        let is_late = is_stall
+            || error.has_reason(reason::TIMEOUT)
+            || error.has_reason(reason::OUTCOME_UNKNOWN);
+        if is_late { diagnosis::diagnose(client, error).await } else { error }
+    }
+}
+
+/// Where the records go.
+#[derive(Clone, Copy)]
+enum Sink<'a> {
+    /// `first` sends the first record, which must be acknowledged before the second is read.
+    Producers {
+        first: &'a Producer,
+        others: &'a Producer,
+    },
+    Transaction {
+        transaction: &'a Transaction,
+        topic: &'a str,
+        partition: Option<u32>,
+    },
+}
+
+impl Sink<'_> {
+    async fn send(self, mut record: Record, is_first: bool) -> Result<Ticket, Failure> {
+        match self {
+            Self::Producers { first, others } => {
+                let producer = if is_first { first } else { others };
+                Ok(producer.send(record).await?)
+            }
+            Self::Transaction { transaction, topic, partition } => {
+                record.partition = record.partition.or(partition);
+                Ok(transaction.send(topic, record).await?.into_future())
+            }
+        }
+    }
+
+    fn is_throttled(self) -> bool {
+        match self {
+            Self::Producers { first, others } => first.is_throttled() || others.is_throttled(),
+            Self::Transaction { transaction, .. } => transaction.is_throttled(),
+        }
+    }
+}
+
 /// Sends lines until one fails, then waits for those in flight so that the report is accurate.
 struct Publisher<'a> {
-    /// Sends the first record, which must be acknowledged before the second is read.
-    first: &'a Producer,
-    producer: &'a Producer,
+    sink: Sink<'a>,
     records: &'a RecordParser,
     report: Report,
     /// How long to wait without any acknowledgement before giving up.
@@ -131,13 +176,31 @@ struct Publisher<'a> {
     non_utf8_lines: u64,
 }
 
-impl Publisher<'_> {
+impl<'a> Publisher<'a> {
+    fn new(
+        session: &Session,
+        produce: &Produce,
+        sink: Sink<'a>,
+        records: &'a RecordParser,
+    ) -> Self {
+        Self {
+            sink,
+            records,
+            report: Report::new(&produce.topic, session.format(produce.out)),
+            stall_timeout: stall_timeout(session),
+            blank: None,
+            last_completed: 0,
+            failed: None,
+            written_after_failure: 0,
+            non_utf8_lines: 0,
+        }
+    }
+
     async fn run(&mut self) -> Result<(), Failure> {
         let mut lines = Lines::new(BufReader::with_capacity(1 << 16, tokio::io::stdin()));
-        let (first, others) = (self.first, self.producer);
+        let sink = self.sink;
         let send = async |line: u64, is_first: bool, record: Record| {
-            let producer = if is_first { first } else { others };
-            (line, producer.send(record).await)
+            (line, sink.send(record, is_first).await)
         };
         // The current `send` call, which blocks while too much data is in flight.
         let mut sending = pin!(Fuse::terminated());
@@ -159,7 +222,7 @@ impl Publisher<'_> {
                 }
                 (line, admitted) = &mut sending, if !sending.is_terminated() => match admitted {
                     Ok(ticket) => tickets.push_back(with_line(line, ticket)),
-                    Err(error) => self.fail(line, Failure::from(error).context(&line_label(line))),
+                    Err(error) => self.fail(line, Failure::context(error, &line_label(line))),
                 },
                 line = lines.next(), if may_read => match line {
                     Ok(None) => at_end = true,
@@ -178,7 +241,7 @@ impl Publisher<'_> {
                     }
                 },
                 () = &mut stalled, if is_waiting => {
-                    if !(first.is_throttled() || others.is_throttled()) {
+                    if !sink.is_throttled() {
                         self.stall();
                         return Ok(());
                     }
@@ -258,15 +321,18 @@ impl Publisher<'_> {
     /// Fails the oldest pending line after the stall timeout.
     fn stall(&mut self) {
         let line = self.last_completed + 1;
-        let message =
-            format!("{}: not acknowledged in time, and it may have been written", line_label(line));
+        let outcome = match self.sink {
+            Sink::Producers { .. } => ", and it may have been written",
+            Sink::Transaction { .. } => "",
+        };
+        let message = format!("{}: not acknowledged in time{outcome}", line_label(line));
         let error = Failure::new(Exit::TimedOut, message)
             .hint("check 'broker-cli cluster health', or try a longer --timeout");
         self.failed = Some(FailedLine { line, error, is_stall: true });
     }
 
-    /// Takes the first failure, adding a hint on how to resume. The flag is true for a stall.
-    fn failure(&mut self) -> Option<(Failure, bool)> {
+    /// Takes the first failure, adding a hint on how to resume.
+    fn failure(&mut self) -> Option<FailedLine> {
         let FailedLine { line, error, is_stall } = self.failed.take()?;
         let error = match (self.written_after_failure, line) {
             (0, 1) => error,
@@ -275,10 +341,10 @@ impl Publisher<'_> {
             )),
             (written_after, _) => error.and_hint(format!(
                 "all earlier lines were written, and {written_after} after it: check with 'broker-cli consume {}'",
-                self.producer.topic()
+                self.report.topic
             )),
         };
-        Some((error, is_stall))
+        Some(FailedLine { line, error, is_stall })
     }
 }
 
@@ -331,10 +397,14 @@ impl Report {
         quiet_on_broken_pipe(io::stdout().lock().write_all(text.as_bytes()))
     }
 
-    fn finish(&self) {
+    fn clear_progress(&self) {
         if let Some(progress) = &self.progress {
             progress.finish_and_clear();
         }
+    }
+
+    fn finish(&self) {
+        self.clear_progress();
         let plural = if self.acknowledged == 1 { "" } else { "s" };
         notice(&format!("published {} record{plural} to {}", self.acknowledged, self.topic));
     }

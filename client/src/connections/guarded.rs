@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use highwater_proto::admin_socket::TARGET_NODE_KEY;
-use highwater_proto::client_id;
 use highwater_proto::responder::EXPECTED_CLUSTER_HEADER;
+use highwater_proto::{client_id, transaction};
 use tonic::Code;
 use tonic::body::Body;
 use tonic::codegen::{Service, StdError, http};
@@ -41,6 +41,8 @@ pub(crate) struct GuardedChannel {
     authorization: Option<AuthHeader>,
     /// The client ID sent with each call.
     client_id: Option<http::HeaderValue>,
+    /// The name of the transaction in which the channel's produce stream publishes.
+    transaction: Option<http::HeaderValue>,
     /// The node that the admin socket forwards each call to. `None` on network connections.
     target_node: Option<u64>,
     /// Learns from each call's outcome. `None` on the admin socket, which reaches every node.
@@ -72,6 +74,7 @@ impl GuardedChannel {
             env,
             authorization: None,
             client_id: None,
+            transaction: None,
             target_node: None,
             routes: None,
             is_closed,
@@ -87,6 +90,11 @@ impl GuardedChannel {
     pub(crate) fn with_client_id(self, id: &str) -> Self {
         let value = http::HeaderValue::try_from(client_id::encode(id)).ok();
         Self { client_id: value.filter(|value| !value.is_empty()), ..self }
+    }
+
+    /// Sets the transaction's name that is sent with each call.
+    pub(crate) fn with_transaction(self, name: &str) -> Self {
+        Self { transaction: http::HeaderValue::try_from(transaction::encode(name)).ok(), ..self }
     }
 
     /// Sets the node that the admin socket forwards calls to.
@@ -217,6 +225,9 @@ impl Service<http::Request<Body>> for GuardedChannel {
         }
         if let Some(id) = &self.client_id {
             request.headers_mut().insert(client_id::HEADER, id.clone());
+        }
+        if let Some(name) = &self.transaction {
+            request.headers_mut().insert(transaction::HEADER, name.clone());
         }
         if let Some(node) = self.target_node {
             request.headers_mut().insert(TARGET_NODE_KEY, node.into());

@@ -66,6 +66,12 @@ impl Routes {
         unknown.filter(|_| state.cluster.is_some()).map(|(address, _)| address.clone()).collect()
     }
 
+    /// Returns whether both clients are known to be connected to the same cluster.
+    pub(crate) fn is_same_cluster(&self, other: &Self) -> bool {
+        let cluster = self.0.lock().cluster.clone();
+        cluster.is_some() && cluster == other.0.lock().cluster
+    }
+
     /// Whether the last call to an address failed.
     pub(crate) fn is_failing(&self, address: &str) -> bool {
         self.0.lock().failures.contains_key(address)

@@ -4,6 +4,8 @@
 //! The application's stream, its deliveries and the coordinator session share this state. Nothing
 //! here waits or does I/O.
 
+mod transactional;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicI64};
@@ -21,6 +23,7 @@ use crate::consumer::queue::{ByteBudget, Command, ReadState, ReadStates, Seek};
 use crate::env::NEVER;
 use crate::error::ConsumeError;
 use crate::types::Start;
+pub(super) use transactional::{OffsetError, PreparedOffset};
 
 /// A partition that this member owns.
 #[derive(Debug)]
@@ -57,6 +60,8 @@ struct State {
     /// Released partitions that the coordinator still assigns to this member. The release may have
     /// been lost with the previous coordinator.
     unconfirmed_releases: BTreeMap<u32, u64>,
+    /// The state of offsets that are committed in transactions.
+    transactions: transactional::Commits,
     last_generation: u64,
     /// The total number of events in all trackers.
     unacked: usize,
@@ -151,6 +156,8 @@ pub(crate) struct Membership {
     /// The limit on tracked events: those that are not done, plus finished ones that cannot be
     /// committed because an earlier event is not done.
     unacked_events_max: usize,
+    /// Whether offsets are committed only in transactions, never by the session.
+    is_transactional: bool,
     state: Mutex<State>,
     run: Run,
     /// Whether the session already knows of uncommitted offsets, and will collect them after its
@@ -221,6 +228,7 @@ impl Membership {
             topic,
             start,
             unacked_events_max,
+            is_transactional: false,
             state,
             run,
             is_session_notified,
@@ -269,6 +277,7 @@ impl Membership {
             }
             state.last_generation += 1;
             let generation = state.last_generation;
+            let committed = assignment.committed_offset.max(state.transactions.offset(assignment));
             let ownership = state.owned.entry(partition).or_insert_with(|| Ownership {
                 id: generation,
                 epoch: assignment.epoch,
@@ -276,7 +285,7 @@ impl Membership {
                     .then(|| Arc::from(&*assignment.topic_id)),
                 generation,
                 is_open: false,
-                start: assignment.committed_offset.map_or(self.start, Start::Offset),
+                start: committed.map_or(self.start, Start::Offset),
                 tracker: Tracker::default(),
                 sent: assignment.committed_offset,
             });
@@ -348,21 +357,28 @@ impl Membership {
 
     fn restart(&self, partition: u32, start: impl FnOnce(&Ownership) -> Start) {
         let mut state = self.state.lock();
-        state.last_generation += 1;
-        let generation = state.last_generation;
-        let Some(ownership) = state.owned.get_mut(&partition).filter(|ownership| ownership.is_open)
+        let Some(ownership) = state.owned.get(&partition).filter(|ownership| ownership.is_open)
         else {
             return;
         };
         let start = start(ownership);
+        state.transactions.forget(partition);
+        self.reposition(&mut state, partition, start);
+    }
+
+    /// Forgets a partition's deliveries, and continues at `start`.
+    fn reposition(&self, state: &mut State, partition: u32, start: Start) {
+        state.last_generation += 1;
+        let generation = state.last_generation;
+        let Some(ownership) = state.owned.get_mut(&partition) else { return };
         // Offsets may be delivered again, so use a new id: acknowledgements from before the restart
         // must not apply to the new deliveries.
         (ownership.id, ownership.generation, ownership.start) = (generation, generation, start);
-        let forgotten = std::mem::take(&mut ownership.tracker).unacked();
-        let topic_id = ownership.topic_id.clone();
-        state.unacked -= forgotten;
-        self.stop_reading(partition);
-        self.start_reading(partition, topic_id, start, generation);
+        state.unacked -= std::mem::take(&mut ownership.tracker).unacked();
+        if ownership.is_open {
+            self.stop_reading(partition);
+            self.start_reading(partition, ownership.topic_id.clone(), start, generation);
+        }
     }
 
     /// Marks the previous delivery `done`, decides what the stream yields next, and registers the
@@ -499,6 +515,9 @@ impl Membership {
         // Cleared before the run is read, so that a later delivery notifies the session again.
         self.is_session_notified.store(false, SeqCst);
         let mut offsets = Vec::new();
+        if self.is_transactional {
+            return offsets;
+        }
         let State { owned, run, .. } = &mut *state;
         for (partition, ownership) in owned {
             let Some(offset) = ownership.tracker.committable() else { continue };
@@ -534,11 +553,8 @@ impl Membership {
         let mut state = self.state.lock();
         // A partition's final offset must be sent before its release.
         let is_releasable = |ownership: &Ownership| {
-            ownership.is_idle()
-                && ownership
-                    .tracker
-                    .committable()
-                    .is_none_or(|offset| ownership.sent >= Some(offset))
+            let committable = ownership.tracker.committable().filter(|_| !self.is_transactional);
+            ownership.is_idle() && committable.is_none_or(|offset| ownership.sent >= Some(offset))
         };
         let releasable = state.owned.iter().filter(|(_, ownership)| is_releasable(ownership));
         let releasable: Vec<(u32, u64)> =

@@ -4,10 +4,12 @@
 //! The coordinator assigns the partitions; `session` maintains the connection to it.
 
 mod admin;
+mod claim;
 mod listing;
 mod membership;
 mod session;
 mod tracker;
+mod transactional;
 mod types;
 
 use std::ops::Deref;
@@ -28,12 +30,15 @@ use crate::record::Event;
 use crate::tasks::Task;
 use crate::types::Start;
 
+pub(crate) use claim::{Claim, ClaimedOffsets, OwnershipKey};
 pub use listing::GroupList;
+pub use transactional::TransactionalEvents;
 pub use types::{
     GroupDescription, GroupListing, GroupMember, GroupOffset, GroupPartition, GroupState,
     PartitionFlow,
 };
 
+use claim::Member;
 use membership::{DeliveryId, Membership, Next, ReceivedRange};
 use session::{GroupSettings, Session, SessionCommand};
 
@@ -153,6 +158,11 @@ impl GroupConsumerBuilder {
     /// Joins the group. Returns once the coordinator has accepted the member; events follow as
     /// partitions are assigned.
     pub async fn subscribe(self) -> Result<GroupEvents, ConsumeError> {
+        self.join(false).await
+    }
+
+    /// Joins the group. A transactional member commits its offsets only in transactions.
+    pub(crate) async fn join(self, is_transactional: bool) -> Result<GroupEvents, ConsumeError> {
         let client = self.consumer.client.clone();
         let (start, topic) = (self.consumer.settings.start, self.consumer.settings.topic.clone());
         let group = self.consumer.settings.group.clone().unwrap_or_default();
@@ -160,14 +170,15 @@ impl GroupConsumerBuilder {
         let subscription = self.consumer.subscribe_without_partitions().await?;
         let deadline = env.now() + client.shared.config.request_timeout;
         let topic_name: Arc<str> = Arc::from(topic.as_str());
-        let membership = Arc::new(Membership::new(
+        let membership = Membership::new(
             topic_name,
             start,
             self.unacked_events_max,
             subscription.commands,
             subscription.read_states,
             subscription.budget,
-        ));
+        );
+        let membership = Arc::new(membership.with_transactions(is_transactional));
         if self.progress_timeout >= NEVER {
             membership.extend(NEVER);
         }
@@ -182,6 +193,10 @@ impl GroupConsumerBuilder {
             commit_interval: self.commit_interval,
         };
         let member_id = settings.member_id.clone();
+        let transactional = is_transactional.then(|| {
+            let (group, membership) = (settings.group.clone(), Arc::clone(&membership));
+            Arc::new(Member { group, id: member_id.clone(), membership })
+        });
         let (session_commands, session_receiver) = mpsc::unbounded_channel();
         let (joined_tx, joined) = oneshot::channel();
         let session = Session::new(
@@ -197,7 +212,8 @@ impl GroupConsumerBuilder {
             membership,
             session_commands,
             member_id,
-            has_explicit_acks: self.has_explicit_acks,
+            has_explicit_acks: self.has_explicit_acks || is_transactional,
+            transactional,
             last: None,
             run: None,
         };
@@ -245,6 +261,8 @@ pub struct GroupEvents {
     session_commands: mpsc::UnboundedSender<SessionCommand>,
     member_id: String,
     has_explicit_acks: bool,
+    /// Set if offsets are committed only in transactions.
+    transactional: Option<Arc<Member>>,
     /// The event, run or batch that is done when the next one is requested.
     last: Option<DeliveryId>,
     /// The seek generation of `last`, if it is a run.
@@ -426,8 +444,11 @@ impl Stream for GroupEvents {
         });
         item.map_ok(|(event, delivery)| {
             if this.has_explicit_acks {
-                let membership = Arc::clone(&this.membership);
-                return Delivery { event, pending_ack: Some((delivery, membership)) };
+                let pending = match &this.transactional {
+                    None => Unacked::Explicit(delivery, Arc::clone(&this.membership)),
+                    Some(member) => Unacked::Transactional(Claim::new(delivery, member)),
+                };
+                return Delivery { event, pending_ack: Some(pending) };
             }
             this.last = Some(delivery);
             Delivery { event, pending_ack: None }
@@ -441,35 +462,66 @@ impl Stream for GroupEvents {
 /// partition's committed offset, and the event is redelivered to the partition's next reader. Until
 /// then it counts towards [`GroupConsumerBuilder::unacked_events_max`]. A member that stalls at
 /// that limit loses its partitions after the progress timeout.
+///
+/// [`TransactionalEvents`] describes the deliveries of a transactional member.
 #[derive(Debug)]
 pub struct Delivery {
     event: Event,
     /// Set until the event is acknowledged, and only with explicit acknowledgements. Without them,
     /// dropping a delivery has no effect, since the application may still be working on a copy.
-    pending_ack: Option<(DeliveryId, Arc<Membership>)>,
+    pending_ack: Option<Unacked>,
+}
+
+/// What tracks a delivery that is not done yet.
+#[derive(Debug)]
+enum Unacked {
+    Explicit(DeliveryId, Arc<Membership>),
+    Transactional(Arc<Claim>),
 }
 
 impl Delivery {
     /// Marks the event as done. Has no effect without [`GroupConsumerBuilder::explicit_acks`].
+    ///
+    /// For a transactional member, this skips an event that has no output: the partition's next
+    /// transaction commits past it. It has no effect on an event that is in a transaction.
     pub fn ack(mut self) {
-        if let Some((delivery, membership)) = self.pending_ack.take() {
-            membership.done(delivery);
+        match self.pending_ack.take() {
+            Some(Unacked::Explicit(delivery, membership)) => membership.done(delivery),
+            Some(Unacked::Transactional(claim)) => {
+                if let Some(claim) = Arc::into_inner(claim) {
+                    claim.finish();
+                }
+            }
+            None => {}
         }
+    }
+
+    /// Returns the claim on the event, if its member is transactional.
+    pub(crate) fn claim(&self) -> Option<&Arc<Claim>> {
+        match &self.pending_ack {
+            Some(Unacked::Transactional(claim)) => Some(claim),
+            Some(Unacked::Explicit(..)) | None => None,
+        }
+    }
+
+    fn tracked(&self) -> Option<(DeliveryId, &Membership)> {
+        Some(match self.pending_ack.as_ref()? {
+            Unacked::Explicit(delivery, membership) => (*delivery, &**membership),
+            Unacked::Transactional(claim) => (claim.delivery, &*claim.member.membership),
+        })
     }
 
     /// Returns the id of the event's topic, if it is still known. The id distinguishes a re-created
     /// topic from its predecessor.
     pub(crate) fn topic_id(&self) -> Option<Arc<str>> {
-        let (delivery, membership) = self.pending_ack.as_ref()?;
-        membership.topic_id(*delivery)
+        let (delivery, membership) = self.tracked()?;
+        membership.topic_id(delivery)
     }
 
     /// Returns whether the member has owned the partition continuously since the delivery.
     /// Otherwise an acknowledgement is ignored.
     pub(crate) fn is_owned(&self) -> bool {
-        self.pending_ack
-            .as_ref()
-            .is_some_and(|(delivery, membership)| membership.is_owned(*delivery))
+        self.tracked().is_some_and(|(delivery, membership)| membership.is_owned(delivery))
     }
 
     /// Returns the event.
@@ -488,7 +540,7 @@ impl Deref for Delivery {
 
 impl Drop for Delivery {
     fn drop(&mut self) {
-        if let Some((delivery, membership)) = &self.pending_ack {
+        if let Some(Unacked::Explicit(delivery, membership)) = &self.pending_ack {
             membership.dropped(*delivery);
         }
     }

@@ -90,6 +90,15 @@ impl Tracker {
         Some(self.entries.front().map_or(position, |entry| entry.first))
     }
 
+    /// Returns what [`Tracker::committable`] would if the entries that start at the offsets in
+    /// `also_done`, which is sorted, were done.
+    pub(super) fn committable_with(&self, also_done: &[i64]) -> Option<i64> {
+        let is_open = |entry: &&Entry| {
+            entry.state != EntryState::Done && also_done.binary_search(&entry.first).is_err()
+        };
+        self.entries.iter().find(is_open).map(|entry| entry.first).or(self.position)
+    }
+
     /// Returns the offset after the last event delivered.
     pub(super) fn position(&self) -> Option<i64> {
         self.position

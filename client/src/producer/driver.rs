@@ -7,6 +7,8 @@
 //! (`advance_partition`), then sleeps until the next event or deadline. Its cost grows with the
 //! number of active partitions, not records.
 
+mod keyless;
+
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,9 +38,6 @@ const UNACKED_REFRESH_AFTER: Duration = Duration::from_secs(1);
 /// The wait is shorter than an election, so it does not lengthen a failover, and longer than most
 /// fsyncs on a busy disk.
 const SILENT_REFRESH_AFTER: Duration = Duration::from_millis(300);
-/// How long keyless records may wait in a partition's queue, beyond the linger time, before later
-/// keyless records go to another partition.
-const KEYLESS_WAIT_MAX: Duration = Duration::from_millis(25);
 /// The idle time after which streams are closed, because a connection's streams are limited.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 /// The minimum interval between warnings about throttling.
@@ -107,6 +106,7 @@ impl Driver {
         // The channel needs no bound: it holds one response for each request in flight.
         let (inbound_tx, inbound) = mpsc::unbounded_channel();
         let refresher = Refresher::new(shared.client.clone(), shared.settings.topic.clone());
+        let identity = shared.settings.transaction.as_ref().map(|binding| binding.identity());
         Self {
             shared,
             partitions: Vec::new(),
@@ -119,7 +119,7 @@ impl Driver {
             requests: HashMap::new(),
             next_request: 0,
             keyless_bytes: 0,
-            identity: None,
+            identity,
             fatal_error: None,
             idle_since: None,
             throttle_logged_at: None,
@@ -279,9 +279,10 @@ impl Driver {
             {
                 return earliest(deadline, Some(retry_at));
             }
-            if let Err(error) = partition.end_recovery() {
-                let text = error.to_string();
-                self.poison(&Refusal::local(reason::INTERNAL, Code::Internal, text));
+            if let Err(refusal) = partition.end_recovery() {
+                // Report the batches that caused the failure before those that it affects.
+                self.resolve_tickets(number);
+                self.poison(&refusal);
                 return None;
             }
         }
@@ -332,7 +333,9 @@ impl Driver {
         };
         self.next_stream += 1;
         let id = self.next_stream;
-        let stream = Stream::open(client, address.clone(), init, id, self.inbound_tx.clone());
+        let (binding, inbound) =
+            (self.shared.settings.transaction.clone(), self.inbound_tx.clone());
+        let stream = Stream::open(client, address.clone(), init, binding, id, inbound);
         self.by_address.insert(address.clone(), id);
         self.streams.insert(
             id,
@@ -383,6 +386,10 @@ impl Driver {
     /// Encodes a queued batch and adds it to the partition's pending batches.
     fn add(&mut self, number: u32, mut queued: QueuedBatch) {
         let Some(partition) = self.partitions.get_mut(number as usize) else { return };
+        if let Some(binding) = &self.shared.settings.transaction {
+            partition.join_transaction(binding.identity());
+            queued.builder.set_transactional(true);
+        }
         if let Some(producer_identity) = self.identity {
             let (ProducerIdentity { producer_id, epoch }, sequence) =
                 partition.stamp(producer_identity);
@@ -412,47 +419,6 @@ impl Driver {
             last_error: None,
         });
         self.shared.recycle(number, builder);
-    }
-
-    /// Rotates the partition for records without a key.
-    ///
-    /// Records that arrive one at a time go round-robin. While requests are in flight, they stick
-    /// to one partition until it has received a full batch's worth of bytes. Otherwise the next,
-    /// idle partition would send immediately and every record would form its own batch. Kafka's
-    /// producer does the same (KIP-794).
-    fn spread_keyless(&mut self, number: u32, bytes: usize) {
-        if !self.shared.is_keyless_partition(number) {
-            return;
-        }
-        self.keyless_bytes += bytes;
-        if self.requests.is_empty() || self.keyless_bytes >= self.shared.settings.batch_bytes_max {
-            self.rotate_keyless(number);
-        }
-    }
-
-    fn rotate_keyless(&mut self, number: u32) {
-        if self.shared.rotate_keyless(number) {
-            self.keyless_bytes = 0;
-        }
-    }
-
-    /// Redirects later keyless records if this partition's oldest batch, queued at `since`, is
-    /// stuck. Returns when to check again.
-    fn reroute_stuck_keyless(
-        &mut self,
-        number: u32,
-        since: Instant,
-        now: Instant,
-    ) -> Option<Instant> {
-        if !self.shared.is_keyless_partition(number) {
-            return None;
-        }
-        let until = since + self.shared.settings.linger + KEYLESS_WAIT_MAX;
-        if now < until {
-            return Some(until);
-        }
-        self.rotate_keyless(number);
-        None
     }
 
     /// Fails the queued batches whose delivery timeout has expired.
@@ -739,14 +705,14 @@ impl Driver {
     /// incarnation of the producer (see `incarnations`) and returns false.
     ///
     /// Switching also discards the producer id: the topic may be in a new cluster, where another
-    /// producer has that id.
+    /// producer has that id. A transactional producer cannot do that, and never switches.
     fn change_topic(&mut self, view: &TopicView) -> bool {
         let may_have_written = self.may_have_written();
-        if may_have_written || !self.shared.change_topic(view) {
+        let is_transactional = self.shared.settings.transaction.is_some();
+        if may_have_written || is_transactional || !self.shared.change_topic(view) {
             let refusal = self.topic_recreated_error();
-            // If nothing was written, the switch failed only because the partition count differs.
-            // That error is retriable, since events that are sent again are partitioned by the new
-            // count.
+            // If nothing was written, the error is retriable: events that are sent again go to the
+            // new topic, and are partitioned by its count.
             self.poison(&if may_have_written { refusal } else { refusal.into_retriable() });
             return false;
         }

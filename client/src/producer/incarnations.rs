@@ -73,12 +73,16 @@ impl Incarnations {
         &self.client
     }
 
+    pub(super) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
+    }
+
     /// Returns the current incarnation, starting a new one if the last has ended.
     pub(super) fn current(&self) -> CurrentIncarnation<'_> {
         if !self.first.needs_restart() {
             return CurrentIncarnation::First(&self.first);
         }
-        let is_closed = self.is_closed.load(Ordering::Acquire);
+        let is_closed = self.is_closed();
         if let Some(later) = self
             .later
             .read()
@@ -132,7 +136,7 @@ impl Incarnations {
     }
 }
 
-fn start_incarnation(
+pub(super) fn start_incarnation(
     client: &Client,
     settings: &Settings,
     failures: &Arc<Failures>,

@@ -5,11 +5,13 @@ mod accumulator;
 mod completion;
 mod driver;
 mod failures;
+mod held;
 mod incarnations;
 mod partition;
 mod settings;
 mod shared;
 mod stream;
+mod transactional;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,8 +25,11 @@ use crate::record::{Acks, Compression, Record};
 use crate::spans::PublishSpan;
 
 pub use completion::Ticket;
+pub(crate) use held::{HeldOutput, HeldRecord};
 use incarnations::Incarnations;
+pub(crate) use partition::ProducerIdentity;
 use settings::Settings;
+pub(crate) use transactional::TopicWriter;
 
 /// The minimum of `batch_bytes_max`. A lower value would put every record in its own batch.
 const BATCH_BYTES_MIN: usize = 1 << 10;
@@ -62,6 +67,7 @@ impl ProducerBuilder {
             partition: None,
             topic_wait: Duration::ZERO,
             retries_disk_full: true,
+            transaction: None,
         };
         Self { client, settings }
     }
@@ -166,14 +172,38 @@ impl ProducerBuilder {
 
     /// Creates the producer. It connects when it first has something to send.
     pub fn build(self) -> Producer {
-        let Self { client, mut settings } = self;
-        // With a linger time beyond the delivery timeout, events would expire unsent.
-        settings.linger = settings.linger.min(settings.delivery_timeout / 2);
+        let (client, settings) = self.into_parts();
         Producer {
             handle: Arc::new(Handle(Incarnations::new(client, settings))),
             seen: AtomicU64::new(0),
         }
     }
+
+    fn into_parts(self) -> (Client, Settings) {
+        let Self { client, mut settings } = self;
+        // With a linger time beyond the delivery timeout, events would expire unsent.
+        settings.linger = settings.linger.min(settings.delivery_timeout / 2);
+        (client, settings)
+    }
+
+    /// Encodes a typed event as [`Producer::publish`] would.
+    pub(crate) fn encode<E: event::Event>(&self, event: &E) -> Result<Record, SendError> {
+        encode(&self.client, &self.settings, event)
+    }
+}
+
+/// Encodes a typed event with a random id, the current time and the current trace context.
+fn encode<E: event::Event>(
+    client: &Client,
+    settings: &Settings,
+    event: &E,
+) -> Result<Record, SendError> {
+    let env = &client.shared.env;
+    let mut attributes =
+        event::Attributes::new(format!("{:032x}", env.random_id()), &settings.source);
+    attributes.time_ms = Some(env.wall_ms());
+    attributes.trace = event::TraceContext::current();
+    Ok(Record::of(event, &attributes)?)
 }
 
 /// Converts a free-text client id into a non-empty URI reference.
@@ -193,6 +223,9 @@ fn source_of(client_id: &str) -> String {
 ///
 /// If the topic is deleted and re-created, pending events fail with `TOPIC_ID_MISMATCH` and later
 /// ones go to the new topic. A producer that has written nothing switches immediately.
+///
+/// In the handler of an [exactly-once worker](crate::worker::WorkerBuilder::exactly_once), events
+/// are held for the worker's transaction instead of being sent.
 ///
 /// ```no_run
 /// # async fn run(client: highwater_client::Client) -> Result<(), highwater_client::SendError> {
@@ -247,11 +280,15 @@ impl Producer {
     }
 
     async fn admit(&self, record: Record, span: PublishSpan) -> Result<Ticket, SendError> {
-        let shared = self.handle.0.current();
-        let admitted = match shared.admit_if_ready(&record) {
-            Some(admitted) => admitted,
-            // Boxed, so that waiting does not enlarge the future of every send.
-            None => Box::pin(shared.admit_when_ready(&record)).await,
+        // The slow paths are boxed, so that they do not enlarge the future of every send.
+        let admitted = if let Some(output) = HeldOutput::current(self.handle.0.client()) {
+            Box::pin(output.hold(&self.handle.0, &record)).await
+        } else {
+            let shared = self.handle.0.current();
+            match shared.admit_if_ready(&record) {
+                Some(admitted) => admitted,
+                None => Box::pin(shared.admit_when_ready(&record)).await,
+            }
         };
         Self::attach_span(span, admitted)
     }
@@ -273,12 +310,7 @@ impl Producer {
     ///
     /// To set these attributes yourself, pass the result of [`Record::of`] to [`Producer::send`].
     pub async fn publish<E: event::Event>(&self, event: &E) -> Result<Ticket, SendError> {
-        let (settings, env) = (self.handle.0.settings(), &self.handle.0.client().shared.env);
-        let mut attributes =
-            event::Attributes::new(format!("{:032x}", env.random_id()), &settings.source);
-        attributes.time_ms = Some(env.wall_ms());
-        attributes.trace = event::TraceContext::current();
-        let record = Record::of(event, &attributes)?;
+        let record = encode(self.handle.0.client(), self.handle.0.settings(), event)?;
         self.send(record).await
     }
 
@@ -298,6 +330,9 @@ impl Producer {
     pub fn try_send(&self, record: impl Into<Record>) -> Result<Ticket, SendError> {
         let mut record = record.into();
         let span = PublishSpan::begin(self.topic(), &mut record);
+        if let Some(output) = HeldOutput::current(self.handle.0.client()) {
+            return Self::attach_span(span, output.try_hold(&self.handle.0, &record));
+        }
         let shared = self.handle.0.current();
         let cost = shared.cost_of(&record);
         let admitted = shared.try_reserve(cost).and_then(|()| shared.admit(&record, cost));

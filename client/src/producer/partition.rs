@@ -20,6 +20,8 @@
 //!    it applies after a few retries.
 //! 6. Without idempotence, only one batch is in flight, and it fails instead of being retried if
 //!    its outcome is unknown.
+//! 7. In a transaction, only the coordinator changes the epoch. Where rule 4 would apply, the
+//!    producer fails instead, and the transaction can only abort.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,6 +30,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_proto::batch::{BatchError, restamp_producer, sequence_add};
 use tokio::time::Instant;
+use tonic::Code;
 
 use crate::config::Backoff;
 use crate::error::{Refusal, SendError, reason};
@@ -94,6 +97,8 @@ pub(crate) struct Partition {
     /// Whether `DISK_FULL` is retried.
     retries_disk_full: bool,
     identity: Option<ProducerIdentity>,
+    /// Whether `identity` belongs to a transaction.
+    is_transactional: bool,
     next_sequence: i32,
     pending: VecDeque<PendingBatch>,
     recovering: bool,
@@ -118,6 +123,7 @@ impl Partition {
             idempotent,
             retries_disk_full,
             identity: None,
+            is_transactional: false,
             next_sequence: 0,
             pending: VecDeque::new(),
             recovering: false,
@@ -129,6 +135,16 @@ impl Partition {
             retry_at: None,
             last_error: None,
             resolved: Vec::new(),
+        }
+    }
+
+    /// Makes the next batch part of the transaction that has this identity. The sequence restarts
+    /// with each transaction.
+    pub(crate) fn join_transaction(&mut self, identity: ProducerIdentity) {
+        self.is_transactional = true;
+        if self.identity.replace(identity) != Some(identity) {
+            debug_assert!(self.is_idle(), "the previous transaction's batches must be resolved");
+            self.next_sequence = 0;
         }
     }
 
@@ -336,9 +352,9 @@ impl Partition {
     /// Call it only when no response is outstanding and the backoff has elapsed.
     ///
     /// # Errors
-    /// If the producer epochs are exhausted, or a batch cannot be restamped because memory was
-    /// corrupted.
-    pub(crate) fn end_recovery(&mut self) -> Result<(), BatchError> {
+    /// If a transaction's sequence is broken, the producer epochs are exhausted, or a batch cannot
+    /// be restamped because memory was corrupted.
+    pub(crate) fn end_recovery(&mut self) -> Result<(), Refusal> {
         debug_assert!(
             !self.has_outstanding_responses(),
             "recovery must wait for outstanding responses"
@@ -351,7 +367,13 @@ impl Partition {
         }
         // Batches before the gap are unaffected, and are first retried in the old epoch.
         if is_sequence_broken || (self.has_gap && !self.has_batches_before_gap()) {
-            self.bump_epoch()?;
+            if self.is_transactional {
+                let last = self.last_error.clone();
+                return Err(last.unwrap_or_else(|| Refusal::connection("an earlier batch failed")));
+            }
+            self.bump_epoch().map_err(|error| {
+                Refusal::local(reason::INTERNAL, Code::Internal, error.to_string())
+            })?;
         }
         for pending in &mut self.pending {
             pending.is_sequence_rejected = false;

@@ -1,7 +1,9 @@
 //! A producer's settings. `ProducerBuilder` documents them and sets the defaults.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use super::transactional::TransactionBinding;
 use crate::record::{Acks, Compression};
 
 /// A producer's settings.
@@ -20,4 +22,6 @@ pub(crate) struct Settings {
     pub(crate) source: String,
     pub(crate) topic_wait: Duration,
     pub(crate) retries_disk_full: bool,
+    /// Set if the producer publishes in transactions.
+    pub(crate) transaction: Option<Arc<TransactionBinding>>,
 }

@@ -261,7 +261,8 @@ impl Shared {
         }
         let partition = self.partition_of(record, count);
         let queue = queues.get(partition as usize);
-        let queue = queue.ok_or_else(|| self.no_such_partition(partition, count))?;
+        let queue =
+            queue.ok_or_else(|| no_such_partition(&self.settings.topic, partition, count))?;
         let record_bytes_max = self.record_bytes_max.load(Ordering::Relaxed);
         let bytes = record.payload_bytes();
         if bytes > record_bytes_max {
@@ -298,7 +299,8 @@ impl Shared {
         Ok(pushed.ticket)
     }
 
-    fn request_lookup(&self) {
+    /// Makes the driver look the topic up.
+    pub(crate) fn request_lookup(&self) {
         if !self.is_lookup_requested.swap(true, Ordering::AcqRel) {
             self.wake.notify_one();
         }
@@ -332,15 +334,6 @@ impl Shared {
             (None, Some(key)) => partition_for_key(key, count),
             (None, None) => self.keyless.load(Ordering::Relaxed) % count,
         }
-    }
-
-    fn no_such_partition(&self, partition: u32, count: u32) -> SendError {
-        let topic = &self.settings.topic;
-        let text = format!(
-            "topic '{topic}' has no partition {partition}: it has {count}, numbered from 0"
-        );
-        let refusal = Refusal::local(reason::UNKNOWN_PARTITION, Code::NotFound, text);
-        SendError::Unroutable(refusal)
     }
 
     /// Returns whether records without a key currently go to this partition.
@@ -466,6 +459,12 @@ impl Shared {
         is_last && self.unresolved.lock().is_empty()
     }
 
+    /// Returns whether events are accepted and none is awaiting its outcome.
+    pub(crate) fn is_idle(&self) -> bool {
+        let is_open = !self.closed.load(Ordering::Acquire) && self.poisoned.get().is_none();
+        is_open && self.unresolved.lock().values().all(|completion| completion.is_complete())
+    }
+
     fn seal_all(&self) {
         let queues = self.queues.read();
         for (queue, partition) in queues.iter().zip(0..) {
@@ -498,6 +497,13 @@ impl Shared {
         let budget = self.settings.unacked_bytes_max.clamp(1, Semaphore::MAX_PERMITS);
         budget.saturating_sub(self.budget.available_permits())
     }
+}
+
+/// Returns the error for an event whose partition is not among the topic's `count` partitions.
+pub(super) fn no_such_partition(topic: &str, partition: u32, count: u32) -> SendError {
+    let text =
+        format!("topic '{topic}' has no partition {partition}: it has {count}, numbered from 0");
+    SendError::Unroutable(Refusal::local(reason::UNKNOWN_PARTITION, Code::NotFound, text))
 }
 
 #[cfg(test)]

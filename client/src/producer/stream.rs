@@ -12,6 +12,7 @@ use tonic::Streaming;
 use crate::client::Client;
 use crate::connections::Traffic;
 use crate::error::Refusal;
+use crate::producer::transactional::TransactionBinding;
 use crate::stream_end::StreamEndGuard;
 use crate::tasks::Task;
 
@@ -44,6 +45,7 @@ impl Stream {
         client: &Client,
         address: Arc<str>,
         init: v1::ProduceInit,
+        binding: Option<Arc<TransactionBinding>>,
         id: u64,
         inbound: mpsc::UnboundedSender<(u64, StreamEvent)>,
     ) -> Self {
@@ -54,7 +56,9 @@ impl Stream {
         let for_task = client.clone();
         let guard = StreamEndGuard::new(id, inbound, StreamEvent::Lost, "a produce stream");
         let task = client.shared.env.spawn(Task::ProduceStream, async move {
-            let lost = forward_responses(&for_task, &address, outbound, id, &guard.inbound).await;
+            let binding = binding.as_deref();
+            let lost =
+                forward_responses(&for_task, &address, binding, outbound, id, &guard.inbound).await;
             guard.finish(lost);
         });
         Self { requests, task }
@@ -77,16 +81,20 @@ impl Drop for Stream {
 async fn forward_responses(
     client: &Client,
     address: &Arc<str>,
+    binding: Option<&TransactionBinding>,
     outbound: mpsc::UnboundedReceiver<v1::ProduceStreamRequest>,
     id: u64,
     inbound: &mpsc::UnboundedSender<(u64, StreamEvent)>,
 ) -> Refusal {
     let connections = &client.shared.connections;
     let timeout = connections.connect_timeout();
-    let slot = match connections.slot(address, Traffic::Publishing) {
+    let mut slot = match connections.slot(address, Traffic::Publishing) {
         Ok(slot) => slot,
         Err(refusal) => return refusal,
     };
+    if let Some(binding) = binding {
+        slot.channel = slot.channel.with_transaction(&binding.name);
+    }
     let open = async {
         let mut responses: Streaming<v1::ProduceStreamResponse> =
             connections.open(&slot, grpc::PRODUCE_STREAM, outbound).await?;

@@ -17,7 +17,7 @@ use crate::worker::{Context, Worker, WorkerError};
 use crate::{Client, NewInstance, Producer, SendError};
 
 const TOPIC: &str = "orders";
-const ALL: [Task; 13] = [
+const ALL: [Task; 15] = [
     Task::Connection,
     Task::MetadataRefresh,
     Task::Producer,
@@ -31,6 +31,8 @@ const ALL: [Task; 13] = [
     Task::RequestHandler,
     Task::WorkerReader,
     Task::WorkerKeyQueue,
+    Task::WorkerCommitter,
+    Task::TransactionEnd,
 ];
 
 #[derive(Serialize, Deserialize)]
@@ -167,11 +169,28 @@ impl Case {
         assert_eq!(closed.is_ok(), task == Task::RequestHandler, "{closed:?}");
     }
 
+    async fn kill_transaction_end(&self) {
+        let producer = self.client.transaction("billing").build();
+        let dropped = soon("beginning", producer.begin()).await.unwrap();
+        soon("publishing", dropped.send(TOPIC, "dropped")).await.unwrap().await.unwrap();
+        self.broker.faults().stall();
+        drop(dropped);
+        self.kill(Task::TransactionEnd).await;
+        self.broker.faults().clear();
+        let next = soon("beginning again", producer.begin()).await.unwrap();
+        soon("publishing", next.send(TOPIC, "kept")).await.unwrap();
+        soon("committing", next.commit()).await.unwrap();
+        let records = self.broker.records(TOPIC).await;
+        let values: Vec<_> = records.iter().filter_map(|event| event.value_str()).collect();
+        assert_eq!(values, ["first", "kept"]);
+    }
+
     async fn kill_worker(&self, task: Task) {
         soon("publishing", self.producer.publish(&Placed {})).await.unwrap().await.unwrap();
         let handler = |_: Placed, _: Context<()>| std::future::pending::<()>();
-        let worker = self.client.worker("billing", ()).topic(TOPIC).on(handler).start();
-        let worker: Worker = soon("starting", worker).await.unwrap();
+        let worker = self.client.worker("billing", ()).topic(TOPIC).on(handler);
+        let worker = if task == Task::WorkerCommitter { worker.exactly_once() } else { worker };
+        let worker: Worker = soon("starting", worker.start()).await.unwrap();
         until("the event", async || worker.stats().in_progress() > 0).await;
         self.kill(task).await;
         soon("the error", worker.failed()).await;
@@ -198,7 +217,10 @@ async fn dead_task_is_reported_or_replaced() {
             Task::Instances => case.kill_instances().await,
             Task::Registration => case.kill_registration().await,
             Task::Responder | Task::RequestHandler => case.kill_responder(task).await,
-            Task::WorkerReader | Task::WorkerKeyQueue => case.kill_worker(task).await,
+            Task::WorkerReader | Task::WorkerKeyQueue | Task::WorkerCommitter => {
+                case.kill_worker(task).await
+            }
+            Task::TransactionEnd => case.kill_transaction_end().await,
         }
     }
 }

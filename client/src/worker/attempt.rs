@@ -15,8 +15,11 @@ use super::Outcome;
 use super::attribution::{FailureAttribution, TrackedEvent};
 use super::executor::{Job, KeyedExecutor};
 use super::handler::Context;
+use super::ledger::{Disposition, Finished};
 use crate::breaker::CallOutcome;
+use crate::client::Client;
 use crate::event::{self, Cause};
+use crate::producer::{HeldOutput, HeldRecord};
 use crate::record::Event;
 use crate::spans::ProcessSpan;
 
@@ -29,6 +32,8 @@ pub(super) struct Attempts<'a> {
     /// The number of failures while the breaker was closed. Only such failures increase the
     /// backoff, so that retries resume promptly after an outage.
     pub(super) backoff_steps: u32,
+    /// What the last attempt of an exactly-once worker published.
+    pub(super) output: Vec<HeldRecord>,
     /// When the breaker last counted a failure of this event. While other events succeed, it counts
     /// at most one such failure per window.
     last_counted_at: Option<Instant>,
@@ -41,9 +46,15 @@ impl<'a> Attempts<'a> {
             attempts: 0,
             failures: 0,
             backoff_steps: 0,
+            output: Vec::new(),
             last_counted_at: None,
             tracked: attribution.track(),
         }
+    }
+
+    /// Returns the result of an event whose last attempt succeeded.
+    pub(super) fn finish(self, disposition: Disposition, event: &Arc<Event>) -> Finished {
+        Finished::new(disposition, event, self.attempts, self.output)
     }
 }
 
@@ -74,7 +85,9 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         }
         history.attempts += 1;
         let started = env.now();
-        let outcome = self.call(event, history.attempts).await;
+        let output = self.ledger.is_some().then(|| HeldOutput::new(&self.client));
+        let outcome = self.call(event, history.attempts, output.clone()).await;
+        history.output = output.map(|output| output.take()).unwrap_or_default();
         drop(slot);
         let now = env.now();
         let failed = matches!(outcome, Outcome::Retry(_));
@@ -111,9 +124,17 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         Some((outcome, counts_against_event))
     }
 
-    async fn call(&self, event: &Arc<Event>, number: u32) -> Outcome {
+    /// Calls the handler. `output` receives what it publishes, if set.
+    async fn call(
+        &self,
+        event: &Arc<Event>,
+        number: u32,
+        output: Option<Arc<HeldOutput>>,
+    ) -> Outcome {
         let state = Arc::clone(&self.state);
-        let context = Context::new(state, Arc::clone(event), number, self.client.clone());
+        let client =
+            Client { shared: Arc::clone(&self.client.shared), held_output: output.clone() };
+        let context = Context::new(state, Arc::clone(event), number, client);
         // Propagate the received parent span unchanged: the id of a span that is never recorded
         // would leave a gap in the trace.
         let received = event.trace_context();
@@ -124,6 +145,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         );
         let processing = ProcessSpan::begin(event, &self.group, received.as_ref());
         let handling = async { self.service.clone().ready().await?.call(context).await };
+        let handling = HeldOutput::scope(output, handling);
         let handling =
             event::within_trace(processing.trace_context(received), handling.instrument(span));
         let handling = AssertUnwindSafe(processing.in_scope(handling)).catch_unwind();

@@ -1,7 +1,8 @@
 //! Runs each event from its delivery to its acknowledgement: ordering by key, retries and outcomes.
 //!
 //! Each key with events in progress has a queue that one task handles in order. `attempt` calls the
-//! handlers, and the group session commits the acknowledged offsets.
+//! handlers, and the group session commits the acknowledged offsets. An exactly-once worker passes
+//! finished events to its `ledger` instead.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -16,13 +17,14 @@ use super::attribution::FailureAttribution;
 use super::dead_letter::{DeadLetterError, is_for_another_group, send_to_dead_letter};
 use super::handler::{HandlerService, Routes};
 use super::inbox::{EventId, Inbox};
+use super::ledger::{Disposition, Finished, Ledger};
 use super::{Outcome, WorkerError, WorkerStats};
 use crate::breaker::{BreakerState, CircuitBreaker};
 use crate::client::Client;
 use crate::config::RetryPolicy;
 use crate::error::SendError;
 use crate::group::Delivery;
-use crate::producer::Producer;
+use crate::producer::{HeldOutput, Producer};
 use crate::record::Event;
 use crate::tasks::Task;
 
@@ -79,6 +81,8 @@ pub(super) struct KeyedExecutor<S> {
     pub(super) attribution: FailureAttribution,
     /// The timeout of one attempt.
     pub(super) handling_max: Duration,
+    /// The events that await their transaction. Only an exactly-once worker has it.
+    pub(super) ledger: Option<Ledger>,
 }
 
 /// Fails the worker if one of its tasks is dropped before it finishes.
@@ -130,8 +134,11 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
     }
 
     /// Waits for a permit for one more event. No events are accepted while the breaker blocks
-    /// calls.
+    /// calls, or while the ledger is full.
     pub(super) async fn reserve(&self) -> OwnedSemaphorePermit {
+        if let Some(ledger) = &self.ledger {
+            ledger.wait_for_room().await;
+        }
         if let Some(breaker) = &self.breaker {
             let env = &self.client.shared.env;
             // Wait until the breaker allows calls. The permit itself is not needed.
@@ -141,10 +148,13 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         permit.expect("the semaphore is never closed")
     }
 
-    /// Returns whether any event is in progress, or the breaker has paused consumption.
+    /// Returns whether any event is in progress or awaits its transaction, or the breaker has
+    /// paused consumption.
     pub(super) fn is_busy(&self) -> bool {
         let is_closed = |breaker: &Arc<CircuitBreaker>| breaker.state() == BreakerState::Closed;
-        !self.events.lock().is_empty() || !self.breaker.as_ref().is_none_or(is_closed)
+        !self.events.lock().is_empty()
+            || !self.ledger.as_ref().is_none_or(Ledger::is_empty)
+            || !self.breaker.as_ref().is_none_or(is_closed)
     }
 
     /// Completes when no event is in progress.
@@ -155,10 +165,11 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
 
     /// Starts handling an event, or appends it to its key's queue.
     pub(super) fn dispatch(self: &Arc<Self>, delivery: Delivery, permit: OwnedSemaphorePermit) {
+        if let Some(ledger) = &self.ledger {
+            ledger.register(&delivery);
+        }
         if !self.routes.accepts(&delivery) || is_for_another_group(&delivery, &self.group) {
-            self.stats.lock().skipped += 1;
-            delivery.ack();
-            return;
+            return self.complete([delivery], Finished::without_output(Disposition::Skipped));
         }
         let key = delivery.key.clone();
         let topic = delivery.topic.clone();
@@ -221,11 +232,24 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         }
     }
 
-    /// Acknowledges every delivery of a finished event.
-    fn ack_all(&self, job: Job) {
+    /// Completes every delivery of a finished event.
+    fn finish(&self, job: Job, finished: Finished) {
         let redeliveries = self.events.lock().remove(&job.event_key);
-        redeliveries.into_iter().flatten().for_each(Delivery::ack);
-        job.delivery.ack();
+        self.complete(redeliveries.into_iter().flatten().chain([job.delivery]), finished);
+    }
+
+    /// Acknowledges the deliveries of one event, or leaves that to its transaction.
+    fn complete(&self, deliveries: impl IntoIterator<Item = Delivery>, finished: Finished) {
+        let Some(ledger) = &self.ledger else {
+            finished.disposition.count(&mut self.stats.lock());
+            return deliveries.into_iter().for_each(Delivery::ack);
+        };
+        let finished = Arc::new(finished);
+        for delivery in deliveries {
+            if let Some(claim) = delivery.claim() {
+                ledger.finish(claim, &finished);
+            }
+        }
     }
 
     /// Returns whether the event's partition was lost. If so, forgets the event, which the new
@@ -248,8 +272,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         let dead_letter_reason = loop {
             let (outcome, counts_against_event) = match self.is_duplicate(id.as_ref()).await {
                 Ok(true) => {
-                    self.stats.lock().duplicates += 1;
-                    return self.ack_all(job);
+                    return self.finish(job, Finished::without_output(Disposition::Duplicate));
                 }
                 Ok(false) => match self.attempt(&job, &event, &mut history).await {
                     Some(outcome) => outcome,
@@ -258,15 +281,17 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
                 Err(why) => (Outcome::Retry(why), false),
             };
             let delay = match outcome {
-                Outcome::Done => break None,
+                Outcome::Done => {
+                    self.remember(id.as_ref()).await;
+                    return self.finish(job, history.finish(Disposition::Done, &event));
+                }
                 Outcome::Skip => {
-                    self.stats.lock().skipped += 1;
-                    return self.ack_all(job);
+                    return self.finish(job, history.finish(Disposition::Skipped, &event));
                 }
                 Outcome::Fatal(why) => {
                     return self.fail(WorkerError::Fatal { at: location_of(&event), why });
                 }
-                Outcome::DeadLetter(why) => break Some(why),
+                Outcome::DeadLetter(why) => break why,
                 Outcome::RetryAfter(delay) => delay,
                 Outcome::Retry(why) => {
                     history.failures += u32::from(counts_against_event);
@@ -275,39 +300,30 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
                         attempts = history.attempts, why, "cannot handle an event"
                     );
                     if history.failures >= self.failures_max {
-                        break Some(why);
+                        break why;
                     }
                     self.retry.backoff(history.backoff_steps.max(1), &self.client.shared.env)
                 }
             };
+            history.output.clear();
             self.stats.lock().retried += 1;
             self.wait(tokio::time::sleep(delay)).await;
         };
-        match dead_letter_reason {
-            None => {
-                self.remember(id.as_ref()).await;
-                self.stats.lock().done += 1;
-            }
-            Some(why) => {
-                if let Err(error) = self.send_to_dead_letter(&event, &why, history.attempts).await {
-                    let (topic, at) =
-                        (self.dead_letter_producer.topic().to_owned(), location_of(&event));
-                    let error = Box::new(error);
-                    return self.fail(WorkerError::NotBuried { topic, at, error });
-                }
-                self.stats.lock().dead_lettered += 1;
-            }
+        match self.dead_letter(&event, &dead_letter_reason, history.attempts).await {
+            Ok(finished) => self.finish(job, finished),
+            Err(error) => self.fail(error),
         }
-        self.ack_all(job);
     }
 
-    /// Publishes a dead letter, retrying until it succeeds or fails permanently.
-    async fn send_to_dead_letter(
+    /// Publishes a dead letter, retrying until it succeeds or fails permanently. An exactly-once
+    /// worker holds it as the event's output.
+    pub(super) async fn dead_letter(
         &self,
-        event: &Event,
+        event: &Arc<Event>,
         why: &str,
         attempts: u32,
-    ) -> Result<(), SendError> {
+    ) -> Result<Finished, WorkerError> {
+        let held = self.ledger.is_some().then(|| HeldOutput::new(&self.client));
         let mut failures = 0;
         loop {
             let publishing = send_to_dead_letter(
@@ -318,15 +334,25 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
                 why,
                 attempts,
             );
-            match publishing.await {
-                Ok(()) => return Ok(()),
-                Err(DeadLetterError::Permanent(error)) => return Err(error),
+            match HeldOutput::scope(held.clone(), publishing).await {
+                Ok(()) => break,
+                Err(DeadLetterError::Permanent(error)) => {
+                    return Err(self.dead_letter_error(event, error));
+                }
                 Err(DeadLetterError::Retriable(error)) => {
                     failures += 1;
                     self.back_off(failures, "publishing a dead letter", &error).await;
                 }
             }
         }
+        let output = held.map(|held| held.take()).unwrap_or_default();
+        Ok(Finished::new(Disposition::DeadLettered, event, attempts, output))
+    }
+
+    /// Returns the worker's error for an event that cannot be dead-lettered.
+    pub(super) fn dead_letter_error(&self, event: &Event, error: SendError) -> WorkerError {
+        let topic = self.dead_letter_producer.topic().to_owned();
+        WorkerError::NotBuried { topic, at: location_of(event), error: Box::new(error) }
     }
 
     /// Records an event in the inbox, retrying until it succeeds: its offset must not be committed

@@ -24,7 +24,8 @@ pub struct Context<S> {
     pub event: Arc<Event>,
     /// The number of this attempt, starting at 1.
     pub attempt: u32,
-    /// The worker's client.
+    /// The worker's client. In an [exactly-once worker](super::WorkerBuilder::exactly_once), the
+    /// producers that it creates publish as part of this attempt, even from another task.
     pub client: Client,
 }
 

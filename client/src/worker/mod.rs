@@ -30,7 +30,8 @@
 //!
 //! - An event is handled at least once. Its offset is committed only after it is done, skipped, or
 //!   durable in the dead-letter topic. With an [`Inbox`], duplicates are skipped for as long as the
-//!   inbox remembers the event.
+//!   inbox remembers the event. With [`WorkerBuilder::exactly_once`], each event's output is
+//!   published exactly once.
 //! - Events with the same key are handled one at a time and in order, even during retries. Other
 //!   keys are not blocked.
 //! - At most [`WorkerBuilder::concurrency`] handlers run concurrently, and the number of events in
@@ -46,10 +47,12 @@
 
 mod attempt;
 mod attribution;
+mod committer;
 mod dead_letter;
 mod executor;
 mod handler;
 mod inbox;
+mod ledger;
 mod outcome;
 
 use std::convert::Infallible;
@@ -72,6 +75,7 @@ use crate::error::{AdminError, ConsumeError, SendError};
 use crate::event::{self, Cause};
 use crate::group::{GroupConsumerBuilder, GroupEvents};
 use crate::tasks::Task;
+use crate::transaction::TransactionError;
 
 pub use dead_letter::{
     DEAD_LETTER_ATTEMPTS, DEAD_LETTER_GROUP, DEAD_LETTER_OFFSET, DEAD_LETTER_PARTITION,
@@ -82,8 +86,10 @@ pub use inbox::{EventId, Inbox, MemoryInbox};
 pub use outcome::Outcome;
 
 use attribution::FailureAttribution;
+use committer::Committer;
 use executor::{ExitGuard, KeyedExecutor, PROGRESS_EXTENSION, Phase};
 use handler::{Router, Routes};
+use ledger::Ledger;
 
 /// Customizes the worker's group members.
 type MembershipConfig = Box<dyn Fn(GroupConsumerBuilder) -> GroupConsumerBuilder + Send + Sync>;
@@ -110,6 +116,8 @@ pub struct WorkerBuilder<S> {
     membership: MembershipConfig,
     handling_max: Duration,
     topic_wait: Duration,
+    is_exactly_once: bool,
+    transaction_timeout: Option<Duration>,
 }
 
 /// The default timeout of an attempt: the longest that a group waits for a member.
@@ -152,6 +160,8 @@ impl Client {
             membership: Box::new(|builder| builder),
             handling_max: HANDLING_MAX,
             topic_wait: TOPIC_WAIT,
+            is_exactly_once: false,
+            transaction_timeout: None,
         }
     }
 }
@@ -288,6 +298,33 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         self
     }
 
+    /// Publishes each event's output exactly once, by committing it in one transaction with the
+    /// event's offset. The handlers need no change.
+    ///
+    /// What a handler publishes to this cluster, with any [`Producer`](crate::Producer), is held in
+    /// memory, and its ticket resolves immediately with the offset -1. The output of an attempt
+    /// that fails is discarded. That of a successful one, or the event's dead letter, is committed
+    /// once all earlier events of the partition are finished. Many events share a transaction.
+    ///
+    /// A handler may still run more than once for an event, so its other effects must be
+    /// idempotent. A task that it spawns must publish through [`Context::client`]; other producers
+    /// publish outside the transaction there.
+    ///
+    /// Each worker names its transactions `GROUP.worker-RANDOM`, and needs permission to write to
+    /// that name. An [`inbox`](Self::inbox) cannot be combined with this setting.
+    pub fn exactly_once(mut self) -> Self {
+        self.is_exactly_once = true;
+        self
+    }
+
+    /// Sets the timeout of an [exactly-once](Self::exactly_once) worker's transactions: the longest
+    /// that a crashed worker delays the readers of its output. Handlers run before the transaction
+    /// begins, and may take longer. Default: 10 s.
+    pub fn transaction_timeout(mut self, timeout: Duration) -> Self {
+        self.transaction_timeout = Some(timeout);
+        self
+    }
+
     fn check(&self) -> Result<(), WorkerError> {
         let invalid = |why: &str| Err(WorkerError::Misconfigured { why: why.to_owned() });
         if let Some(config_error) = &self.config_error {
@@ -301,6 +338,15 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         }
         if self.concurrency == 0 || self.failures_max == 0 {
             return invalid("concurrency and failures_max must be at least 1");
+        }
+        if self.is_exactly_once && self.inbox.is_some() {
+            return invalid(
+                "an inbox would skip an event that is redelivered because its output was not committed: \
+                 remove .inbox(...) or .exactly_once()",
+            );
+        }
+        if self.transaction_timeout.is_some() && !self.is_exactly_once {
+            return invalid("transaction_timeout requires .exactly_once()");
         }
         let calls_min = self.breaker.map_or(0, |policy| policy.calls_min);
         if self.failures_max <= calls_min {
@@ -355,12 +401,15 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
             events: Mutex::default(),
             attribution: FailureAttribution::default(),
             handling_max: self.handling_max,
+            ledger: self.is_exactly_once.then(Ledger::default),
         });
+        let committer = Committer::start(&executor, self.transaction_timeout).await?;
         let mut readers = Vec::new();
         for topic in self.topics {
             let member = self.client.consumer(topic).topic_wait(self.topic_wait);
             let member = member.group(self.group.clone());
-            let subscribed = (self.membership)(member).explicit_acks().subscribe().await;
+            let member = (self.membership)(member).explicit_acks();
+            let subscribed = member.join(self.is_exactly_once).await;
             // On an error, the subscriptions that have already started are dropped.
             let events = subscribed.map_err(|error| WorkerError::Consume(Box::new(error)))?;
             if let Some(breaker) = &executor.breaker {
@@ -368,15 +417,26 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
             }
             readers.push(events);
         }
-        let read = |events| env.spawn(Task::WorkerReader, read(Arc::clone(&executor), events));
-        let tasks = readers.into_iter().map(read).collect();
+        // Each reader holds a receiver, so the channel closes when the last one ends.
+        let reading = watch::Sender::new(());
+        let read = |events| {
+            env.spawn(Task::WorkerReader, read(Arc::clone(&executor), events, reading.subscribe()))
+        };
+        let mut tasks: Vec<_> = readers.into_iter().map(read).collect();
+        if let Some(committer) = committer {
+            tasks.push(env.spawn(Task::WorkerCommitter, committer.run(reading)));
+        }
         Ok(Worker { control: executor, tasks })
     }
 }
 
 /// Consumes one topic until the worker stops, then waits for the events in progress, commits and
 /// leaves the group.
-async fn read<S: Send + Sync + 'static>(executor: Arc<KeyedExecutor<S>>, mut events: GroupEvents) {
+async fn read<S: Send + Sync + 'static>(
+    executor: Arc<KeyedExecutor<S>>,
+    mut events: GroupEvents,
+    _reading: watch::Receiver<()>,
+) {
     let guard = ExitGuard::new(&executor);
     let mut keep_alive = KeepAlive::new(&executor);
     let mut reserved = None;
@@ -423,6 +483,7 @@ async fn read<S: Send + Sync + 'static>(executor: Arc<KeyedExecutor<S>>, mut eve
             () = keep_alive.tick() => keep_alive.extend(&events),
         }
     }
+    committer::wait_for_last_commit(&executor).await;
     events.close().await;
     guard.disarm();
 }
@@ -531,7 +592,8 @@ impl Worker {
     /// Completes when an error has stopped the worker. [`Worker::shutdown`] returns the error.
     ///
     /// The causes are: a handler returned [`Outcome::Fatal`], another process fenced the member, an
-    /// event could be neither handled nor dead-lettered, or the runtime shut down.
+    /// event could be neither handled nor dead-lettered, transactions keep failing with an error
+    /// that is not retriable, or the runtime shut down.
     pub async fn failed(&self) {
         let mut phases = self.control.phases();
         // The sender lives as long as `self`.
@@ -566,7 +628,8 @@ impl Worker {
     }
 }
 
-/// A worker's statistics since it started.
+/// A worker's statistics since it started. An exactly-once worker counts an event as done, skipped
+/// or dead-lettered when its transaction commits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WorkerStats {
@@ -634,6 +697,9 @@ pub enum WorkerError {
         /// The cause.
         error: Box<SendError>,
     },
+    /// An exactly-once worker cannot begin or commit its transactions.
+    #[error(transparent)]
+    Transaction(Box<TransactionError>),
     /// A handler returned [`Outcome::Fatal`].
     #[error("the handler of {at} stopped the worker: {why}")]
     Fatal {
@@ -650,6 +716,7 @@ impl WorkerError {
         match self {
             Self::DeadLetterTopic { error, .. } => error.is_retriable(),
             Self::Consume(error) => error.is_retriable(),
+            Self::Transaction(error) => error.is_retriable(),
             Self::Ended => true,
             Self::NotBuried { error, .. } => error.is_retriable(),
             Self::Misconfigured { .. } | Self::Fatal { .. } => false,

@@ -1,7 +1,7 @@
 //! Compile-time check that the client's futures are `Send`, so that applications can spawn them.
 
 use highwater_client::ask::{Payload, ServiceError};
-use highwater_client::{Client, FetchOptions, NewInstance, NewTopic, Start};
+use highwater_client::{Client, FetchOptions, NewInstance, NewTopic, Start, TransactionError};
 
 fn can_be_spawned<T: Send + 'static>(_: impl Future<Output = T> + Send + 'static) {}
 
@@ -61,5 +61,19 @@ fn every_call(client: &Client) {
         let mut events = handle.consumer("orders").group("billing").subscribe().await.unwrap();
         _ = events.next_batch().await;
         events.close().await;
+    });
+    let handle = client.clone();
+    can_be_spawned(async move {
+        let member = handle.consumer("orders").group("billing");
+        let mut events = member.subscribe_transactional().await.unwrap();
+        let events = events.next_batch(10).await.unwrap().unwrap();
+        handle.transaction("billing-1").begin().await?.abort().await?;
+        let transaction = handle.transaction("billing-1").begin().await?;
+        transaction.send("bills", "event").await?;
+        transaction.send_offsets(&events);
+        match transaction.commit().await {
+            Err(TransactionError::OutcomeUnknown { transaction, .. }) => transaction.commit().await,
+            outcome => outcome,
+        }
     });
 }

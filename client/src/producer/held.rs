@@ -1,0 +1,200 @@
+//! Holds what an exactly-once handler publishes, until its worker commits or discards it.
+//!
+//! A record is checked when it is held, so that the handler gets the errors that a real send would
+//! return before it contacts the leader.
+
+use std::sync::Arc;
+
+use highwater_proto::batch::{BatchBuilder, BatchLimits};
+use highwater_proto::partitioner::partition_for_key;
+use parking_lot::Mutex;
+use tonic::Code;
+
+use super::accumulator::RECORD_OVERHEAD_BYTES;
+use super::completion::{BatchAck, Completion, Ticket};
+use super::incarnations::Incarnations;
+use super::settings::Settings;
+use super::shared::no_such_partition;
+use crate::client::Client;
+use crate::error::{Refusal, SendError, reason};
+use crate::metadata::TopicView;
+use crate::record::{Acks, Compression, Record};
+use crate::topic;
+
+/// The most that one attempt may publish.
+const OUTPUT_BYTES_MAX: usize = 64 << 20;
+
+tokio::task_local! {
+    /// The output of the attempt that this task runs.
+    static CURRENT: Option<Arc<HeldOutput>>;
+}
+
+/// A record that is ready to send, with its partition and timestamp set.
+#[derive(Debug)]
+pub(crate) struct HeldRecord {
+    pub(crate) topic: String,
+    pub(crate) compression: Compression,
+    pub(crate) record: Record,
+}
+
+impl HeldRecord {
+    /// Returns roughly how much memory the record takes.
+    pub(crate) fn bytes(&self) -> usize {
+        size_of::<Self>() + self.record.payload_bytes() + RECORD_OVERHEAD_BYTES
+    }
+}
+
+/// The records that one attempt has published.
+#[derive(Debug)]
+pub(crate) struct HeldOutput {
+    /// The worker's client.
+    client: Client,
+    /// `None` once the attempt has ended.
+    held: Mutex<Option<Held>>,
+}
+
+#[derive(Debug, Default)]
+struct Held {
+    records: Vec<HeldRecord>,
+    bytes: usize,
+}
+
+impl HeldOutput {
+    pub(crate) fn new(client: &Client) -> Arc<Self> {
+        Arc::new(Self { client: client.clone(), held: Mutex::new(Some(Held::default())) })
+    }
+
+    /// Runs a future whose producers publish to `output`, if that is set.
+    pub(crate) fn scope<F: Future>(
+        output: Option<Arc<Self>>,
+        future: F,
+    ) -> impl Future<Output = F::Output> {
+        CURRENT.scope(output, future)
+    }
+
+    /// Returns the output to which a producer of `client` publishes in this task, if any.
+    pub(super) fn current(client: &Client) -> Option<Arc<Self>> {
+        // The task takes precedence, because a handler may keep a producer for later attempts.
+        let Ok(Some(output)) = CURRENT.try_with(Clone::clone) else {
+            return client.held_output.clone();
+        };
+        let (ours, theirs) = (&output.client.shared, &client.shared);
+        let is_same_cluster = Arc::ptr_eq(ours, theirs)
+            || ours.connections.routes.is_same_cluster(&theirs.connections.routes);
+        is_same_cluster.then_some(output)
+    }
+
+    /// Ends the attempt, and returns its records in the order in which they were published.
+    pub(crate) fn take(&self) -> Vec<HeldRecord> {
+        self.held.lock().take().unwrap_or_default().records
+    }
+
+    /// Holds a record, first looking up its topic unless the cached metadata accepts it.
+    pub(super) async fn hold(
+        &self,
+        producer: &Incarnations,
+        record: &Record,
+    ) -> Result<Ticket, SendError> {
+        let (settings, shared) = (producer.settings(), &self.client.shared);
+        let cached = shared.metadata.cached(&settings.topic);
+        let partition = match cached.map(|view| self.check(settings, &view, record)) {
+            Some(Ok(partition)) => partition,
+            None | Some(Err(_)) => {
+                let deadline = shared.env.now() + settings.delivery_timeout;
+                let found =
+                    topic::find(&self.client, &settings.topic, settings.topic_wait, deadline).await;
+                let view =
+                    found.map_err(|error| SendError::Unroutable(error.into_not_written()))?;
+                self.check(settings, &view, record)?
+            }
+        };
+        self.push(producer, record, partition)
+    }
+
+    /// Holds a record without waiting.
+    pub(super) fn try_hold(
+        &self,
+        producer: &Incarnations,
+        record: &Record,
+    ) -> Result<Ticket, SendError> {
+        let settings = producer.settings();
+        let cached = producer.client().shared.metadata.cached(&settings.topic);
+        let checked =
+            cached.map_or(Err(SendError::Full), |view| self.check(settings, &view, record));
+        let partition = checked.inspect_err(|_| producer.current().request_lookup())?;
+        self.push(producer, record, partition)
+    }
+
+    /// Checks that the topic accepts the record, and returns its partition.
+    fn check(
+        &self,
+        settings: &Settings,
+        view: &TopicView,
+        record: &Record,
+    ) -> Result<u32, SendError> {
+        let count = view.partitions();
+        let partition = match (record.partition.or(settings.partition), &record.key) {
+            (Some(partition), _) => partition,
+            (None, Some(key)) => partition_for_key(key, count.max(1)),
+            (None, None) => self.client.shared.env.random_below(count),
+        };
+        if partition >= count {
+            return Err(no_such_partition(&settings.topic, partition, count));
+        }
+        let (bytes, bytes_max) = (record.payload_bytes(), view.record_bytes_max);
+        if bytes > bytes_max {
+            return Err(SendError::TooLarge { bytes, bytes_max });
+        }
+        let headers: Vec<(&str, Option<&[u8]>)> =
+            record.headers.iter().map(|header| (&*header.key, header.value.as_deref())).collect();
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.set_topic_limits(BatchLimits::for_records(bytes_max));
+        let timestamp_ms = record.timestamp_ms.unwrap_or_default();
+        builder
+            .push(timestamp_ms, record.key.as_deref(), record.value.as_deref(), &headers)
+            .map_err(|error| SendError::InvalidRecord { source: Arc::new(error) })?;
+        Ok(partition)
+    }
+
+    /// Adds a checked record, and returns a ticket that has already resolved.
+    fn push(
+        &self,
+        producer: &Incarnations,
+        record: &Record,
+        partition: u32,
+    ) -> Result<Ticket, SendError> {
+        if producer.is_closed() {
+            return Err(SendError::Closed);
+        }
+        let now_ms = self.client.shared.env.wall_ms();
+        let (settings, mut record) =
+            (producer.settings(), record.clone().with_partition(partition));
+        record.timestamp_ms.get_or_insert(now_ms);
+        let record =
+            HeldRecord { topic: settings.topic.clone(), compression: settings.compression, record };
+        let rejected = |reason, text| {
+            SendError::NotInTransaction(Refusal::local(reason, Code::FailedPrecondition, text))
+        };
+        let mut held = self.held.lock();
+        let Some(held) = held.as_mut() else {
+            let text = "the handler has already returned; await the tasks that publish for it";
+            return Err(rejected(reason::INVALID_TRANSACTION_STATE, text.to_owned()));
+        };
+        if held.bytes + record.bytes() > OUTPUT_BYTES_MAX {
+            let text = format!("one attempt may publish at most {OUTPUT_BYTES_MAX} bytes");
+            return Err(rejected(reason::TOO_LARGE, text));
+        }
+        held.bytes += record.bytes();
+        held.records.push(record);
+        let completion = Arc::new(Completion::default());
+        completion.complete(Ok(BatchAck {
+            partition,
+            base_offset: -1,
+            epoch: 0,
+            duplicate: false,
+            reached: Acks::QuorumFsync,
+            append_time_ms: now_ms,
+        }));
+        Ok(Ticket::new(completion, 0))
+    }
+}

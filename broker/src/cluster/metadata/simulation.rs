@@ -20,7 +20,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::*;
 use crate::cluster::{FEATURE_LEVEL, METADATA_GROUP, command};
-use crate::replica::simulation::{Runs, Subject};
+use crate::replica::simulation::{Runs, Subject, Workload};
 
 /// Initial number of nodes. `NODES` is the maximum.
 const INITIAL_NODES: u64 = 5;
@@ -454,7 +454,7 @@ fn founding() -> Founding {
 
 const METADATA: Runs = Runs {
     group: "metadata",
-    subject: || Some(Box::new(Clients::new(|_| {}))),
+    workload: || Workload::Machine(Box::new(Clients::new(|_| {}))),
     expected: EXPECTED,
 };
 
@@ -472,7 +472,7 @@ fn metadata_group_loses_no_acknowledged_command() {
 fn detects_id_counter_missing_from_snapshot() {
     // Detected when a client receives ids that were already issued.
     let lossy = Runs {
-        subject: || Some(Box::new(Clients::new(|image| image.next_producer_id = 1))),
+        workload: || Workload::Machine(Box::new(Clients::new(|image| image.next_producer_id = 1))),
         ..METADATA
     };
     lossy.assert_detects_bug("a lost id counter", "were already issued", 20, false);
@@ -482,7 +482,9 @@ fn detects_id_counter_missing_from_snapshot() {
 fn detects_lost_tombstones() {
     // Invisible to clients, but nodes would keep the data of deleted topics.
     let lossy = Runs {
-        subject: || Some(Box::new(Clients::new(|image| image.deleted_topic_ids.clear()))),
+        workload: || {
+            Workload::Machine(Box::new(Clients::new(|image| image.deleted_topic_ids.clear())))
+        },
         ..METADATA
     };
     lossy.assert_detects_bug("lost tombstones", "has a different state", 20, true);
@@ -492,8 +494,11 @@ fn detects_lost_tombstones() {
 fn detects_tombstones_that_expire_too_early() {
     // Detected when a retried creation resurrects a deleted topic.
     let expires_early = Runs {
-        subject: || {
-            Some(Box::new(Clients { expires_tombstones_early: true, ..Clients::new(|_| {}) }))
+        workload: || {
+            Workload::Machine(Box::new(Clients {
+                expires_tombstones_early: true,
+                ..Clients::new(|_| {})
+            }))
         },
         ..METADATA
     };

@@ -1,5 +1,5 @@
-//! Simulated producers, which retry until acknowledged, and consumers. The oracle checks every
-//! response.
+//! The main group's producers, which retry until acknowledged, and its consumers. The oracle checks
+//! every response.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,10 @@ use highwater_proto::v1::Acks;
 use highwater_storage::StorageError;
 use rand::Rng;
 
-use super::World;
+use super::groups::MAIN_GROUP;
 use super::machine::{Machine, SLICE_MS};
 use super::plan::{GroupKind, InjectedBug};
+use super::{Phase, World};
 use crate::error::BrokerError;
 use crate::replica::core::{Conditions, CoreResponse, Proposal, ProposalBody};
 
@@ -55,8 +56,6 @@ pub(super) struct Clients {
     /// The pending requests, by token.
     attempts: BTreeMap<u64, Attempt>,
     next_token: u64,
-    /// Clients send no new requests.
-    pub(super) is_stopped: bool,
 }
 
 impl Clients {
@@ -76,7 +75,6 @@ impl Clients {
             consumers: (0..2).map(|_| Consumer { position: 0, next_at: 0 }).collect(),
             attempts: BTreeMap::new(),
             next_token: 1,
-            is_stopped: false,
         }
     }
 
@@ -91,7 +89,7 @@ impl World {
     pub(super) fn produce(&mut self) {
         for index in 0..self.clients.producers.len() {
             let producer = &self.clients.producers[index];
-            let is_idle = self.clients.is_stopped || self.idle_until.is_some();
+            let is_idle = self.phase == Phase::Draining || self.idle_until.is_some();
             if producer.next_at <= self.now && (producer.body.is_some() || !is_idle) {
                 self.send_next(index);
             }
@@ -100,7 +98,7 @@ impl World {
 
     fn send_next(&mut self, index: usize) {
         let known = self.clients.producers[index].leader.take();
-        let Some(node) = known.or_else(|| self.pick_node()) else { return };
+        let Some(node) = known.or_else(|| self.pick_node(MAIN_GROUP)) else { return };
         // Most batches are small, but some are larger than a segment.
         let bytes = match self.random.random_range(0..100) {
             0 => self.random.random_range(1_000..20_000usize),
@@ -111,7 +109,7 @@ impl World {
         let (id, sequence) = (producer.id, producer.sequence);
         let body = producer.body.get_or_insert_with(|| match kind {
             GroupKind::Partition => batch(id, sequence, bytes),
-            GroupKind::Machine => self.oracle.next_command(&mut self.random),
+            GroupKind::Machine => self.groups[MAIN_GROUP].oracle.next_command(&mut self.random),
         });
         let body = body.clone();
         producer.attempts += 1;
@@ -152,16 +150,14 @@ impl World {
         let attempt = Attempt { index, sequence, body, acks, node };
         self.clients.attempts.insert(token, attempt);
         let machine = self.machine(node);
-        machine.proposals.push(Proposal { token, body: proposal });
+        machine.proposals.push((MAIN_GROUP, Proposal { token, body: proposal }));
     }
 
     /// Picks a node for a request: usually the newest leader, sometimes a stale leader or any node.
-    fn pick_node(&mut self) -> Option<u64> {
+    pub(super) fn pick_node(&mut self, group: u64) -> Option<u64> {
         let up = |machine: &&Machine| machine.running.is_some();
-        let term = |machine: &Machine| {
-            machine.running.as_ref().map_or(0, |running| running.core().view().term)
-        };
-        let leaders = self.machines.values().filter(up).filter(|machine| machine.is_leader());
+        let term = |machine: &Machine| machine.core(group).map_or(0, |core| core.view().term);
+        let leaders = self.machines.values().filter(up).filter(|machine| machine.is_leader(group));
         let newest = leaders.clone().max_by_key(|machine| term(machine)).map(|m| m.node);
         let any: Vec<u64> = match self.random.random_range(0..20) {
             0 => self.machines.values().filter(up).map(|machine| machine.node).collect(),
@@ -187,8 +183,14 @@ impl World {
             Ok(CoreResponse::Appended(appended)) => {
                 let running =
                     self.machines[&node].running.as_ref().expect("the responding node is running");
-                let by = (running.core().replica(), &running.view);
-                self.oracle.check_ack(by, (id, sequence), acks, &appended, &body);
+                let by = (running.core(MAIN_GROUP).replica(), &running.replicas[MAIN_GROUP].view);
+                self.groups[MAIN_GROUP].oracle.check_ack(
+                    by,
+                    (id, sequence),
+                    acks,
+                    &appended,
+                    &body,
+                );
                 if appended.duplicate {
                     self.counters.count("duplicate batches detected");
                 }
@@ -208,7 +210,7 @@ impl World {
                 }
             }
             Ok(CoreResponse::Applied(outcome)) => {
-                let label = self.oracle.check_response(&body, &outcome);
+                let label = self.groups[MAIN_GROUP].oracle.check_response(&body, &outcome);
                 self.log_event(format_args!("{id}:{sequence} {label}"));
                 self.counters.count(label);
                 self.counters.count("commands applied");
@@ -241,9 +243,12 @@ impl World {
             BrokerError::UnknownProducer { .. } | BrokerError::OutOfOrderSequence { .. } => {
                 // Only a stale leader can be missing acknowledged batches.
                 let running = self.machines[&node].running.as_ref();
-                let term = running.map_or(0, |running| running.core().view().term);
+                let term = running.map_or(0, |running| running.core(MAIN_GROUP).view().term);
                 let current = self.clients.producers[index].sequence == sequence;
-                assert!(!current || term < self.newest_term, "node {node}: {error}");
+                assert!(
+                    !current || term < self.groups[MAIN_GROUP].newest_term,
+                    "node {node}: {error}"
+                );
                 self.counters.count("rejected: stale producer state");
             }
             _ => self.counters.count("rejected: not leader or leadership lost"),
@@ -266,7 +271,7 @@ impl World {
             let consumer = &mut self.clients.consumers[index];
             consumer.next_at = self.now + backoff;
             let Some(running) = &self.machines[&node].running else { continue };
-            let published = running.core().view();
+            let published = running.core(MAIN_GROUP).view();
             consumer.position = consumer.position.max(published.log_start_offset);
             let to = match self.run_config.injected_bug {
                 Some(InjectedBug::ReadAhead) => published.log_end_offset,
@@ -276,10 +281,10 @@ impl World {
             if from >= to {
                 continue;
             }
-            match running.core().reader().read_offsets(from, to, 8 << 10) {
+            match running.core(MAIN_GROUP).reader().read_offsets(from, to, 8 << 10) {
                 Ok(stored) => {
                     for entry in &stored {
-                        self.oracle.check_read(entry, consumer.position);
+                        self.groups[MAIN_GROUP].oracle.check_read(entry, consumer.position);
                         consumer.position = entry.end_offset();
                     }
                     self.counters.add("reads by consumers", stored.len() as u64);
@@ -292,7 +297,8 @@ impl World {
 
     /// Makes each producer resend its last batch, as if the response had been lost.
     pub(super) fn resend_last_batches(&mut self) {
-        let Some(leader) = self.machines.values().find(|machine| machine.is_leader()) else {
+        let Some(leader) = self.machines.values().find(|machine| machine.is_leader(MAIN_GROUP))
+        else {
             return;
         };
         let node = leader.node;

@@ -1,13 +1,14 @@
-//! Simulated clients that request the partition's end offset, including from stale leaders. Each
+//! Simulated clients that request the main group's end offset, including from stale leaders. Each
 //! response must cover everything acknowledged before the request.
 
 use std::collections::BTreeMap;
 
 use rand::Rng;
 
-use super::World;
+use super::groups::MAIN_GROUP;
 use super::machine::Machine;
 use super::plan::GroupKind;
+use super::{Phase, World};
 use crate::error::BrokerError;
 use crate::replica::core::{CoreResponse, ReplicaView};
 
@@ -47,7 +48,7 @@ impl World {
             let machine = &machines[&request.node];
             machine.running.is_some() && machine.boots == request.boots
         });
-        if self.end_offsets.next_at > self.now || self.clients.is_stopped {
+        if self.end_offsets.next_at > self.now || self.phase == Phase::Draining {
             return;
         }
         self.end_offsets.next_at = self.now + self.random.random_range(5..80);
@@ -55,15 +56,16 @@ impl World {
             return;
         }
         let to_any_node = self.random.random_range(0..10) == 0;
-        let is_candidate =
-            |machine: &&Machine| machine.running.is_some() && (to_any_node || machine.is_leader());
+        let is_candidate = |machine: &&Machine| {
+            machine.running.is_some() && (to_any_node || machine.is_leader(MAIN_GROUP))
+        };
         let candidates: Vec<u64> =
             self.machines.values().filter(is_candidate).map(|m| m.node).collect();
         if candidates.is_empty() {
             return;
         }
         let node = candidates[self.random.random_range(0..candidates.len())];
-        let acknowledged = self.oracle.acknowledged_end();
+        let acknowledged = self.groups[MAIN_GROUP].oracle.acknowledged_end();
         let boots = self.machines[&node].boots;
         // Often send several together.
         for _ in 0..self.random.random_range(1..4) {
@@ -71,9 +73,9 @@ impl World {
             self.end_offsets.sent += 1;
             self.end_offsets.pending.insert(token, EndRequest { node, boots, acknowledged });
             let machine = self.machine(node);
-            machine.read_requests.push(token);
-            let is_asleep = machine.is_leader()
-                && machine.running.as_ref().is_some_and(|running| running.core().is_asleep());
+            machine.read_requests.push((MAIN_GROUP, token));
+            let is_asleep = machine.is_leader(MAIN_GROUP)
+                && machine.core(MAIN_GROUP).is_some_and(|core| core.is_asleep());
             self.counters.count("end offset requests");
             if is_asleep {
                 self.counters.count("end offset requests to sleeping leaders");
@@ -91,7 +93,11 @@ impl World {
         let EndRequest { node, acknowledged, .. } = request;
         match response {
             Ok(CoreResponse::LeadershipConfirmed(ReplicaView { high_watermark, .. })) => {
-                self.oracle.check_end_offset(node, *high_watermark, acknowledged);
+                self.groups[MAIN_GROUP].oracle.check_end_offset(
+                    node,
+                    *high_watermark,
+                    acknowledged,
+                );
                 self.log_event(format_args!(
                     "{node} ends at {high_watermark}, acked {acknowledged}"
                 ));

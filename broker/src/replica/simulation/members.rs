@@ -1,6 +1,6 @@
 //! Simulated membership changes.
 //!
-//! This module models the metadata group's placement of the partition, and the parts of the
+//! This module models the metadata group's placement of the partitions, and the parts of the
 //! reconciler and `cluster::reassignment` that act on it. The individual steps come from the
 //! broker's real code.
 
@@ -10,7 +10,7 @@ use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::World;
-use super::machine::REPLICA_BASE;
+use super::groups::{MAIN_GROUP, REPLICA_BASE, replicas_in};
 use super::plan::{GroupKind, InjectedBug};
 use crate::error::BrokerError;
 use crate::replica::core::{CoreResponse, Proposal, ProposalBody};
@@ -21,7 +21,8 @@ pub(super) const REPLICAS_MAX: u64 = 120;
 /// The first token used for leadership confirmations.
 const CONFIRMATION_TOKEN_BASE: u64 = 1 << 62;
 
-/// The current and target placement of the Raft group, as maps from replica ID to node.
+/// The current and target placement of all Raft groups, as maps from the main group's replica IDs
+/// to nodes.
 #[derive(Debug, Default)]
 pub(super) struct Placement {
     pub(super) replicas: BTreeMap<u64, u64>,
@@ -31,6 +32,8 @@ pub(super) struct Placement {
     leaving: BTreeMap<u64, u64>,
     /// Former members.
     removed: BTreeSet<u64>,
+    /// The groups that have reached the target.
+    arrived: BTreeSet<u64>,
     changes: u64,
     next_replica: u64,
 }
@@ -74,6 +77,7 @@ impl Placement {
             target.insert(id, *node);
         }
         self.changes += 1;
+        self.arrived.clear();
         let abandoned = std::mem::replace(&mut self.target, target);
         self.leaving.extend(abandoned);
         let Self { replicas, target, leaving, .. } = self;
@@ -177,10 +181,10 @@ impl World {
                 self.counters.count("replacements deferred to keep a quorum");
                 continue;
             }
-            let now = self.now;
+            let (now, groups) = (self.now, self.groups.ids());
             let machine = self.machine(node);
             machine.stop(now);
-            if held.is_some() && machine.clear().is_err() {
+            if held.is_some() && machine.clear(groups).is_err() {
                 // The disk is full, so retry later.
                 continue;
             }
@@ -198,13 +202,19 @@ impl World {
         if self.placement.target.is_empty() {
             return;
         }
+        for group in self.groups.ids() {
+            if !self.placement.arrived.contains(&group) {
+                self.step_group(group);
+            }
+        }
+    }
+
+    fn step_group(&mut self, group: u64) {
+        let target = replicas_in(group, &self.placement.target);
         for node in self.nodes() {
             let machine = &self.machines[&node];
-            let running = machine.running.as_ref().filter(|_| machine.paused_until <= self.now);
-            let Some(running) = running.filter(|running| running.core().is_leader()) else {
-                continue;
-            };
-            let core = running.core();
+            let core = machine.core(group).filter(|_| machine.paused_until <= self.now);
+            let Some(core) = core.filter(|core| core.is_leader()) else { continue };
             let none = BTreeMap::new();
             let mut followers = core.followers();
             if self.run_config.injected_bug == Some(InjectedBug::MoveToDeadNodes) {
@@ -213,36 +223,34 @@ impl World {
                     (voter.caught_up, voter.is_active) = (true, true);
                 }
             }
-            let target = &self.placement.target;
-            let step = core.members().step_towards(target, &none, core.replica(), &followers);
+            let step = core.members().step_towards(&target, &none, core.replica(), &followers);
             let log_start = core.view().log_start_offset;
             match step {
                 Step::Change(change) => {
                     let body = ProposalBody::Members(change);
-                    self.machine(node).proposals.push(Proposal { token: 0, body });
+                    self.machine(node).proposals.push((group, Proposal { token: 0, body }));
                 }
-                Step::Transfer(to) => self.machine(node).transfer = Some(Some(to)),
+                Step::Transfer(to) => _ = self.machine(node).transfers.insert(group, Some(to)),
                 Step::Wait(_) => {}
-                Step::Done => self.confirm_leadership(node, log_start),
+                Step::Done => self.confirm_leadership(group, node, log_start),
             }
         }
     }
 
     /// Confirms leadership with a quorum, because a leader that sees the target reached may have
     /// been deposed.
-    fn confirm_leadership(&mut self, node: u64, log_start: u64) {
-        let token = CONFIRMATION_TOKEN_BASE + self.placement.changes * 100 + node;
-        match self.run_config.kind {
-            GroupKind::Partition => {
-                let body = ProposalBody::AdvanceLogStart(log_start);
-                self.machine(node).proposals.push(Proposal { token, body });
-            }
-            GroupKind::Machine => self.machine(node).read_requests.push(token),
+    fn confirm_leadership(&mut self, group: u64, node: u64, log_start: u64) {
+        let token = CONFIRMATION_TOKEN_BASE + (self.placement.changes * 100 + group) * 100 + node;
+        if group == MAIN_GROUP && self.run_config.kind == GroupKind::Machine {
+            self.machine(node).read_requests.push((group, token));
+        } else {
+            let body = ProposalBody::AdvanceLogStart(log_start);
+            self.machine(node).proposals.push((group, Proposal { token, body }));
         }
     }
 
-    /// Completes the change if its leadership confirmation succeeded. Returns false if `token`
-    /// belongs to another request.
+    /// Completes the change once every group's leadership confirmation has succeeded. Returns false
+    /// if `token` belongs to another request.
     pub(super) fn handle_confirmation(
         &mut self,
         token: u64,
@@ -255,11 +263,15 @@ impl World {
             return true;
         }
         let encoded = token - CONFIRMATION_TOKEN_BASE;
-        let (node, changes) = (encoded % 100, encoded / 100);
-        let running = self.machines[&node].running.as_ref();
-        let members = running.map(|running| running.core().members());
-        let reached = members.is_some_and(|members| is_reached(&members, &self.placement.target));
-        if reached && changes == self.placement.changes && !self.placement.target.is_empty() {
+        let (node, group, changes) = (encoded % 100, encoded / 100 % 100, encoded / 10_000);
+        let target = replicas_in(group, &self.placement.target);
+        let core = self.machines[&node].core(group);
+        let reached = core.is_some_and(|core| is_reached(&core.members(), &target));
+        if !reached || changes != self.placement.changes || target.is_empty() {
+            return true;
+        }
+        self.placement.arrived.insert(group);
+        if self.groups.ids().all(|group| self.placement.arrived.contains(&group)) {
             self.placement.finish();
             self.counters.count("membership changes finished");
             let members = format!("{:?}", self.placement.replicas);

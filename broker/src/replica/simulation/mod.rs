@@ -1,11 +1,17 @@
-//! A deterministic simulation of one Raft group's replicas over a simulated network, clock and
-//! disk, with fault injection.
+//! A deterministic simulation of Raft groups over a simulated network, clock and disk, with fault
+//! injection.
+//!
+//! Every run has a main group, a partition or a replicated state machine, with its own clients. A
+//! [`Feature`] adds partitions on the same machines, and its state machines and clients.
 //!
 //! It uses no threads, sockets or real clocks, so the same seed gives the same trace, byte for
 //! byte. Time advances in slices of 10 ms.
 
 mod clients;
 mod end_offsets;
+mod faults;
+mod feature;
+mod groups;
 mod history;
 mod machine;
 mod members;
@@ -13,6 +19,8 @@ mod network;
 mod operators;
 mod oracle;
 mod plan;
+mod process;
+mod rpcs;
 mod runs;
 mod tests;
 
@@ -25,15 +33,18 @@ use rand::{Rng, SeedableRng};
 
 use self::clients::Clients;
 use self::end_offsets::EndRequests;
+use self::groups::{Group, MAIN_GROUP, PerGroup};
 use self::machine::{IterationEffects, Machine, RunConfig, SLICES_PER_TICK};
 use self::members::Placement;
 use self::network::{Network, Packet};
 use self::oracle::{Oracle, is_quorum};
-use self::plan::{Counters, FaultEvent, Faults, GroupKind};
+use self::plan::{Counters, Faults, GroupKind};
 use super::options::PartitionSettings;
 
+pub(crate) use feature::{Cluster, Feature, Phase, poll_now};
 pub(crate) use history::Subject;
-pub(crate) use runs::Runs;
+pub(crate) use rpcs::{Address, Delivery, Rpcs};
+pub(crate) use runs::{Runs, Workload};
 
 /// Slices per simulated second.
 const SLICES_PER_SECOND: u64 = 100;
@@ -44,7 +55,7 @@ const TICKS_PER_STEP: u64 = 4;
 /// The number of trace lines in a failure report.
 const TRACE_LINES: usize = 80;
 
-/// The complete state of one run: machines, network, clients and oracle.
+/// The complete state of one run: machines, network, clients and oracles.
 pub(super) struct World {
     random: SmallRng,
     run_config: RunConfig,
@@ -57,14 +68,16 @@ pub(super) struct World {
     network: Network,
     clients: Clients,
     end_offsets: EndRequests,
-    oracle: Oracle,
-    /// The target node and the term of a leadership transfer in progress.
-    transfer: Option<(u64, u64)>,
+    groups: PerGroup<Group>,
+    /// The feature under test. It is taken out while it runs.
+    feature: Option<Box<dyn Feature>>,
+    phase: Phase,
+    /// The last slice in which a machine with a replica was unhealthy, or a link was down.
+    disturbed_at: u64,
     /// The slice since which a majority has been healthy and connected, and its nodes as a bit set.
     healthy: (u64, u64),
+    /// The last slice in which the main group committed an entry.
     last_progress: u64,
-    /// The newest term that had a leader, which may have failed since.
-    newest_term: u64,
     /// The end of the current idle period, at which the leader is paused.
     idle_until: Option<u64>,
     /// A hash of all delivered messages.
@@ -74,14 +87,15 @@ pub(super) struct World {
 }
 
 impl World {
-    /// Creates a world from a seed. Without a `subject`, the entries are record batches.
-    fn new(
-        seed: u64,
-        subject: Option<Box<dyn Subject>>,
-        faults: impl FnOnce(&mut SmallRng) -> Faults,
-    ) -> Self {
+    /// Creates a world from a seed.
+    fn new(seed: u64, workload: Workload, faults: impl FnOnce(&mut SmallRng) -> Faults) -> Self {
         let mut random = SmallRng::seed_from_u64(seed);
         let nodes = [3, 3, 5, 2, 3][random.random_range(0..5)];
+        let (subject, mut feature) = match workload {
+            Workload::Partition => (None, None),
+            Workload::Machine(subject) => (Some(subject), None),
+            Workload::Feature(feature) => (None, Some(feature)),
+        };
         let kind = if subject.is_some() { GroupKind::Machine } else { GroupKind::Partition };
         let faults = faults(&mut random);
         let segment_bytes = [4 << 10, 8 << 10, 16 << 10][random.random_range(0..3)];
@@ -92,7 +106,23 @@ impl World {
             segment_ms: [None, Some(15_000)][random.random_range(0..2)],
             ..PartitionSettings::default()
         };
-        let run_config = RunConfig { kind, nodes, partition, injected_bug: faults.injected_bug };
+        let mut partitions = vec![partition];
+        let mut groups = vec![Group::new(Oracle::new(subject))];
+        if let Some(feature) = &mut feature {
+            feature.set_up(&mut random, &mut |settings| {
+                let group = MAIN_GROUP + groups.len() as u64;
+                partitions.push(settings);
+                groups.push(Group::new(Oracle::for_feature()));
+                group
+            });
+        }
+        let run_config = RunConfig {
+            kind,
+            nodes,
+            partitions: partitions.into_iter().collect(),
+            feature_level: feature.as_ref().map(|feature| feature.feature_level()),
+            injected_bug: faults.injected_bug,
+        };
         let all = 1..=nodes + SPARE_MACHINES;
         let machines = all.map(|node| (node, Machine::new(node, random.random())));
         let mut machines: BTreeMap<u64, Machine> = machines.collect();
@@ -110,11 +140,12 @@ impl World {
             network: Network::default(),
             clients: Clients::new(),
             end_offsets: EndRequests::default(),
-            oracle: Oracle::new(subject),
-            transfer: None,
+            groups: groups.into_iter().collect(),
+            feature,
+            phase: Phase::Faulty,
+            disturbed_at: 0,
             healthy: (0, 0),
             last_progress: 0,
-            newest_term: 0,
             idle_until: None,
             digest: 0,
             counters: Counters::default(),
@@ -139,21 +170,26 @@ impl World {
             assert!(self.now < until, "a producer was not served after all faults were healed");
             self.run_slice();
         }
-        self.clients.is_stopped = true;
+        self.run_until_feature_finishes();
+        self.phase = Phase::Draining;
+        self.run_until_feature_finishes();
         self.run_until_converged();
         self.resend_last_batches();
         self.run_until_converged();
-        let members = self.machines.values().filter(|machine| machine.replica.is_some());
-        let cores = members.map(|machine| {
-            machine.running.as_ref().expect("every machine is up after healing").core()
-        });
-        self.oracle.check_final_state(cores, &mut self.counters);
+        for group in self.groups.ids() {
+            let members = self.machines.values().filter(|machine| machine.replica.is_some());
+            let cores =
+                members.map(|it| it.core(group).expect("every machine is up after healing"));
+            self.groups[group].oracle.check_final_state(cores, &mut self.counters);
+        }
+        self.with_feature(|feature, cluster| feature.check_final_state(cluster));
         self.counters.count("runs");
         self.counters.add("simulated seconds", self.now / SLICES_PER_SECOND);
     }
 
     fn heal(&mut self) {
         self.log_event(format_args!("healing"));
+        self.phase = Phase::Healed;
         self.faults = Faults { injected_bug: self.faults.injected_bug, ..Faults::NONE };
         self.network.heal_all();
         self.idle_until = None;
@@ -175,6 +211,15 @@ impl World {
         self.replace_dead_machines();
     }
 
+    /// Runs until the feature, if any, has no work left in the current phase.
+    fn run_until_feature_finishes(&mut self) {
+        let until = self.now + 2 * Self::LIVENESS_DEADLINE_SLICES;
+        while let Some(what) = self.unfinished_feature() {
+            assert!(self.now < until, "after all faults were healed, {what}");
+            (0..SLICES_PER_TICK).for_each(|_| self.run_slice());
+        }
+    }
+
     /// Runs until all requests are complete and the replicas have converged.
     fn run_until_converged(&mut self) {
         let until = self.now + Self::LIVENESS_DEADLINE_SLICES;
@@ -189,12 +234,13 @@ impl World {
     }
 
     fn has_converged(&self) -> bool {
-        if !self.is_placement_stable() {
-            return false;
-        }
+        self.is_placement_stable() && self.groups.ids().all(|group| self.group_has_converged(group))
+    }
+
+    fn group_has_converged(&self, group: u64) -> bool {
         let members = self.machines.values().filter(|machine| machine.replica.is_some());
         let positions = members.map(|machine| {
-            let core = machine.running.as_ref()?.core();
+            let core = machine.core(group)?;
             (core.committed() == core.reader().last_index())
                 .then(|| (core.committed(), core.view().log_start_offset))
         });
@@ -226,19 +272,6 @@ impl World {
         self.machines.keys().copied().collect()
     }
 
-    /// Picks a node for a fault, choosing the leader half of the time.
-    fn pick_fault_node(&mut self) -> u64 {
-        let leader = self.machines.values().find(|machine| machine.is_leader()).map(|m| m.node);
-        match leader {
-            Some(leader) if self.random.random_range(0..2) == 0 => leader,
-            _ => {
-                let held = self.machines.values().filter(|machine| machine.replica.is_some());
-                let held: Vec<u64> = held.map(|machine| machine.node).collect();
-                held[self.random.random_range(0..held.len())]
-            }
-        }
-    }
-
     /// Advances by one slice: injects faults, delivers packets, and runs the clients and machines.
     fn run_slice(&mut self) {
         self.now += 1;
@@ -251,6 +284,7 @@ impl World {
         self.produce();
         self.consume();
         self.request_end_offsets();
+        self.with_feature(|feature, cluster| feature.step(cluster));
         if self.now.is_multiple_of(SLICES_PER_TICK) {
             self.reconcile();
         }
@@ -289,8 +323,14 @@ impl World {
         }
     }
 
-    /// Checks liveness: a healthy, connected majority must commit within a bounded time.
+    /// Checks liveness: a healthy, connected majority of the main group must commit within a
+    /// bounded time.
     fn check_liveness(&mut self) {
+        let is_faulty =
+            |machine: &Machine| machine.replica.is_some() && !machine.is_healthy(self.now);
+        if !self.network.is_whole() || self.machines.values().any(is_faulty) {
+            self.disturbed_at = self.now;
+        }
         let healthy: Vec<u64> =
             self.machines.values().filter(|m| m.is_healthy(self.now)).map(|m| m.node).collect();
         let open = |a: u64, b: u64| self.network.is_open(a, b) && self.network.is_open(b, a);
@@ -313,7 +353,7 @@ impl World {
             self.healthy = (self.now, found);
         }
         let since = self.healthy.0.max(self.last_progress);
-        let is_idle = self.clients.is_stopped || self.idle_until.is_some();
+        let is_idle = self.phase == Phase::Draining || self.idle_until.is_some();
         let is_served = found == 0 || is_idle || self.now - since < Self::LIVENESS_DEADLINE_SLICES;
         assert!(is_served, "nodes {found:b} are healthy, and nothing was committed since {since}");
     }
@@ -323,54 +363,63 @@ impl World {
         let running = || self.machines.values().filter_map(|machine| machine.running.as_ref());
         let replicas: Vec<u64> = nodes
             .iter()
-            .filter_map(|node| Some(self.machines[node].running.as_ref()?.core().replica()))
+            .filter_map(|node| Some(self.machines[node].core(MAIN_GROUP)?.replica()))
             .collect();
-        let views = running().map(|running| running.view.members());
+        let views = running().map(|running| running.replicas[MAIN_GROUP].view.members());
         let mut known = views.filter(|members| !members.voters.is_empty()).peekable();
         known.peek().is_some()
             && known.all(|members| is_quorum(members, |id| replicas.contains(&id)))
     }
 
-    /// Runs one iteration on a machine, checks it with the oracle, and executes its effects.
+    /// Runs one iteration on a machine, checks it with the oracles, and executes its effects.
     fn run_iteration(&mut self, node: u64) {
-        let Self { machines, run_config, random, counters, oracle, .. } = self;
+        let Self { machines, run_config, random, counters, .. } = self;
         let machine = machines.get_mut(&node).expect("the node exists");
         let Some(outcome) = machine.run_iteration(self.now, run_config, random, counters) else {
             return;
         };
-        let Some(running) = &mut machine.running else { return };
-        let changed = running.take_changed_members();
-        if running.view.record_members(changed) && running.core().is_leader() {
-            counters.count("joint configurations");
+        for group in self.groups.ids() {
+            self.observe(node, group, outcome.installed.contains(&group));
         }
-        let observations = running.observe(oracle);
-        if observations.truncated && !outcome.installed {
+        self.execute_effects(node, outcome);
+        self.with_feature(|feature, cluster| feature.check_node(cluster, node));
+    }
+
+    /// Checks a replica with its group's oracle, and counts what has changed.
+    fn observe(&mut self, node: u64, group: u64, has_installed_snapshot: bool) {
+        let machine = self.machines.get_mut(&node).expect("the node exists");
+        let Some(running) = &mut machine.running else { return };
+        let changed = running.take_changed_members(group);
+        if running.replicas[group].view.record_members(changed) && running.core(group).is_leader() {
+            self.counters.count("joint configurations");
+        }
+        let observations = running.observe(group, &mut self.groups[group].oracle);
+        if has_installed_snapshot {
+            self.counters.count("snapshots installed");
+            self.log_event(format_args!("snapshot of group {group} on {node}"));
+        } else if observations.truncated {
             self.counters.count("log truncations");
         }
         if observations.log_start_moved {
             self.counters.count("log start offset advances");
         }
-        if observations.progress {
+        if observations.progress && group == MAIN_GROUP {
             self.last_progress = self.now;
         }
         if let Some(term) = observations.elected {
-            self.newest_term = self.newest_term.max(term);
             self.counters.count("leaders elected");
-            self.log_event(format_args!("leader {node} in {term}"));
-            if self.transfer.take_if(|(_, from)| *from < term).is_some_and(|(to, _)| to == node) {
+            self.log_event(format_args!("{node} leads group {group} in {term}"));
+            let Group { newest_term, transfer, .. } = &mut self.groups[group];
+            *newest_term = term.max(*newest_term);
+            if transfer.take_if(|(_, from)| *from < term).is_some_and(|(to, _)| to == node) {
                 self.counters.count("leadership transfers");
             }
         }
-        self.execute_effects(node, outcome);
     }
 
     fn execute_effects(&mut self, node: u64, outcome: IterationEffects) {
-        if outcome.installed {
-            self.counters.count("snapshots installed");
-            self.log_event(format_args!("snapshot on {node}"));
-        }
-        if let Some((to, term)) = outcome.transferee {
-            self.transfer = Some((to, term));
+        for (group, to, term) in outcome.transfers {
+            self.groups[group].transfer = Some((to, term));
         }
         if outcome.heartbeat_due {
             for to in self.nodes().into_iter().filter(|to| *to != node) {
@@ -400,12 +449,12 @@ impl World {
     fn start(&mut self, node: u64) {
         let seed = self.random.random();
         let machine = self.machines.get_mut(&node).expect("the node exists");
-        if let Err(error) = machine.start(self.now, &self.run_config, self.oracle.subject(), seed) {
+        let subject = self.groups[MAIN_GROUP].oracle.subject();
+        if let Err(error) = machine.start(self.now, &self.run_config, subject, seed) {
             assert!(
                 error.is_disk_full() && machine.full_until > 0,
-                "node {node}: {error}; journal record and applied index: {:?}, checkpoints: {:?}",
-                machine.saved_progress(),
-                machine.checkpoints()
+                "node {node}: {error}; {:?}",
+                self.groups.ids().map(|group| machine.stored_state(group)).collect::<Vec<_>>()
             );
             machine.restart_at = self.now + 50;
             self.counters.count("starts failed on a full disk");
@@ -417,135 +466,7 @@ impl World {
         self.run_iteration(node);
     }
 
-    fn inject_faults(&mut self) {
-        let Some(mean) = self.faults.mean_interval_slices else { return };
-        if self.next_fault_at > self.now {
-            return;
-        }
-        self.next_fault_at = self.now + self.random.random_range(1..2 * mean);
-        let drawn = FaultEvent::draw(&mut self.random);
-        let fault = self.faults.only.unwrap_or(drawn);
-        let node = self.pick_fault_node();
-        let until = self.now + self.random.random_range(50..1_500);
-        self.log_event(format_args!("{fault:?} {node} until {until}"));
-        match fault {
-            FaultEvent::Crash => self.crash(node),
-            FaultEvent::CrashAll => {
-                self.counters.count("power losses of all machines");
-                self.nodes().into_iter().for_each(|node| self.crash(node));
-            }
-            FaultEvent::Kill => self.kill(node),
-            FaultEvent::Cut => {
-                let others = self.nodes().into_iter().filter(|other| *other != node).collect();
-                let (kind, links) = self.network.cut(node, others, until, &mut self.random);
-                self.counters.count(kind);
-                self.log_event(format_args!("{kind}: {links:?}"));
-            }
-            FaultEvent::Pause => {
-                self.counters.count("process pauses");
-                self.machine(node).paused_until = until;
-            }
-            FaultEvent::SlowDisk => {
-                self.counters.count("slow disks");
-                self.machine(node).slow_until = until;
-            }
-            FaultEvent::FullDisk => {
-                let room = self.random.random_range(0..30_000);
-                if self.machine(node).fill_disk(until, room) {
-                    self.counters.count("full disks");
-                }
-            }
-            FaultEvent::ClockJump => {
-                self.counters.count("clock jumps");
-                let jump = self.random.random_range(-3_600_000..3_600_000);
-                self.machine(node).clock_offset_ms += jump;
-            }
-            FaultEvent::Transfer => {
-                for machine in self.machines.values_mut() {
-                    machine.transfer = machine.is_leader().then_some(None);
-                }
-            }
-            FaultEvent::Trim => self.trim(),
-            FaultEvent::Idle => {
-                let until = self.now + self.random.random_range(100..600);
-                // Wait until the previous pause is over, so that its liveness check can finish.
-                if self.machines.values().all(|machine| machine.paused_until <= self.now) {
-                    self.idle_until.get_or_insert(until);
-                }
-            }
-            FaultEvent::Members => self.reassign(),
-            FaultEvent::Operators => self.run_operator_commands(),
-        }
-    }
-
-    /// Ends an idle period: clients resume just as the leader is paused.
-    fn end_idle_period(&mut self) {
-        if self.idle_until.is_none_or(|until| until > self.now) {
-            return;
-        }
-        self.idle_until = None;
-        self.last_progress = self.now;
-        if let Some(leader) = self.machines.values_mut().find(|machine| machine.is_leader()) {
-            // Pause beyond the liveness deadline, so that a new leader must be elected.
-            leader.paused_until = self.now + Self::LIVENESS_DEADLINE_SLICES * 3 / 2;
-            self.counters.count("leaders paused after an idle period");
-        }
-    }
-
     fn machine(&mut self, node: u64) -> &mut Machine {
         self.machines.get_mut(&node).expect("the node exists")
-    }
-
-    fn crash(&mut self, node: u64) {
-        let restart_at = self.now + self.random.random_range(20..800);
-        let machine = self.machines.get_mut(&node).expect("the node exists");
-        if machine.running.is_none() {
-            return;
-        }
-        machine.restart_at = restart_at;
-        machine.stop(self.now);
-        let lost = machine.disk.crash();
-        if let Some(replica) = machine.replica {
-            self.oracle.power_lost(replica);
-        }
-        self.counters.count("power losses");
-        if lost > 0 {
-            self.counters.count("power losses with lost pages");
-        }
-        self.log_event(format_args!("{node} loses {lost} pages, back at {restart_at}"));
-    }
-
-    fn kill(&mut self, node: u64) {
-        let restart_at = self.now + self.random.random_range(20..400);
-        let is_graceful = self.chance(500);
-        let machine = self.machines.get_mut(&node).expect("the node exists");
-        if machine.running.is_some() {
-            if is_graceful {
-                machine.shut_down(self.now, &mut self.random);
-                // The final iteration also changed the disk.
-                if let Some(running) = &mut machine.running {
-                    running.observe(&mut self.oracle);
-                }
-            }
-            machine.restart_at = restart_at;
-            machine.stop(self.now);
-            self.counters.count("processes killed");
-        }
-    }
-
-    /// Advances the log start offset, as a client would.
-    fn trim(&mut self) {
-        if self.run_config.kind == GroupKind::Machine {
-            return;
-        }
-        let Some(leader) = self.machines.values().find(|machine| machine.is_leader()) else {
-            return;
-        };
-        let (node, Some(running)) = (leader.node, leader.running.as_ref()) else { return };
-        let published = running.core().view();
-        let to = self.random.random_range(published.log_start_offset..=published.high_watermark);
-        let body = super::core::ProposalBody::AdvanceLogStart(to);
-        self.machine(node).proposals.push(super::core::Proposal { token: 0, body });
-        self.counters.count("trims");
     }
 }

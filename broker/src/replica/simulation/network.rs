@@ -13,6 +13,7 @@ use crate::replica::sync_pacer::SyncUrgency;
 #[derive(Clone, Debug)]
 pub(super) enum Packet {
     Raft {
+        group: u64,
         message: Box<RaftMessage>,
         from_node: u64,
         wants_appended: bool,
@@ -101,6 +102,11 @@ impl Network {
 
     pub(super) fn is_open(&self, from: u64, to: u64) -> bool {
         !self.cuts.iter().any(|cut| cut.links.contains(&(from, to)))
+    }
+
+    /// Returns whether no link is down.
+    pub(super) fn is_whole(&self) -> bool {
+        self.cuts.is_empty()
     }
 
     /// Removes the partitions that have expired.

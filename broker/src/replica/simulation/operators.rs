@@ -7,7 +7,7 @@ use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::World;
-use super::machine::REPLICA_BASE;
+use super::groups::{REPLICA_BASE, main_replica};
 use super::members::REPLICAS_MAX;
 use super::plan::InjectedBug;
 use crate::replica::core::{Proposal, ProposalBody};
@@ -85,23 +85,24 @@ impl World {
                 || injected_bug == Some(InjectedBug::UncheckedReplacement))
     }
 
-    /// Returns whether, in the leader's view, the Raft group has a majority of live, caught-up
+    /// Returns whether, in its leader's view, every Raft group has a majority of live, caught-up
     /// replicas without `node`. Replicas that are being replaced are excluded.
     pub(super) fn has_quorum_without(&self, node: Option<u64>) -> bool {
-        let leaders = self.machines.values().filter(|machine| machine.is_leader());
-        let newest = leaders.max_by_key(|machine| {
-            machine.running.as_ref().map(|running| running.core().view().term)
-        });
-        let Some(running) = newest.and_then(|machine| machine.running.as_ref()) else {
+        self.groups.ids().all(|group| self.group_has_quorum_without(group, node))
+    }
+
+    fn group_has_quorum_without(&self, group: u64, node: Option<u64>) -> bool {
+        let leaders = self.machines.values().filter(|machine| machine.is_leader(group));
+        let leaders = leaders.filter_map(|machine| Some((machine, machine.core(group)?)));
+        let Some((leader, core)) = leaders.max_by_key(|(_, core)| core.view().term) else {
             return false;
         };
-        let core = running.core();
         // Proposals queued on the leader would be processed before this check.
-        let leader = self.machines.values().find(|it| it.replica == Some(core.replica()));
-        let is_members = |it: &Proposal| matches!(it.body, ProposalBody::Members(_));
-        let is_changing = core.is_changing_members()
-            || leader.is_some_and(|leader| leader.proposals.iter().any(is_members));
-        if core.view().term < self.newest_term || is_changing {
+        let is_members = |(to, proposal): &(u64, Proposal)| {
+            *to == group && matches!(proposal.body, ProposalBody::Members(_))
+        };
+        let is_changing = core.is_changing_members() || leader.proposals.iter().any(is_members);
+        if core.view().term < self.groups[group].newest_term || is_changing {
             return false;
         }
         let (members, followers): (Members, _) = (core.members(), core.followers());
@@ -111,7 +112,8 @@ impl World {
         };
         members.has_complete_majority(|id| {
             let Some(on) = members.nodes.get(&id) else { return false };
-            let is_superseded = self.placement.assigned_to(*on).is_some_and(|newer| newer > id);
+            let is_superseded =
+                self.placement.assigned_to(*on).is_some_and(|newer| newer > main_replica(id));
             Some(*on) != node && !self.machines[on].is_dead && !is_superseded && is_caught_up(id)
         })
     }

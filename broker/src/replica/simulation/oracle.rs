@@ -1,4 +1,4 @@
-//! Checks the invariants that must hold in every run, under every fault.
+//! Checks the invariants that must hold for a Raft group in every run, under every fault.
 //!
 //! The oracle records everything that was appended, committed, acknowledged and read. It never
 //! influences a run.
@@ -13,8 +13,8 @@ use highwater_proto::v1::Acks;
 use highwater_storage::StoredEntry;
 use rand::rngs::SmallRng;
 
+use super::groups::{REPLICA_BASE, main_replica};
 use super::history::{History, Subject};
-use super::machine::REPLICA_BASE;
 use super::plan::Counters;
 use crate::replica::core::{Appended, Core};
 use crate::replica::envelope::EntryKind;
@@ -118,11 +118,31 @@ pub(super) struct Oracle {
     /// Commands by index and term, if the Raft group has a state machine.
     commands: HashMap<(u64, u64), Bytes>,
     history: Option<History>,
+    /// The entries for a feature's oracle, if the Raft group belongs to a feature.
+    feed: Option<Feed>,
+}
+
+/// Collects a Raft group's committed entries, which its replicas may delete at any time.
+#[derive(Default)]
+struct Feed {
+    /// Entries that are not known to be committed, by index and term.
+    appended: HashMap<(u64, u64), StoredEntry>,
+    committed: Vec<StoredEntry>,
 }
 
 impl Oracle {
     pub(super) fn new(subject: Option<Box<dyn Subject>>) -> Self {
         Self { checks_internal_state: true, history: subject.map(History::new), ..Self::default() }
+    }
+
+    /// Creates the oracle of a feature's partition. The feature checks the records.
+    pub(super) fn for_feature() -> Self {
+        Self { feed: Some(Feed::default()), ..Self::new(None) }
+    }
+
+    /// Returns the entries of a feature's partition that were committed since the last call.
+    pub(super) fn take_committed(&mut self) -> Vec<StoredEntry> {
+        std::mem::take(&mut self.feed.as_mut().expect("the group belongs to a feature").committed)
     }
 
     /// Returns the state machine under test, if any.
@@ -245,6 +265,10 @@ impl Oracle {
             known.prev_term, prev_term,
             "the entry before {index} of term {term} differs on {replica}"
         );
+        if let Some(feed) = self.feed.as_mut().filter(|_| known.appended == 0) {
+            let payload = Bytes::copy_from_slice(&entry.payload);
+            feed.appended.insert((index, term), StoredEntry { payload, ..entry.clone() });
+        }
         known.appended |= bit(replica);
         if entry.meta.kind == EntryKind::Batch as u8 {
             let header = BatchHeader::read(&entry.payload).expect("a stored batch");
@@ -331,6 +355,9 @@ impl Oracle {
             before.is_none_or(|before| before.term == term),
             "entry {index} was already committed as {before:?}"
         );
+        if let Some(feed) = &mut self.feed {
+            feed.committed.extend(feed.appended.remove(&(index, term)));
+        }
         if let Some(history) = &mut self.history {
             history.commit(index, self.commands.get(&(index, term)));
         }
@@ -463,7 +490,9 @@ impl Oracle {
                 let committed = self.committed.get(&entry.meta.index).map(|found| found.term);
                 assert_eq!(committed, Some(entry.meta.term), "entry {}", entry.meta.index);
             }
-            self.check_records(core, published.log_start_offset);
+            if self.feed.is_none() {
+                self.check_records(core, published.log_start_offset);
+            }
             counters.add("entries compared at the end", all.len() as u64);
         }
         for pair in cores.windows(2) {
@@ -524,7 +553,7 @@ pub(super) fn is_quorum(members: &Members, holds: impl Fn(u64) -> bool) -> bool 
 }
 
 fn bit(replica: u64) -> u128 {
-    1 << (replica - REPLICA_BASE)
+    1 << (main_replica(replica) - REPLICA_BASE)
 }
 
 fn fingerprint(entry: &StoredEntry) -> u64 {

@@ -3,35 +3,53 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use super::groups::MAIN_GROUP;
 use super::plan::{Counters, EXPECTED, FaultEvent, Faults, InjectedBug};
-use super::{Subject, World};
+use super::{Feature, Subject, World};
 
 /// The default number of seeds. `scripts/simulate` overrides it.
 const SEEDS: u64 = 30;
+/// The default number of seeds for a feature, whose runs have several Raft groups and take longer.
+const FEATURE_SEEDS: u64 = 4;
 /// The default simulated duration of a run. `scripts/simulate` overrides it.
 const SECONDS: u64 = 60;
 /// Minimum runs for checking event frequencies. Fewer may miss a kind of fault by chance.
 const FREQUENCY_CHECK_RUNS_MIN: u64 = 10;
 
-/// A kind of Raft group to simulate.
+/// What a run simulates.
+pub(crate) enum Workload {
+    /// One partition with producers and consumers.
+    Partition,
+    /// One Raft group that replicates a state machine.
+    Machine(Box<dyn Subject>),
+    /// A feature's partitions, beside the one of `Partition`.
+    Feature(Box<dyn Feature>),
+}
+
+/// A kind of simulation.
 pub(crate) struct Runs {
     /// The value for `scripts/simulate --group`.
     pub(crate) group: &'static str,
-    /// Creates the state machine under test, or returns `None` for record batches.
-    pub(crate) subject: fn() -> Option<Box<dyn Subject>>,
-    /// Expected events per simulated hour, in addition to `EXPECTED`.
+    pub(crate) workload: fn() -> Workload,
+    /// Expected events per simulated hour, in addition to `EXPECTED` unless it is a feature.
     pub(crate) expected: &'static [(&'static str, u64)],
 }
 
 impl Runs {
     fn world(&self, seed: u64, injected_bug: Option<InjectedBug>) -> World {
-        World::new(seed, (self.subject)(), |random| Faults { injected_bug, ..Faults::all(random) })
+        World::new(seed, (self.workload)(), |random| Faults { injected_bug, ..Faults::all(random) })
     }
 
     /// Runs the seeds selected by the environment, and prints the event counts.
     pub(crate) fn check_seeds(&self) {
         let first = env_or("HIGHWATER_SIMULATION_FIRST", 1);
-        let seeds = env_or("HIGHWATER_SIMULATION_SEEDS", SEEDS);
+        let (seeds, common) = match (self.workload)() {
+            // Faults at step boundaries change the frequencies of the common events.
+            Workload::Feature(_) => {
+                (env_or("HIGHWATER_SIMULATION_FEATURE_SEEDS", FEATURE_SEEDS), &[][..])
+            }
+            _ => (env_or("HIGHWATER_SIMULATION_SEEDS", SEEDS), EXPECTED),
+        };
         let seconds = env_or("HIGHWATER_SIMULATION_SECONDS", SECONDS);
         let group = self.group;
         let mut sum = Counters::default();
@@ -49,7 +67,7 @@ impl Runs {
         }
         println!("group {group}, seeds {first} to {}\n{sum}", first + seeds - 1);
         assert!(failed.is_empty(), "failing seeds of group {group}: {failed:?}");
-        let too_rare = sum.too_rare(EXPECTED, self.expected);
+        let too_rare = sum.too_rare(common, self.expected);
         assert!(seeds < FREQUENCY_CHECK_RUNS_MIN || too_rare.is_empty(), "too rare: {too_rare:#?}");
     }
 
@@ -65,7 +83,7 @@ impl Runs {
         assert_ne!(a.0, trace(43).0);
     }
 
-    /// Checks that a bug injected by the subject fails one of `seeds` runs with a message that
+    /// Checks that a bug injected by the workload fails one of `seeds` runs with a message that
     /// contains `expected_text`. Unless `checks_internal_state`, only client-visible behaviour is
     /// checked.
     pub(crate) fn assert_detects_bug(
@@ -77,7 +95,7 @@ impl Runs {
     ) {
         let world = |seed| {
             let mut world = self.world(seed, None);
-            world.oracle.checks_internal_state = checks_internal_state;
+            world.groups[MAIN_GROUP].oracle.checks_internal_state = checks_internal_state;
             world
         };
         let why = first_failure(bug, seeds, world);
@@ -94,7 +112,7 @@ impl Runs {
     ) {
         let world = |seed| {
             let mut world = self.world(seed, Some(injected_bug));
-            world.oracle.checks_internal_state = false;
+            world.groups[MAIN_GROUP].oracle.checks_internal_state = false;
             world.faults.only = only;
             world
         };

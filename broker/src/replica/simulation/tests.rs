@@ -2,10 +2,13 @@
 
 use super::World;
 use super::plan::{EXPECTED_FOR_PARTITIONS, FaultEvent, Faults, InjectedBug};
-use super::runs::{Runs, run};
+use super::runs::{Runs, Workload, run};
 
-const PARTITION: Runs =
-    Runs { group: "partition", subject: || None, expected: EXPECTED_FOR_PARTITIONS };
+const PARTITION: Runs = Runs {
+    group: "partition",
+    workload: || Workload::Partition,
+    expected: EXPECTED_FOR_PARTITIONS,
+};
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
@@ -14,7 +17,7 @@ fn the_same_seed_gives_the_same_trace() {
 
 #[test]
 fn without_faults_one_leader_acknowledges_everything() {
-    let world = World::new(1, None, |_| Faults::NONE);
+    let world = World::new(1, Workload::Partition, |_| Faults::NONE);
     let world = run(world, 30).unwrap_or_else(|why| panic!("{why}"));
     assert!(world.counters.get("acknowledged: synced by a majority") > 100, "{}", world.counters);
     assert_eq!(world.counters.get("leaders elected"), 1, "{}", world.counters);

@@ -1,0 +1,373 @@
+//! A simulated broker process: a real worker with its replicas, and the disk operations of its
+//! helper threads.
+
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::mpsc::Receiver;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use highwater_proto::internal::PeerBatch;
+use highwater_storage::{Disk, DiskReserve, HardStateJournal, StorageError};
+use parking_lot::Mutex;
+use rand::Rng;
+use rand::rngs::SmallRng;
+use tokio::sync::{mpsc, oneshot};
+
+use super::groups::PerGroup;
+use super::machine::{
+    DATA_DIR, ELECTION_TICKS, HEARTBEAT_TICKS, IterationEffects, RunConfig, SLICE_MS,
+    SLICES_PER_TICK,
+};
+use super::network::Packet;
+use super::oracle::{Observations, ObservedReplica, Oracle};
+use super::plan::InjectedBug;
+use crate::budget::Decompressor;
+use crate::env::Clock;
+use crate::error::BrokerError;
+use crate::locks::{Rank, RankedLock};
+use crate::metrics::Metrics;
+use crate::replica::core::{Core, CoreResponse};
+use crate::replica::engine::{EngineConfig, PeerSender, SegmentTransfer, new_worker};
+use crate::replica::file_tasks::{self, FileTask, FileTasks};
+use crate::replica::inbox::Inbox;
+use crate::replica::input::{Input, MaySync};
+use crate::replica::members::Members;
+use crate::replica::sync_pacer::SyncUrgency;
+use crate::replica::syncer::PendingSync;
+use crate::replica::wall_clock::WallClock;
+use crate::replica::worker::{IterationResult, Worker};
+use crate::replica::worker_replica::Replica;
+use crate::replica::{PartitionHandle, convert};
+
+const SLICE: Duration = Duration::from_millis(SLICE_MS.unsigned_abs());
+const TICK: Duration = Duration::from_millis(SLICE_MS.unsigned_abs() * SLICES_PER_TICK);
+const TICKS_PER_RETENTION_CHECK: u32 = 40;
+
+/// Shared by all machines, because metrics are unused here and take longer to create than a
+/// machine.
+static METRICS: LazyLock<Arc<Metrics>> = LazyLock::new(Arc::default);
+static DECOMPRESSOR: LazyLock<Arc<Decompressor>> =
+    LazyLock::new(|| Arc::new(Decompressor::new(Arc::clone(&METRICS))));
+
+/// The parts of a data directory that all replicas share.
+pub(super) struct Storage {
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) journal: HardStateJournal,
+    pub(super) reserve: Arc<DiskReserve>,
+}
+
+/// A running process: a real worker, with its helper threads driven by the simulated clock.
+pub(super) struct Process {
+    pub(super) worker: Worker,
+    inbox: Arc<Inbox>,
+    clock: Arc<MachineClock>,
+    /// The batches that the worker has sent.
+    sent: Arc<RecordingSender>,
+    /// The reason for a fatal error, if any.
+    pub(super) fault: Arc<Mutex<Option<String>>>,
+    /// The running sync, and the slice in which it completes.
+    syncing: Option<(u64, PendingSync)>,
+    /// The simulated file threads.
+    files: Vec<FileThread>,
+    /// Response channels, by token.
+    waiting: Vec<(u64, oneshot::Receiver<Result<CoreResponse, BrokerError>>)>,
+    /// Receives segment transfer requests, which never occur here.
+    _pulls: mpsc::UnboundedReceiver<SegmentTransfer>,
+    pub(super) replicas: PerGroup<WatchedReplica>,
+}
+
+/// What the world has seen of a replica since its process started.
+pub(super) struct WatchedReplica {
+    pub(super) view: ObservedReplica,
+    /// The members that the oracle has seen.
+    members: Option<Arc<Members>>,
+    pub(super) elections_counted: u64,
+}
+
+struct FileThread {
+    receiver: Receiver<FileTask>,
+    in_progress: Option<(u64, Vec<FileTask>)>,
+}
+
+/// The clock that the worker sees.
+#[derive(Debug, Default)]
+struct MachineClock {
+    monotonic_ms: AtomicU64,
+    wall_ms: AtomicI64,
+}
+
+impl Clock for MachineClock {
+    fn monotonic(&self) -> Duration {
+        Duration::from_millis(self.monotonic_ms.load(Ordering::Relaxed))
+    }
+
+    fn wall_ms(&self) -> i64 {
+        self.wall_ms.load(Ordering::Relaxed)
+    }
+}
+
+impl MachineClock {
+    fn set(&self, now: u64, wall_ms: i64) {
+        self.monotonic_ms.store(now * SLICE_MS.unsigned_abs(), Ordering::Relaxed);
+        self.wall_ms.store(wall_ms, Ordering::Relaxed);
+    }
+}
+
+/// Outgoing batches, until the world collects them.
+#[derive(Debug, Default)]
+struct RecordingSender(Mutex<Vec<(u64, PeerBatch)>>);
+
+impl PeerSender for RecordingSender {
+    fn send(&self, node: u64, batch: PeerBatch) -> bool {
+        self.0.lock().push((node, batch));
+        true
+    }
+}
+
+impl Process {
+    /// Starts a worker, which adds the replicas in its first iteration. `time` is the current slice
+    /// and the wall clock.
+    pub(super) fn new(
+        node: u64,
+        Storage { disk, journal, reserve }: Storage,
+        cores: Vec<Core>,
+        run_config: &RunConfig,
+        time: (u64, i64),
+        seed: u64,
+    ) -> Self {
+        let clock = Arc::new(MachineClock::default());
+        clock.set(time.0, time.1);
+        let (sent, fault) =
+            (Arc::new(RecordingSender::default()), Arc::<Mutex<Option<String>>>::default());
+        let (pulls, _pulls) = mpsc::unbounded_channel();
+        let fatal_reason = Arc::clone(&fault);
+        let config = EngineConfig {
+            dir: DATA_DIR.into(),
+            node,
+            tick: TICK,
+            heartbeat_ticks: HEARTBEAT_TICKS,
+            election_ticks: ELECTION_TICKS,
+            retention_check: TICK * TICKS_PER_RETENTION_CHECK,
+            scrub_bytes_per_s: 0,
+            spare_bytes: 0,
+            compaction_map_bytes: 0,
+            pulls,
+            workers: 1,
+            may_wait: true,
+            seed,
+            disk,
+            reserve,
+            clock: clock.clone(),
+            metrics: Arc::clone(&METRICS),
+            outbox: sent.clone(),
+            fatal: Arc::new(move |why: String| _ = fatal_reason.lock().get_or_insert(why)),
+            leader_changed: Arc::new(|_, _, _| {}),
+        };
+        let (files, receivers) = FileTasks::new();
+        let wall_clock = WallClock::new(Arc::clone(&config.clock), Arc::clone(&METRICS));
+        let peers = (&Arc::default(), &Arc::new(wall_clock));
+        let inbox = Arc::<Inbox>::default();
+        let mut worker = new_worker(
+            &config,
+            &Arc::new(RankedLock::new(Rank::Journal, Mutex::new(journal))),
+            peers,
+            &files,
+            Arc::<Inbox>::clone(&inbox),
+        );
+        worker.next_tick = clock.monotonic()
+            + SLICE * u32::try_from(seed % SLICES_PER_TICK).expect("the value fits in u32");
+        if let Some(level) = run_config.feature_level {
+            worker.inbox.push(Input::FeatureLevel(level));
+        }
+        for core in cores {
+            let settings = run_config.partitions[core.group()];
+            worker.inbox.push(Input::Add(Box::new(Replica::new(core, settings, node))));
+        }
+        let thread = |receiver| FileThread { receiver, in_progress: None };
+        let watched = |_| WatchedReplica {
+            view: ObservedReplica::new(),
+            members: None,
+            elections_counted: 0,
+        };
+        Self {
+            worker,
+            inbox,
+            clock,
+            sent,
+            fault,
+            syncing: None,
+            files: receivers.into_iter().map(thread).collect(),
+            waiting: Vec::new(),
+            _pulls,
+            replicas: run_config.partitions.ids().map(watched).collect(),
+        }
+    }
+
+    pub(super) fn set_time(&self, now: u64, wall_ms: i64) {
+        self.clock.set(now, wall_ms);
+    }
+
+    pub(super) fn core(&self, group: u64) -> &Core {
+        &self.worker.replicas[&group].core
+    }
+
+    pub(super) fn core_mut(&mut self, group: u64) -> &mut Core {
+        &mut self.worker.replicas.get_mut(&group).expect("the process has every group").core
+    }
+
+    /// Returns a replica's handle. No worker is attached to the inbox, so what the handle submits
+    /// waits for the machine's next iteration.
+    pub(super) fn handle(&self, group: u64) -> PartitionHandle {
+        PartitionHandle {
+            shared: Arc::clone(&self.worker.replicas[&group].shared),
+            inbox: Arc::clone(&self.inbox),
+            decompressor: Arc::clone(&DECOMPRESSOR),
+        }
+    }
+
+    /// Checks a replica with its group's oracle, unless it is quarantined.
+    pub(super) fn observe(&mut self, group: u64, oracle: &mut Oracle) -> Observations {
+        let core = &self.worker.replicas[&group].core;
+        match core.quarantined() {
+            Some(_) => Observations::default(),
+            None => oracle.observe(core, &mut self.replicas[group].view),
+        }
+    }
+
+    /// Returns a group's membership if it has changed since the last call.
+    pub(super) fn take_changed_members(&mut self, group: u64) -> Option<Arc<Members>> {
+        let now = Arc::clone(&self.worker.replicas[&group].shared.members.read());
+        let seen = &mut self.replicas[group].members;
+        if seen.as_ref().is_some_and(|seen| Arc::ptr_eq(seen, &now)) {
+            return None;
+        }
+        *seen = Some(Arc::clone(&now));
+        Some(now)
+    }
+
+    /// Moves the worker's responses and messages to `outcome`.
+    pub(super) fn collect_output(&mut self, node: u64, outcome: &mut IterationEffects) {
+        self.waiting.retain_mut(|(token, waiting)| match waiting.try_recv() {
+            Ok(response) => {
+                outcome.responses.push((*token, response));
+                false
+            }
+            Err(error) => error == oneshot::error::TryRecvError::Empty,
+        });
+        for (to, batch) in self.sent.0.lock().drain(..) {
+            outcome.packets.extend(packets(node, batch).map(|packet| (to, packet)));
+        }
+    }
+
+    pub(super) fn submit(
+        &mut self,
+        token: u64,
+        input: impl FnOnce(oneshot::Sender<Result<CoreResponse, BrokerError>>) -> Input,
+    ) {
+        let (response, waiting) = oneshot::channel();
+        self.waiting.push((token, waiting));
+        self.worker.inbox.push(input(response));
+    }
+
+    /// Completes the disk operations that are due, and starts the queued ones.
+    pub(super) fn run_disk_tasks(
+        &mut self,
+        now: u64,
+        is_slow: bool,
+        skips_sync: bool,
+        random: &mut SmallRng,
+    ) {
+        let Self { worker, syncing, files, .. } = self;
+        if let Some((_, mut pending)) = syncing.take_if(|(due, _)| *due <= now) {
+            let synced = match skips_sync {
+                true => Some(pending.take_points()),
+                false => worker.syncer.try_sync(&mut pending),
+            };
+            if let Some(synced) = synced {
+                worker.syncer.complete(synced, pending, &*worker.inbox);
+            }
+        }
+        let mut completion_time = || match is_slow {
+            true => now + random.random_range(20..150),
+            false => now + random.random_range(1..4),
+        };
+        if syncing.is_none() {
+            *syncing = worker.syncer.take_now().map(|pending| (completion_time(), pending));
+        }
+        for thread in files {
+            if let Some((_, tasks)) = thread.in_progress.take_if(|(due, _)| *due <= now) {
+                // A broker tolerates a failed checkpoint, but here only a full disk may cause one.
+                // Writing it again below is a no-op.
+                for task in &tasks {
+                    let FileTask::Checkpoint(files, log, checkpoint) = task else { continue };
+                    let result = files.write_checkpoint_unsynced(log, checkpoint);
+                    let is_ok = result.as_ref().map_or_else(StorageError::is_disk_full, |()| true);
+                    assert!(is_ok, "a checkpoint could not be written: {result:?}");
+                }
+                file_tasks::run_batch(tasks.into_iter(), &worker.journal, &*worker.fatal);
+            }
+            if thread.in_progress.is_none() {
+                let tasks: Vec<FileTask> = thread.receiver.try_iter().collect();
+                thread.in_progress = (!tasks.is_empty()).then(|| (completion_time(), tasks));
+            }
+        }
+    }
+
+    /// Runs one worker iteration, either as its own thread or as a submitting thread that may sync
+    /// inline.
+    pub(super) fn run_worker(&mut self, may_sync: MaySync) {
+        let result = self.worker.run_once(may_sync, may_sync == MaySync::No);
+        if let IterationResult::SyncInline(permit) = result
+            && let Some(points) = permit.sync()
+        {
+            // Defer this to the next iteration, so that the oracle observes each one separately.
+            self.worker.inbox.push(Input::Synced(points));
+        }
+    }
+
+    /// Delivers a packet from another machine. Adds the group and index of a snapshot to
+    /// `snapshots`.
+    pub(super) fn receive(
+        &mut self,
+        packet: Packet,
+        injected_bug: Option<InjectedBug>,
+        snapshots: &mut Vec<(u64, u64)>,
+    ) {
+        let worker = &self.worker;
+        let input = match packet {
+            Packet::Raft { group, message, from_node: node, wants_appended, urgency } => {
+                worker.heartbeats.record_peer(node, 0);
+                let snapshot = message.snapshot.as_ref().and_then(|it| it.metadata.as_ref());
+                snapshots.extend(snapshot.map(|metadata| (group, metadata.index)));
+                let message = convert::from_wire(*message).expect("peers send valid messages");
+                Input::Step { group, node, message, wants_appended, urgency }
+            }
+            Packet::Appended { ack, from_node: node } => Input::PeerAppended { node, ack },
+            Packet::Quiesce { incoming, from_node: node } => Input::Quiesce { node, incoming },
+            Packet::Clock { from_node, clock_ms } => {
+                return worker.wall_clock.record_peer(from_node, clock_ms);
+            }
+            Packet::Heartbeat { .. } if injected_bug == Some(InjectedBug::NeverWake) => return,
+            Packet::Heartbeat { from_node, boots } => {
+                return worker.heartbeats.record_peer(from_node, boots);
+            }
+        };
+        worker.inbox.push(input);
+    }
+}
+
+/// Splits a batch into packets that can be lost individually.
+fn packets(from_node: u64, batch: PeerBatch) -> impl Iterator<Item = Packet> {
+    let urgency = SyncUrgency::of(&batch);
+    let PeerBatch { messages, appended, quiesces, clock_ms, .. } = batch;
+    let raft = messages.into_iter().map(move |sent| {
+        let message = Box::new(sent.message.expect("a worker sends complete messages"));
+        let (group, wants_appended) = (sent.group_id, sent.wants_appended);
+        Packet::Raft { group, message, from_node, wants_appended, urgency }
+    });
+    let appended = appended.into_iter().map(move |ack| Packet::Appended { ack, from_node });
+    let quiesces =
+        quiesces.into_iter().map(move |incoming| Packet::Quiesce { incoming, from_node });
+    let clock = (clock_ms != 0).then_some(Packet::Clock { from_node, clock_ms });
+    raft.chain(appended).chain(quiesces).chain(clock)
+}

@@ -40,6 +40,7 @@ mod service;
 pub mod service_manager;
 mod shared_map;
 mod traces;
+mod transactions;
 mod web;
 
 /// Tests use the same allocator as the binary. With the C library's, the simulator spends a third

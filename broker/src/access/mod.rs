@@ -183,6 +183,8 @@ pub(crate) enum Resource<'a> {
     Topic(&'a str),
     /// A consumer group, or a service in the registry.
     Group(&'a str),
+    /// A transactional ID.
+    Transaction(&'a str),
     /// The cluster: everything that is not a topic or a group.
     Cluster,
 }

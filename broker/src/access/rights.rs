@@ -70,13 +70,14 @@ impl Resource<'_> {
         match self {
             Self::Topic(_) => TOPIC,
             Self::Group(_) => GROUP,
+            Self::Transaction(_) => TRANSACTIONAL_ID,
             Self::Cluster => CLUSTER,
         }
     }
 
     pub(crate) fn name(&self) -> &str {
         match self {
-            Self::Topic(name) | Self::Group(name) => name,
+            Self::Topic(name) | Self::Group(name) | Self::Transaction(name) => name,
             Self::Cluster => CLUSTER_NAME,
         }
     }
@@ -98,6 +99,7 @@ impl Resource<'_> {
             Self::Group(_) => {
                 &[Op::READ, Op::DELETE, Op::DESCRIBE, Op::DESCRIBE_CONFIGS, Op::ALTER_CONFIGS]
             }
+            Self::Transaction(_) => &[Op::WRITE, Op::DESCRIBE],
             Self::Cluster => &[
                 Op::CREATE,
                 Op::ALTER,
@@ -116,6 +118,7 @@ impl fmt::Display for Resource<'_> {
         match self {
             Self::Topic(name) => write!(formatter, "topic '{name}'"),
             Self::Group(name) => write!(formatter, "group '{name}'"),
+            Self::Transaction(name) => write!(formatter, "transaction '{name}'"),
             Self::Cluster => formatter.write_str("the cluster"),
         }
     }

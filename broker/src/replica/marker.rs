@@ -1,5 +1,9 @@
 //! What a partition and a transaction coordinator exchange: markers and verifications.
 
+use highwater_proto::v1;
+
+use crate::error::BrokerError;
+
 /// The feature level from which transactional batches and markers may be written.
 pub(crate) const TRANSACTIONS_LEVEL: u32 = 6;
 
@@ -10,11 +14,35 @@ pub(crate) struct ProducerEpoch {
     pub(crate) epoch: i16,
 }
 
+impl From<ProducerEpoch> for v1::TransactionProducer {
+    fn from(ProducerEpoch { id, epoch }: ProducerEpoch) -> Self {
+        Self { id, epoch: epoch.cast_unsigned().into() }
+    }
+}
+
+impl TryFrom<v1::TransactionProducer> for ProducerEpoch {
+    type Error = BrokerError;
+
+    fn try_from(producer: v1::TransactionProducer) -> Result<Self, BrokerError> {
+        let epoch = i16::try_from(producer.epoch).map_err(|_| BrokerError::InvalidArgument {
+            field: "producer".to_owned(),
+            why: format!("{} is not a valid producer epoch", producer.epoch),
+        })?;
+        Ok(Self { id: producer.id, epoch })
+    }
+}
+
 /// How a transaction ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Outcome {
     Abort,
     Commit,
+}
+
+impl Outcome {
+    pub(crate) fn from_is_commit(is_commit: bool) -> Self {
+        if is_commit { Self::Commit } else { Self::Abort }
+    }
 }
 
 /// Ends a producer's transaction in one partition.

@@ -15,7 +15,11 @@ const DIRECTORIES: &[(&str, &str)] = &[
     ("kafka", "service groups access config error net"),
     ("web", "service access budget config error metrics net"),
     // The layers below them, from the top down.
-    ("service", "groups cluster replica access budget config error metrics net traces"),
+    (
+        "service",
+        "transactions groups cluster replica access budget config error metrics net traces",
+    ),
+    ("transactions", "groups coordinator cluster replica access error metrics"),
     ("groups", "coordinator cluster replica error metrics"),
     ("coordinator", "cluster replica error"),
     ("cluster", "replica access config error metrics"),

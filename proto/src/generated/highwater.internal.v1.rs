@@ -974,6 +974,270 @@ pub struct ConnectedClient {
     #[prost(int64, tag = "6")]
     pub connected_at_ms: i64,
 }
+/// The state of one transactional ID. The record's key is the byte 1 and the ID in UTF-8.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionRecord {
+    /// The current producer.
+    #[prost(message, optional, tag = "1")]
+    pub producer: ::core::option::Option<super::super::v1::TransactionProducer>,
+    /// The producer before the last change of epoch, while it may still retry or recover.
+    #[prost(message, optional, tag = "2")]
+    pub previous: ::core::option::Option<super::super::v1::TransactionProducer>,
+    /// Why `previous` was replaced.
+    #[prost(enumeration = "EpochChange", tag = "3")]
+    pub epoch_change: i32,
+    /// The last epoch of the current producer ID that a commit ended.
+    #[prost(uint32, optional, tag = "4")]
+    pub committed_epoch: ::core::option::Option<u32>,
+    /// The timeout of each transaction.
+    #[prost(uint32, tag = "5")]
+    pub timeout_ms: u32,
+    /// The number of transactions that have been started.
+    #[prost(uint64, tag = "6")]
+    pub transaction_number: u64,
+    /// Whether the last transaction committed; absent if none has ended since the last initialization.
+    #[prost(bool, optional, tag = "7")]
+    pub last_committed: ::core::option::Option<bool>,
+    /// The transaction that is ongoing or in a prepare state.
+    #[prost(message, optional, tag = "8")]
+    pub unfinished: ::core::option::Option<UnfinishedTransaction>,
+    /// The coordinator's wall clock when it wrote this record, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "9")]
+    pub written_at_ms: i64,
+    /// The coordinator's leader epoch.
+    #[prost(uint64, tag = "10")]
+    pub coordinator_epoch: u64,
+}
+/// A transaction whose markers are not all committed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnfinishedTransaction {
+    /// The Raft groups of its partitions.
+    #[prost(uint64, repeated, tag = "1")]
+    pub participants: ::prost::alloc::vec::Vec<u64>,
+    /// A metadata index at which every participant had been created.
+    #[prost(uint64, tag = "2")]
+    pub metadata_index: u64,
+    /// When it began, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "3")]
+    pub started_at_ms: i64,
+    /// How long it had been open when the record was written.
+    #[prost(uint64, tag = "4")]
+    pub open_ms: u64,
+    /// Whether it exceeded a limit, and can only be aborted.
+    #[prost(bool, tag = "5")]
+    pub is_abort_only: bool,
+    /// The producer of its markers; absent until the outcome, `last_committed`, is decided.
+    #[prost(message, optional, tag = "6")]
+    pub marker_producer: ::core::option::Option<super::super::v1::TransactionProducer>,
+}
+/// A request for a coordinator on the receiving node.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CallTransactionCoordinatorRequest {
+    /// The coordinator's partition of `__transactions`.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// The transactional ID; empty for `list`.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// The request.
+    #[prost(
+        oneof = "call_transaction_coordinator_request::Request",
+        tags = "3, 4, 5, 6, 7, 8"
+    )]
+    pub request: ::core::option::Option<call_transaction_coordinator_request::Request>,
+}
+/// Nested message and enum types in `CallTransactionCoordinatorRequest`.
+pub mod call_transaction_coordinator_request {
+    /// The request.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Request {
+        /// Initializes the ID.
+        #[prost(message, tag = "3")]
+        Initialize(super::super::super::v1::TransactionServiceBeginRequest),
+        /// Adds partitions, or verifies that they were added.
+        #[prost(message, tag = "4")]
+        Enlist(super::EnlistPartitions),
+        /// Ends a transaction for its producer.
+        #[prost(message, tag = "5")]
+        End(super::EndTransaction),
+        /// Aborts a transaction against its producer's will.
+        #[prost(message, tag = "6")]
+        Abort(super::AbortTransaction),
+        /// Describes the ID.
+        #[prost(message, tag = "7")]
+        Describe(super::super::super::v1::TransactionServiceDescribeRequest),
+        /// Lists the coordinator's IDs.
+        #[prost(message, tag = "8")]
+        List(super::ListTransactions),
+    }
+}
+/// Adds partitions to a transaction, or verifies that they were added.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EnlistPartitions {
+    /// The producer.
+    #[prost(message, optional, tag = "1")]
+    pub producer: ::core::option::Option<super::super::v1::TransactionProducer>,
+    /// The partitions' Raft groups.
+    #[prost(uint64, repeated, tag = "2")]
+    pub participants: ::prost::alloc::vec::Vec<u64>,
+    /// Whether to fail instead of adding a partition.
+    #[prost(bool, tag = "3")]
+    pub verify_only: bool,
+    /// The sender's metadata index.
+    #[prost(uint64, tag = "4")]
+    pub metadata_index: u64,
+}
+/// Ends a native producer's transaction. Kafka clients contact the coordinator themselves.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndTransaction {
+    /// The producer.
+    #[prost(message, optional, tag = "1")]
+    pub producer: ::core::option::Option<super::super::v1::TransactionProducer>,
+    /// Whether to commit.
+    #[prost(bool, tag = "2")]
+    pub commit: bool,
+}
+/// Aborts the ongoing transaction, if it matches every field that is set.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AbortTransaction {
+    /// Its producer.
+    #[prost(message, optional, tag = "1")]
+    pub producer: ::core::option::Option<super::super::v1::TransactionProducer>,
+    /// When it began.
+    #[prost(int64, optional, tag = "2")]
+    pub started_at_ms: ::core::option::Option<i64>,
+}
+/// Requests a page of one coordinator's IDs.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListTransactions {
+    /// The filters and the page.
+    #[prost(message, optional, tag = "1")]
+    pub query: ::core::option::Option<super::super::v1::TransactionServiceListRequest>,
+    /// The principal whose permissions limit the list, as in ACL rules; empty for no limit.
+    #[prost(string, tag = "2")]
+    pub principal: ::prost::alloc::string::String,
+    /// That principal's address.
+    #[prost(string, tag = "3")]
+    pub host: ::prost::alloc::string::String,
+}
+/// A coordinator's response.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CallTransactionCoordinatorResponse {
+    /// The response.
+    #[prost(
+        oneof = "call_transaction_coordinator_response::Response",
+        tags = "1, 2, 3, 4, 5"
+    )]
+    pub response: ::core::option::Option<
+        call_transaction_coordinator_response::Response,
+    >,
+}
+/// Nested message and enum types in `CallTransactionCoordinatorResponse`.
+pub mod call_transaction_coordinator_response {
+    /// The response.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Response {
+        /// The request failed.
+        #[prost(message, tag = "1")]
+        Failure(super::TransactionFailure),
+        /// The producer for the next transaction.
+        #[prost(message, tag = "2")]
+        Producer(super::super::super::v1::TransactionProducer),
+        /// The number of the transaction that the partitions take part in.
+        #[prost(uint64, tag = "3")]
+        TransactionNumber(u64),
+        /// Whether a transaction was aborted.
+        #[prost(bool, tag = "4")]
+        WasOpen(bool),
+        /// The IDs that were listed or described.
+        #[prost(message, tag = "5")]
+        Described(super::DescribedTransactions),
+    }
+}
+/// A failure that is specific to transactions. Other failures are gRPC statuses.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionFailure {
+    /// The position of its kind in `TransactionErrorKind::ALL`.
+    #[prost(uint32, tag = "1")]
+    pub kind: u32,
+    /// The message.
+    #[prost(string, tag = "2")]
+    pub why: ::prost::alloc::string::String,
+}
+/// Descriptions of transactional IDs.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribedTransactions {
+    /// The IDs, in ascending order.
+    #[prost(message, repeated, tag = "1")]
+    pub transactions: ::prost::alloc::vec::Vec<super::super::v1::TransactionDescription>,
+}
+/// Appends a transaction's marker to partitions that the receiving node leads.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WriteMarkersRequest {
+    /// The partitions' Raft groups.
+    #[prost(uint64, repeated, tag = "1")]
+    pub participants: ::prost::alloc::vec::Vec<u64>,
+    /// The marker's producer.
+    #[prost(message, optional, tag = "2")]
+    pub producer: ::core::option::Option<super::super::v1::TransactionProducer>,
+    /// Whether the transaction committed.
+    #[prost(bool, tag = "3")]
+    pub commit: bool,
+    /// The coordinator's leader epoch.
+    #[prost(uint64, tag = "4")]
+    pub coordinator_epoch: u64,
+    /// The transaction's number.
+    #[prost(uint64, tag = "5")]
+    pub transaction_number: u64,
+}
+/// The partitions that have committed the marker. The coordinator retries the others.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WriteMarkersResponse {
+    /// Their Raft groups.
+    #[prost(uint64, repeated, tag = "1")]
+    pub written: ::prost::alloc::vec::Vec<u64>,
+}
+/// Why a producer's epoch was replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum EpochChange {
+    /// There is no previous producer.
+    Unspecified = 0,
+    /// The producer initialized itself again.
+    Initialized = 1,
+    /// The producer ended its transaction.
+    Ended = 2,
+    /// The transaction timed out.
+    TimedOut = 3,
+    /// An operator or a consumer group had the transaction aborted.
+    Aborted = 4,
+}
+impl EpochChange {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "EPOCH_CHANGE_UNSPECIFIED",
+            Self::Initialized => "EPOCH_CHANGE_INITIALIZED",
+            Self::Ended => "EPOCH_CHANGE_ENDED",
+            Self::TimedOut => "EPOCH_CHANGE_TIMED_OUT",
+            Self::Aborted => "EPOCH_CHANGE_ABORTED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "EPOCH_CHANGE_UNSPECIFIED" => Some(Self::Unspecified),
+            "EPOCH_CHANGE_INITIALIZED" => Some(Self::Initialized),
+            "EPOCH_CHANGE_ENDED" => Some(Self::Ended),
+            "EPOCH_CHANGE_TIMED_OUT" => Some(Self::TimedOut),
+            "EPOCH_CHANGE_ABORTED" => Some(Self::Aborted),
+            _ => None,
+        }
+    }
+}
 /// An Ask request forwarded by another node.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ForwardAskRequest {
@@ -2749,6 +3013,63 @@ pub mod node_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Calls a transaction coordinator on this node. Requires feature level 6.
+        pub async fn call_transaction_coordinator(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CallTransactionCoordinatorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CallTransactionCoordinatorResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.NodeService/CallTransactionCoordinator",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.NodeService",
+                        "CallTransactionCoordinator",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Appends a transaction's marker to partitions that this node leads. Requires feature level 6.
+        pub async fn write_markers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WriteMarkersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteMarkersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.NodeService/WriteMarkers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.internal.v1.NodeService", "WriteMarkers"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// A client's Delete, for a group that this node coordinates. Older nodes do not implement it.
         pub async fn forward_delete_group(
             &mut self,
@@ -3107,6 +3428,22 @@ pub mod node_service_server {
             request: tonic::Request<super::GetStatisticsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetStatisticsResponse>,
+            tonic::Status,
+        >;
+        /// Calls a transaction coordinator on this node. Requires feature level 6.
+        async fn call_transaction_coordinator(
+            &self,
+            request: tonic::Request<super::CallTransactionCoordinatorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CallTransactionCoordinatorResponse>,
+            tonic::Status,
+        >;
+        /// Appends a transaction's marker to partitions that this node leads. Requires feature level 6.
+        async fn write_markers(
+            &self,
+            request: tonic::Request<super::WriteMarkersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteMarkersResponse>,
             tonic::Status,
         >;
         /// A client's Delete, for a group that this node coordinates. Older nodes do not implement it.
@@ -4270,6 +4607,103 @@ pub mod node_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetStatisticsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.NodeService/CallTransactionCoordinator" => {
+                    #[allow(non_camel_case_types)]
+                    struct CallTransactionCoordinatorSvc<T: NodeService>(pub Arc<T>);
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<
+                        super::CallTransactionCoordinatorRequest,
+                    > for CallTransactionCoordinatorSvc<T> {
+                        type Response = super::CallTransactionCoordinatorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::CallTransactionCoordinatorRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeService>::call_transaction_coordinator(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CallTransactionCoordinatorSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.NodeService/WriteMarkers" => {
+                    #[allow(non_camel_case_types)]
+                    struct WriteMarkersSvc<T: NodeService>(pub Arc<T>);
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<super::WriteMarkersRequest>
+                    for WriteMarkersSvc<T> {
+                        type Response = super::WriteMarkersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WriteMarkersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeService>::write_markers(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WriteMarkersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

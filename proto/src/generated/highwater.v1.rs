@@ -9197,6 +9197,871 @@ pub mod topic_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// The producer that may write under a name.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionProducer {
+    /// The producer ID to put into batches.
+    #[prost(int64, tag = "1")]
+    pub id: i64,
+    /// The producer epoch to put into batches.
+    #[prost(uint32, tag = "2")]
+    pub epoch: u32,
+}
+/// Takes over a name.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionServiceBeginRequest {
+    /// The name (Kafka's transactional ID): 1 to 512 bytes, without control characters.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// How long each transaction may stay open before the coordinator aborts it; 0 means 60 s.
+    #[prost(uint32, tag = "2")]
+    pub timeout_ms: u32,
+    /// The caller's producer, to continue after TRANSACTION_ABORTED. The request then fails with
+    /// PRODUCER_FENCED if another producer has taken over the name.
+    #[prost(message, optional, tag = "3")]
+    pub current: ::core::option::Option<TransactionProducer>,
+}
+/// The name's new producer.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionServiceBeginResponse {
+    /// The producer for the first transaction.
+    #[prost(message, optional, tag = "1")]
+    pub producer: ::core::option::Option<TransactionProducer>,
+}
+/// Commits a transaction. All of its batches must have been acknowledged.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactionServiceCommitRequest {
+    /// The name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The producer that wrote the transaction.
+    #[prost(message, optional, tag = "2")]
+    pub producer: ::core::option::Option<TransactionProducer>,
+    /// The consumer offsets to commit with it. If a group rejects one, the transaction is aborted.
+    #[prost(message, repeated, tag = "3")]
+    pub offsets: ::prost::alloc::vec::Vec<TransactionOffsets>,
+}
+/// Offsets of one consumer group.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactionOffsets {
+    /// The group's name.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The member that read the events. It must still own each partition at the given epoch. Empty if
+    /// the group has no members; the epochs are then ignored.
+    #[prost(string, tag = "2")]
+    pub member_id: ::prost::alloc::string::String,
+    /// The offsets of the next events to read.
+    #[prost(message, repeated, tag = "3")]
+    pub offsets: ::prost::alloc::vec::Vec<OwnedOffset>,
+}
+/// The transaction is committed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionServiceCommitResponse {
+    /// The producer for the next transaction.
+    #[prost(message, optional, tag = "1")]
+    pub producer: ::core::option::Option<TransactionProducer>,
+}
+/// Aborts a transaction.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionServiceAbortRequest {
+    /// The name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The producer that wrote the transaction. An operator omits it to abort whichever transaction is
+    /// open; its producer then gets TRANSACTION_ABORTED.
+    #[prost(message, optional, tag = "2")]
+    pub producer: ::core::option::Option<TransactionProducer>,
+    /// Without `producer`: aborts only the transaction that Describe reported with this start time. If
+    /// that one has ended, nothing changes and `was_open` is false.
+    #[prost(int64, optional, tag = "3")]
+    pub started_at_ms: ::core::option::Option<i64>,
+}
+/// No transaction is open.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionServiceAbortResponse {
+    /// The producer for the next transaction; absent if the request had none.
+    #[prost(message, optional, tag = "1")]
+    pub producer: ::core::option::Option<TransactionProducer>,
+    /// Whether this request aborted a transaction.
+    #[prost(bool, tag = "2")]
+    pub was_open: bool,
+}
+/// A name and its latest transaction.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactionDescription {
+    /// The name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The transaction's state.
+    #[prost(enumeration = "TransactionState", tag = "2")]
+    pub state: i32,
+    /// The current producer.
+    #[prost(message, optional, tag = "3")]
+    pub producer: ::core::option::Option<TransactionProducer>,
+    /// The timeout of each transaction.
+    #[prost(uint32, tag = "4")]
+    pub timeout_ms: u32,
+    /// When the transaction began, in milliseconds since the Unix epoch; absent unless it is ongoing
+    /// or in a prepare state.
+    #[prost(int64, optional, tag = "5")]
+    pub started_at_ms: ::core::option::Option<i64>,
+    /// How long ago it began, by the coordinator's monotonic clock; absent like `started_at_ms`.
+    #[prost(uint64, optional, tag = "6")]
+    pub open_ms: ::core::option::Option<u64>,
+    /// The number of partitions in the transaction.
+    #[prost(uint32, tag = "7")]
+    pub partition_count: u32,
+    /// Those of its partitions whose topic exists and that the caller may see. Only Describe sets it.
+    #[prost(message, repeated, tag = "8")]
+    pub partitions: ::prost::alloc::vec::Vec<TransactionPartition>,
+    /// The node that coordinates the name.
+    #[prost(uint64, tag = "9")]
+    pub coordinator_node_id: u64,
+}
+/// A partition that takes part in a transaction.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionPartition {
+    /// The topic's name; `__consumer_offsets` if the transaction commits offsets.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+}
+/// Requests one name's transaction.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionServiceDescribeRequest {
+    /// The name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+/// One name's transaction.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactionServiceDescribeResponse {
+    /// The transaction.
+    #[prost(message, optional, tag = "1")]
+    pub transaction: ::core::option::Option<TransactionDescription>,
+}
+/// Requests a page of names. A name is listed if it passes every filter that is set.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionServiceListRequest {
+    /// Only transactions in one of these states.
+    #[prost(enumeration = "TransactionState", repeated, tag = "1")]
+    pub states: ::prost::alloc::vec::Vec<i32>,
+    /// Only transactions of one of these producer IDs.
+    #[prost(int64, repeated, tag = "2")]
+    pub producer_ids: ::prost::alloc::vec::Vec<i64>,
+    /// Only transactions that have been open for at least this long.
+    #[prost(uint64, optional, tag = "3")]
+    pub open_ms_min: ::core::option::Option<u64>,
+    /// Only names that begin with this text.
+    #[prost(string, tag = "4")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Only names after this one: the last name of the previous page.
+    #[prost(string, tag = "5")]
+    pub after: ::prost::alloc::string::String,
+    /// The size of the page, at most 1,000; 0 means 1,000.
+    #[prost(uint32, tag = "6")]
+    pub count_max: u32,
+}
+/// A page of names. The request fails with NOT_READY unless every coordinator responds.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactionServiceListResponse {
+    /// The transactions, by name.
+    #[prost(message, repeated, tag = "1")]
+    pub transactions: ::prost::alloc::vec::Vec<TransactionDescription>,
+    /// Whether more names follow.
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+}
+/// The state of a name's latest transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum TransactionState {
+    /// Never sent.
+    Unspecified = 0,
+    /// The producer has not started a transaction yet.
+    Empty = 1,
+    /// The transaction is open.
+    Ongoing = 2,
+    /// The transaction is committed, but not every partition has stored that yet.
+    PrepareCommit = 3,
+    /// The transaction is aborted, but not every partition has stored that yet.
+    PrepareAbort = 4,
+    /// The transaction is committed.
+    CompleteCommit = 5,
+    /// The transaction is aborted.
+    CompleteAbort = 6,
+}
+impl TransactionState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "TRANSACTION_STATE_UNSPECIFIED",
+            Self::Empty => "TRANSACTION_STATE_EMPTY",
+            Self::Ongoing => "TRANSACTION_STATE_ONGOING",
+            Self::PrepareCommit => "TRANSACTION_STATE_PREPARE_COMMIT",
+            Self::PrepareAbort => "TRANSACTION_STATE_PREPARE_ABORT",
+            Self::CompleteCommit => "TRANSACTION_STATE_COMPLETE_COMMIT",
+            Self::CompleteAbort => "TRANSACTION_STATE_COMPLETE_ABORT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TRANSACTION_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "TRANSACTION_STATE_EMPTY" => Some(Self::Empty),
+            "TRANSACTION_STATE_ONGOING" => Some(Self::Ongoing),
+            "TRANSACTION_STATE_PREPARE_COMMIT" => Some(Self::PrepareCommit),
+            "TRANSACTION_STATE_PREPARE_ABORT" => Some(Self::PrepareAbort),
+            "TRANSACTION_STATE_COMPLETE_COMMIT" => Some(Self::CompleteCommit),
+            "TRANSACTION_STATE_COMPLETE_ABORT" => Some(Self::CompleteAbort),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod transaction_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Manages transactions. Any node accepts a request and forwards it to the coordinator.
+    ///
+    /// A producer calls Begin once. It then publishes on ProducerService.ProduceStream, with the
+    /// transaction's name in the request header `highwater-transaction` (percent-encoded UTF-8), in
+    /// batches that have the transactional attribute and its producer ID and epoch. The first batch
+    /// opens a transaction, and Commit or Abort ends it. Both return the producer for the next
+    /// transaction, whose sequence numbers start at 0 again.
+    #[derive(Debug, Clone)]
+    pub struct TransactionServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl TransactionServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> TransactionServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> TransactionServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            TransactionServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Takes over a name: fences its previous producer, and aborts that producer's open transaction.
+        pub async fn begin(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TransactionServiceBeginRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionServiceBeginResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.TransactionService/Begin",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.TransactionService", "Begin"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Commits the open transaction, and returns once every partition has stored the outcome. A
+        /// repeated request returns the stored outcome: success or TRANSACTION_ABORTED.
+        pub async fn commit(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TransactionServiceCommitRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionServiceCommitResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.TransactionService/Commit",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.TransactionService", "Commit"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Aborts the open transaction. Succeeds if none is open.
+        pub async fn abort(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TransactionServiceAbortRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionServiceAbortResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.TransactionService/Abort",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.TransactionService", "Abort"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Describes one name's transaction. Fails with UNKNOWN_TRANSACTION if the name is not in use.
+        pub async fn describe(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TransactionServiceDescribeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionServiceDescribeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.TransactionService/Describe",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.TransactionService", "Describe"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the names that the caller may see, in ascending order.
+        pub async fn list(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TransactionServiceListRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionServiceListResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.TransactionService/List",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.TransactionService", "List"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod transaction_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with TransactionServiceServer.
+    #[async_trait]
+    pub trait TransactionService: std::marker::Send + std::marker::Sync + 'static {
+        /// Takes over a name: fences its previous producer, and aborts that producer's open transaction.
+        async fn begin(
+            &self,
+            request: tonic::Request<super::TransactionServiceBeginRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionServiceBeginResponse>,
+            tonic::Status,
+        >;
+        /// Commits the open transaction, and returns once every partition has stored the outcome. A
+        /// repeated request returns the stored outcome: success or TRANSACTION_ABORTED.
+        async fn commit(
+            &self,
+            request: tonic::Request<super::TransactionServiceCommitRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionServiceCommitResponse>,
+            tonic::Status,
+        >;
+        /// Aborts the open transaction. Succeeds if none is open.
+        async fn abort(
+            &self,
+            request: tonic::Request<super::TransactionServiceAbortRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionServiceAbortResponse>,
+            tonic::Status,
+        >;
+        /// Describes one name's transaction. Fails with UNKNOWN_TRANSACTION if the name is not in use.
+        async fn describe(
+            &self,
+            request: tonic::Request<super::TransactionServiceDescribeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionServiceDescribeResponse>,
+            tonic::Status,
+        >;
+        /// Lists the names that the caller may see, in ascending order.
+        async fn list(
+            &self,
+            request: tonic::Request<super::TransactionServiceListRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionServiceListResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Manages transactions. Any node accepts a request and forwards it to the coordinator.
+    ///
+    /// A producer calls Begin once. It then publishes on ProducerService.ProduceStream, with the
+    /// transaction's name in the request header `highwater-transaction` (percent-encoded UTF-8), in
+    /// batches that have the transactional attribute and its producer ID and epoch. The first batch
+    /// opens a transaction, and Commit or Abort ends it. Both return the producer for the next
+    /// transaction, whose sequence numbers start at 0 again.
+    #[derive(Debug)]
+    pub struct TransactionServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> TransactionServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for TransactionServiceServer<T>
+    where
+        T: TransactionService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.TransactionService/Begin" => {
+                    #[allow(non_camel_case_types)]
+                    struct BeginSvc<T: TransactionService>(pub Arc<T>);
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::TransactionServiceBeginRequest>
+                    for BeginSvc<T> {
+                        type Response = super::TransactionServiceBeginResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::TransactionServiceBeginRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TransactionService>::begin(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BeginSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.TransactionService/Commit" => {
+                    #[allow(non_camel_case_types)]
+                    struct CommitSvc<T: TransactionService>(pub Arc<T>);
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::TransactionServiceCommitRequest>
+                    for CommitSvc<T> {
+                        type Response = super::TransactionServiceCommitResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::TransactionServiceCommitRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TransactionService>::commit(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CommitSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.TransactionService/Abort" => {
+                    #[allow(non_camel_case_types)]
+                    struct AbortSvc<T: TransactionService>(pub Arc<T>);
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::TransactionServiceAbortRequest>
+                    for AbortSvc<T> {
+                        type Response = super::TransactionServiceAbortResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::TransactionServiceAbortRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TransactionService>::abort(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AbortSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.TransactionService/Describe" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeSvc<T: TransactionService>(pub Arc<T>);
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<
+                        super::TransactionServiceDescribeRequest,
+                    > for DescribeSvc<T> {
+                        type Response = super::TransactionServiceDescribeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::TransactionServiceDescribeRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TransactionService>::describe(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.TransactionService/List" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSvc<T: TransactionService>(pub Arc<T>);
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::TransactionServiceListRequest>
+                    for ListSvc<T> {
+                        type Response = super::TransactionServiceListResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TransactionServiceListRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TransactionService>::list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for TransactionServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.TransactionService";
+    impl<T> tonic::server::NamedService for TransactionServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// One access control rule.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Acl {
@@ -10603,871 +11468,6 @@ pub mod replication_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "highwater.v1.ReplicationService";
     impl<T> tonic::server::NamedService for ReplicationServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-/// The producer that may write under a name.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransactionProducer {
-    /// The producer ID to put into batches.
-    #[prost(int64, tag = "1")]
-    pub id: i64,
-    /// The producer epoch to put into batches.
-    #[prost(uint32, tag = "2")]
-    pub epoch: u32,
-}
-/// Takes over a name.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransactionServiceBeginRequest {
-    /// The name (Kafka's transactional ID): 1 to 512 bytes, without control characters.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// How long each transaction may stay open before the coordinator aborts it; 0 means 60 s.
-    #[prost(uint32, tag = "2")]
-    pub timeout_ms: u32,
-    /// The caller's producer, to continue after TRANSACTION_ABORTED. The request then fails with
-    /// PRODUCER_FENCED if another producer has taken over the name.
-    #[prost(message, optional, tag = "3")]
-    pub current: ::core::option::Option<TransactionProducer>,
-}
-/// The name's new producer.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransactionServiceBeginResponse {
-    /// The producer for the first transaction.
-    #[prost(message, optional, tag = "1")]
-    pub producer: ::core::option::Option<TransactionProducer>,
-}
-/// Commits a transaction. All of its batches must have been acknowledged.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TransactionServiceCommitRequest {
-    /// The name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// The producer that wrote the transaction.
-    #[prost(message, optional, tag = "2")]
-    pub producer: ::core::option::Option<TransactionProducer>,
-    /// The consumer offsets to commit with it. If a group rejects one, the transaction is aborted.
-    #[prost(message, repeated, tag = "3")]
-    pub offsets: ::prost::alloc::vec::Vec<TransactionOffsets>,
-}
-/// Offsets of one consumer group.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TransactionOffsets {
-    /// The group's name.
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// The member that read the events. It must still own each partition at the given epoch. Empty if
-    /// the group has no members; the epochs are then ignored.
-    #[prost(string, tag = "2")]
-    pub member_id: ::prost::alloc::string::String,
-    /// The offsets of the next events to read.
-    #[prost(message, repeated, tag = "3")]
-    pub offsets: ::prost::alloc::vec::Vec<OwnedOffset>,
-}
-/// The transaction is committed.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransactionServiceCommitResponse {
-    /// The producer for the next transaction.
-    #[prost(message, optional, tag = "1")]
-    pub producer: ::core::option::Option<TransactionProducer>,
-}
-/// Aborts a transaction.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransactionServiceAbortRequest {
-    /// The name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// The producer that wrote the transaction. An operator omits it to abort whichever transaction is
-    /// open; its producer then gets TRANSACTION_ABORTED.
-    #[prost(message, optional, tag = "2")]
-    pub producer: ::core::option::Option<TransactionProducer>,
-    /// Without `producer`: aborts only the transaction that Describe reported with this start time. If
-    /// that one has ended, nothing changes and `was_open` is false.
-    #[prost(int64, optional, tag = "3")]
-    pub started_at_ms: ::core::option::Option<i64>,
-}
-/// No transaction is open.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransactionServiceAbortResponse {
-    /// The producer for the next transaction; absent if the request had none.
-    #[prost(message, optional, tag = "1")]
-    pub producer: ::core::option::Option<TransactionProducer>,
-    /// Whether this request aborted a transaction.
-    #[prost(bool, tag = "2")]
-    pub was_open: bool,
-}
-/// A name and its latest transaction.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TransactionDescription {
-    /// The name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// The transaction's state.
-    #[prost(enumeration = "TransactionState", tag = "2")]
-    pub state: i32,
-    /// The current producer.
-    #[prost(message, optional, tag = "3")]
-    pub producer: ::core::option::Option<TransactionProducer>,
-    /// The timeout of each transaction.
-    #[prost(uint32, tag = "4")]
-    pub timeout_ms: u32,
-    /// When the transaction began, in milliseconds since the Unix epoch; absent unless it is ongoing
-    /// or in a prepare state.
-    #[prost(int64, optional, tag = "5")]
-    pub started_at_ms: ::core::option::Option<i64>,
-    /// How long ago it began, by the coordinator's monotonic clock; absent like `started_at_ms`.
-    #[prost(uint64, optional, tag = "6")]
-    pub open_ms: ::core::option::Option<u64>,
-    /// The number of partitions in the transaction.
-    #[prost(uint32, tag = "7")]
-    pub partition_count: u32,
-    /// Those of its partitions whose topic exists and that the caller may see. Only Describe sets it.
-    #[prost(message, repeated, tag = "8")]
-    pub partitions: ::prost::alloc::vec::Vec<TransactionPartition>,
-    /// The node that coordinates the name.
-    #[prost(uint64, tag = "9")]
-    pub coordinator_node_id: u64,
-}
-/// A partition that takes part in a transaction.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransactionPartition {
-    /// The topic's name; `__consumer_offsets` if the transaction commits offsets.
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    /// The partition.
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
-}
-/// Requests one name's transaction.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransactionServiceDescribeRequest {
-    /// The name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-}
-/// One name's transaction.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TransactionServiceDescribeResponse {
-    /// The transaction.
-    #[prost(message, optional, tag = "1")]
-    pub transaction: ::core::option::Option<TransactionDescription>,
-}
-/// Requests a page of names. A name is listed if it passes every filter that is set.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransactionServiceListRequest {
-    /// Only transactions in one of these states.
-    #[prost(enumeration = "TransactionState", repeated, tag = "1")]
-    pub states: ::prost::alloc::vec::Vec<i32>,
-    /// Only transactions of one of these producer IDs.
-    #[prost(int64, repeated, tag = "2")]
-    pub producer_ids: ::prost::alloc::vec::Vec<i64>,
-    /// Only transactions that have been open for at least this long.
-    #[prost(uint64, optional, tag = "3")]
-    pub open_ms_min: ::core::option::Option<u64>,
-    /// Only names that begin with this text.
-    #[prost(string, tag = "4")]
-    pub prefix: ::prost::alloc::string::String,
-    /// Only names after this one: the last name of the previous page.
-    #[prost(string, tag = "5")]
-    pub after: ::prost::alloc::string::String,
-    /// The size of the page, at most 1,000; 0 means 1,000.
-    #[prost(uint32, tag = "6")]
-    pub count_max: u32,
-}
-/// A page of names. The request fails with NOT_READY unless every coordinator responds.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TransactionServiceListResponse {
-    /// The transactions, by name.
-    #[prost(message, repeated, tag = "1")]
-    pub transactions: ::prost::alloc::vec::Vec<TransactionDescription>,
-    /// Whether more names follow.
-    #[prost(bool, tag = "2")]
-    pub has_more: bool,
-}
-/// The state of a name's latest transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum TransactionState {
-    /// Never sent.
-    Unspecified = 0,
-    /// The producer has not started a transaction yet.
-    Empty = 1,
-    /// The transaction is open.
-    Ongoing = 2,
-    /// The transaction is committed, but not every partition has stored that yet.
-    PrepareCommit = 3,
-    /// The transaction is aborted, but not every partition has stored that yet.
-    PrepareAbort = 4,
-    /// The transaction is committed.
-    CompleteCommit = 5,
-    /// The transaction is aborted.
-    CompleteAbort = 6,
-}
-impl TransactionState {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "TRANSACTION_STATE_UNSPECIFIED",
-            Self::Empty => "TRANSACTION_STATE_EMPTY",
-            Self::Ongoing => "TRANSACTION_STATE_ONGOING",
-            Self::PrepareCommit => "TRANSACTION_STATE_PREPARE_COMMIT",
-            Self::PrepareAbort => "TRANSACTION_STATE_PREPARE_ABORT",
-            Self::CompleteCommit => "TRANSACTION_STATE_COMPLETE_COMMIT",
-            Self::CompleteAbort => "TRANSACTION_STATE_COMPLETE_ABORT",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "TRANSACTION_STATE_UNSPECIFIED" => Some(Self::Unspecified),
-            "TRANSACTION_STATE_EMPTY" => Some(Self::Empty),
-            "TRANSACTION_STATE_ONGOING" => Some(Self::Ongoing),
-            "TRANSACTION_STATE_PREPARE_COMMIT" => Some(Self::PrepareCommit),
-            "TRANSACTION_STATE_PREPARE_ABORT" => Some(Self::PrepareAbort),
-            "TRANSACTION_STATE_COMPLETE_COMMIT" => Some(Self::CompleteCommit),
-            "TRANSACTION_STATE_COMPLETE_ABORT" => Some(Self::CompleteAbort),
-            _ => None,
-        }
-    }
-}
-/// Generated client implementations.
-pub mod transaction_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// Manages transactions. Any node accepts a request and forwards it to the coordinator.
-    ///
-    /// A producer calls Begin once. It then publishes on ProducerService.ProduceStream, with the
-    /// transaction's name in the request header `highwater-transaction` (percent-encoded UTF-8), in
-    /// batches that have the transactional attribute and its producer ID and epoch. The first batch
-    /// opens a transaction, and Commit or Abort ends it. Both return the producer for the next
-    /// transaction, whose sequence numbers start at 0 again.
-    #[derive(Debug, Clone)]
-    pub struct TransactionServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl TransactionServiceClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> TransactionServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> TransactionServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            TransactionServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Takes over a name: fences its previous producer, and aborts that producer's open transaction.
-        pub async fn begin(
-            &mut self,
-            request: impl tonic::IntoRequest<super::TransactionServiceBeginRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionServiceBeginResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.TransactionService/Begin",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.TransactionService", "Begin"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Commits the open transaction, and returns once every partition has stored the outcome. A
-        /// repeated request returns the stored outcome: success or TRANSACTION_ABORTED.
-        pub async fn commit(
-            &mut self,
-            request: impl tonic::IntoRequest<super::TransactionServiceCommitRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionServiceCommitResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.TransactionService/Commit",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.TransactionService", "Commit"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Aborts the open transaction. Succeeds if none is open.
-        pub async fn abort(
-            &mut self,
-            request: impl tonic::IntoRequest<super::TransactionServiceAbortRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionServiceAbortResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.TransactionService/Abort",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.TransactionService", "Abort"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Describes one name's transaction. Fails with UNKNOWN_TRANSACTION if the name is not in use.
-        pub async fn describe(
-            &mut self,
-            request: impl tonic::IntoRequest<super::TransactionServiceDescribeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionServiceDescribeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.TransactionService/Describe",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.TransactionService", "Describe"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists the names that the caller may see, in ascending order.
-        pub async fn list(
-            &mut self,
-            request: impl tonic::IntoRequest<super::TransactionServiceListRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionServiceListResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.TransactionService/List",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.TransactionService", "List"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod transaction_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with TransactionServiceServer.
-    #[async_trait]
-    pub trait TransactionService: std::marker::Send + std::marker::Sync + 'static {
-        /// Takes over a name: fences its previous producer, and aborts that producer's open transaction.
-        async fn begin(
-            &self,
-            request: tonic::Request<super::TransactionServiceBeginRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionServiceBeginResponse>,
-            tonic::Status,
-        >;
-        /// Commits the open transaction, and returns once every partition has stored the outcome. A
-        /// repeated request returns the stored outcome: success or TRANSACTION_ABORTED.
-        async fn commit(
-            &self,
-            request: tonic::Request<super::TransactionServiceCommitRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionServiceCommitResponse>,
-            tonic::Status,
-        >;
-        /// Aborts the open transaction. Succeeds if none is open.
-        async fn abort(
-            &self,
-            request: tonic::Request<super::TransactionServiceAbortRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionServiceAbortResponse>,
-            tonic::Status,
-        >;
-        /// Describes one name's transaction. Fails with UNKNOWN_TRANSACTION if the name is not in use.
-        async fn describe(
-            &self,
-            request: tonic::Request<super::TransactionServiceDescribeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionServiceDescribeResponse>,
-            tonic::Status,
-        >;
-        /// Lists the names that the caller may see, in ascending order.
-        async fn list(
-            &self,
-            request: tonic::Request<super::TransactionServiceListRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionServiceListResponse>,
-            tonic::Status,
-        >;
-    }
-    /// Manages transactions. Any node accepts a request and forwards it to the coordinator.
-    ///
-    /// A producer calls Begin once. It then publishes on ProducerService.ProduceStream, with the
-    /// transaction's name in the request header `highwater-transaction` (percent-encoded UTF-8), in
-    /// batches that have the transactional attribute and its producer ID and epoch. The first batch
-    /// opens a transaction, and Commit or Abort ends it. Both return the producer for the next
-    /// transaction, whose sequence numbers start at 0 again.
-    #[derive(Debug)]
-    pub struct TransactionServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> TransactionServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for TransactionServiceServer<T>
-    where
-        T: TransactionService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/highwater.v1.TransactionService/Begin" => {
-                    #[allow(non_camel_case_types)]
-                    struct BeginSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<super::TransactionServiceBeginRequest>
-                    for BeginSvc<T> {
-                        type Response = super::TransactionServiceBeginResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::TransactionServiceBeginRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::begin(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BeginSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.TransactionService/Commit" => {
-                    #[allow(non_camel_case_types)]
-                    struct CommitSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<super::TransactionServiceCommitRequest>
-                    for CommitSvc<T> {
-                        type Response = super::TransactionServiceCommitResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::TransactionServiceCommitRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::commit(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CommitSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.TransactionService/Abort" => {
-                    #[allow(non_camel_case_types)]
-                    struct AbortSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<super::TransactionServiceAbortRequest>
-                    for AbortSvc<T> {
-                        type Response = super::TransactionServiceAbortResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::TransactionServiceAbortRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::abort(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AbortSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.TransactionService/Describe" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<
-                        super::TransactionServiceDescribeRequest,
-                    > for DescribeSvc<T> {
-                        type Response = super::TransactionServiceDescribeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::TransactionServiceDescribeRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::describe(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.TransactionService/List" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<super::TransactionServiceListRequest>
-                    for ListSvc<T> {
-                        type Response = super::TransactionServiceListResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TransactionServiceListRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::list(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for TransactionServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "highwater.v1.TransactionService";
-    impl<T> tonic::server::NamedService for TransactionServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -1,0 +1,3 @@
+//! Transactions: the coordinators, and the markers that they send to partitions.
+
+pub(crate) mod machine;

@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use highwater_proto::permission::{KIND_MAX_HEADER, ResourceType};
 use highwater_proto::{quota_mask, v1};
 use tonic::metadata::AsciiMetadataValue;
 
@@ -24,7 +25,7 @@ pub enum Auth {
 }
 
 /// A permission, parsed from text such as `publish topic orders`, `consume topic payments.*`,
-/// `consume group billing` or `admin cluster`.
+/// `consume group billing`, `publish transaction billing-*` or `admin cluster`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Right(pub(crate) v1::Right);
 
@@ -142,33 +143,33 @@ const ACTIONS: [(&str, v1::RightWord); 4] = [
     ("consume", v1::RightWord::Consume),
     ("admin", v1::RightWord::Admin),
 ];
-const KINDS: [(&str, v1::ResourceKind); 3] = [
-    ("topic", v1::ResourceKind::Topic),
-    ("group", v1::ResourceKind::Group),
-    ("cluster", v1::ResourceKind::Cluster),
-];
+
+impl Right {
+    /// Creates a permission from its three parts. Unlike in the text form, `name` may contain
+    /// whitespace. It is empty for the cluster. Returns `None` if a part is invalid.
+    pub fn from_parts(action: &str, resource_type: &str, name: &str) -> Option<Self> {
+        let word = ACTIONS.iter().find(|(label, _)| *label == action)?.1;
+        let kind = ResourceType::named(resource_type)?;
+        let right = v1::Right { word: word.into(), kind: kind.into(), name: name.to_owned() };
+        ((kind == ResourceType::Cluster) == name.is_empty()).then_some(Self(right))
+    }
+}
 
 impl FromStr for Right {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         let parts: Vec<&str> = text.split_whitespace().collect();
-        let invalid = || {
+        let right = match parts[..] {
+            [action, resource_type, name] => Self::from_parts(action, resource_type, name),
+            [action, resource_type] => Self::from_parts(action, resource_type, ""),
+            _ => None,
+        };
+        right.ok_or_else(|| {
             format!(
-                "'{text}' is not a valid permission: use see|publish|consume|admin, followed by topic NAME, group NAME or cluster"
+                "'{text}' is not a valid permission: use see|publish|consume|admin, followed by topic NAME, group NAME, transaction NAME or cluster"
             )
-        };
-        let (word, kind, name) = match parts[..] {
-            [word, kind, name] => (word, kind, name),
-            [word, kind] => (word, kind, ""),
-            _ => return Err(invalid()),
-        };
-        let word = ACTIONS.iter().find(|(label, _)| *label == word).ok_or_else(invalid)?.1;
-        let kind = KINDS.iter().find(|(label, _)| *label == kind).ok_or_else(invalid)?.1;
-        if (kind == v1::ResourceKind::Cluster) != name.is_empty() {
-            return Err(invalid());
-        }
-        Ok(Self(v1::Right { word: word.into(), kind: kind.into(), name: name.to_owned() }))
+        })
     }
 }
 
@@ -176,8 +177,7 @@ impl fmt::Display for Right {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let word =
             ACTIONS.iter().find(|(_, value)| *value == self.0.word()).map_or("?", |(word, _)| word);
-        let kind =
-            KINDS.iter().find(|(_, value)| *value == self.0.kind()).map_or("?", |(kind, _)| kind);
+        let kind = ResourceType::of(&self.0).map_or("?", ResourceType::name);
         write!(formatter, "{word} {kind}")?;
         match self.0.name.as_str() {
             "" => Ok(()),
@@ -257,7 +257,10 @@ impl Admin {
     /// Lists every user with their keys and permissions. Secrets are not included.
     pub async fn users(&self) -> Result<Vec<User>, AdminError> {
         let request = v1::ListUsersRequest {};
-        let call = async |channel, request| access_service(channel).list_users(request).await;
+        let call = async |channel, mut request: tonic::Request<_>| {
+            request.metadata_mut().insert(KIND_MAX_HEADER, i32::from(ResourceType::MAX).into());
+            access_service(channel).list_users(request).await
+        };
         let response = self.call(RetryMode::Always, request, call).await?;
         let key = |key: v1::ApiKey| ApiKey {
             id: key.id,
@@ -414,9 +417,13 @@ mod tests {
 
     #[test]
     fn permissions_round_trip_through_text() {
-        for text in
-            ["publish topic orders.*", "consume group billing", "admin cluster", "see topic *"]
-        {
+        for text in [
+            "publish topic orders.*",
+            "consume group billing",
+            "admin cluster",
+            "see topic *",
+            "publish transaction billing-*",
+        ] {
             assert_eq!(text.parse::<Right>().unwrap().to_string(), text);
         }
         for text in

@@ -6,6 +6,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use highwater_proto::permission::ResourceType;
 use highwater_proto::v1;
 use tonic::Code;
 
@@ -85,7 +86,7 @@ named_enum! {
         All = "all",
         /// Consume a topic, or join a group.
         Read = "read",
-        /// Publish to a topic.
+        /// Publish to a topic, or use a transactional ID.
         Write = "write",
         /// Create the resource.
         Create = "create",
@@ -235,7 +236,7 @@ impl Acl {
 pub struct AclCheck {
     /// `User:NAME`.
     pub principal: String,
-    /// A topic, a group or the cluster.
+    /// A topic, a group, a transactional ID or the cluster.
     pub resource_type: AclResourceType,
     /// The name of the resource.
     pub name: String,
@@ -307,21 +308,23 @@ impl Right {
         use AclResourceType::{Cluster, Group, Topic, TransactionalId};
         use v1::RightWord::{Admin, Consume, Publish, See};
 
-        let (resource_type, name) = match self.0.kind() {
-            v1::ResourceKind::Topic => (Topic, self.0.name.as_str()),
-            v1::ResourceKind::Group => (Group, self.0.name.as_str()),
-            v1::ResourceKind::Cluster => (Cluster, Acl::CLUSTER_NAME),
-            v1::ResourceKind::Unspecified => return Vec::new(),
+        let (resource_type, name) = match ResourceType::of(&self.0) {
+            Some(ResourceType::Topic) => (Topic, self.0.name.as_str()),
+            Some(ResourceType::Group) => (Group, self.0.name.as_str()),
+            Some(ResourceType::Transaction) => (TransactionalId, self.0.name.as_str()),
+            Some(ResourceType::Cluster) => (Cluster, Acl::CLUSTER_NAME),
+            _ => return Vec::new(),
         };
         let allow =
             |op, resource_type, name| Acl::allow(format!("User:{user}"), op, resource_type, name);
         let operations: &[Op] = match (self.0.word(), resource_type) {
             (See, Topic) => &[Op::Describe, Op::DescribeConfigs],
             (See, _) => &[Op::Describe],
-            (Publish, Topic) => &[Op::Write],
+            (Publish, Topic | TransactionalId) => &[Op::Write],
             (Consume, Topic | Group) => &[Op::Read],
             (Admin, Topic) => &[Op::Create, Op::Delete, Op::Alter, Op::AlterConfigs],
             (Admin, Group) => &[Op::Delete, Op::Alter],
+            (Admin, TransactionalId) => &[Op::Alter],
             (Admin, _) => {
                 let others =
                     [Topic, Group, TransactionalId].map(|other| allow(Op::All, other, WILDCARD));

@@ -4,6 +4,7 @@
 use std::fmt;
 
 use highwater_proto::internal::RightImage;
+use highwater_proto::permission::ResourceType;
 use highwater_proto::v1;
 
 pub(crate) use super::acl::AclRules;
@@ -60,6 +61,17 @@ pub(crate) const GROUP: u32 = 3;
 pub(crate) const CLUSTER: u32 = 4;
 pub(crate) const TRANSACTIONAL_ID: u32 = 5;
 
+/// Returns Kafka's code for a permission's resource type.
+fn kafka_code(resource_type: ResourceType) -> Option<u32> {
+    match resource_type {
+        ResourceType::Topic => Some(TOPIC),
+        ResourceType::Group => Some(GROUP),
+        ResourceType::Cluster => Some(CLUSTER),
+        ResourceType::Transaction => Some(TRANSACTIONAL_ID),
+        _ => None,
+    }
+}
+
 /// The resource name of the cluster in ACL rules.
 pub(crate) const CLUSTER_NAME: &str = "kafka-cluster";
 /// The wildcard for a principal, name or address.
@@ -113,6 +125,19 @@ impl Resource<'_> {
     }
 }
 
+impl<'a> Resource<'a> {
+    /// Returns the resource with Kafka's code `kind`, or `None` if no request checks that type.
+    pub(crate) fn of_kind(kind: u32, name: &'a str) -> Option<Self> {
+        match kind {
+            TOPIC => Some(Self::Topic(name)),
+            GROUP => Some(Self::Group(name)),
+            CLUSTER => Some(Self::Cluster),
+            TRANSACTIONAL_ID => Some(Self::Transaction(name)),
+            _ => None,
+        }
+    }
+}
+
 impl fmt::Display for Resource<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -151,12 +176,13 @@ impl Right {
         match (self, kind) {
             (Self::See, TOPIC) => &[Operation::DESCRIBE, Operation::DESCRIBE_CONFIGS],
             (Self::See, _) => &[Operation::DESCRIBE],
-            (Self::Publish, TOPIC) => &[Operation::WRITE],
+            (Self::Publish, TOPIC | TRANSACTIONAL_ID) => &[Operation::WRITE],
             (Self::Consume, TOPIC | GROUP) => &[Operation::READ],
             (Self::Admin, TOPIC) => {
                 &[Operation::CREATE, Operation::DELETE, Operation::ALTER, Operation::ALTER_CONFIGS]
             }
             (Self::Admin, GROUP) => &[Operation::DELETE, Operation::ALTER],
+            (Self::Admin, TRANSACTIONAL_ID) => &[Operation::ALTER],
             (Self::Admin, _) => &[Operation::ALL],
             _ => &[],
         }
@@ -190,14 +216,12 @@ pub(crate) fn to_rules(user: &str, right: &v1::Right) -> Vec<RightImage> {
 
 /// Formats a permission in the syntax of the command line, such as `consume topic orders`.
 pub(crate) fn format_permission(right: &v1::Right) -> String {
-    let Some((permission, kind)) = parse_permission(right) else {
+    let Some(((permission, _), resource_type)) =
+        parse_permission(right).zip(ResourceType::of(right))
+    else {
         return "unknown permission".to_owned();
     };
-    let kind = match kind {
-        TOPIC => "topic",
-        GROUP => "group",
-        _ => "cluster",
-    };
+    let kind = resource_type.name();
     format!("{} {kind} {}", permission.name(), right.name).trim_end().to_owned()
 }
 
@@ -210,12 +234,7 @@ pub(crate) fn parse_permission(right: &v1::Right) -> Option<(Right, u32)> {
         v1::RightWord::Admin => Right::Admin,
         v1::RightWord::Unspecified => return None,
     };
-    let kind = match right.kind() {
-        v1::ResourceKind::Topic => TOPIC,
-        v1::ResourceKind::Group => GROUP,
-        v1::ResourceKind::Cluster => CLUSTER,
-        v1::ResourceKind::Unspecified => return None,
-    };
+    let kind = kafka_code(ResourceType::of(right)?)?;
     (!permission.operations(kind).is_empty()).then_some((permission, kind))
 }
 
@@ -230,12 +249,8 @@ pub(crate) fn to_permissions(rules: &[RightImage]) -> (Vec<v1::Right>, Vec<Strin
     resources.sort_by_key(|resource| (resource.0 != CLUSTER, *resource));
     resources.dedup();
     for (kind, name, is_prefix) in &resources {
-        let kinds = [
-            (TOPIC, v1::ResourceKind::Topic),
-            (GROUP, v1::ResourceKind::Group),
-            (CLUSTER, v1::ResourceKind::Cluster),
-        ];
-        let Some((_, resource_kind)) = kinds.into_iter().find(|(number, _)| number == kind) else {
+        let mut types = ResourceType::VALUES.iter().copied();
+        let Some(resource_type) = types.find(|it| kafka_code(*it) == Some(*kind)) else {
             continue;
         };
         for permission in [
@@ -249,7 +264,7 @@ pub(crate) fn to_permissions(rules: &[RightImage]) -> (Vec<v1::Right>, Vec<Strin
                 (_, true) => format!("{name}*"),
                 (_, false) => (*name).to_owned(),
             };
-            let right = v1::Right { word: permission.into(), kind: resource_kind.into(), name };
+            let right = v1::Right { word: permission.into(), kind: resource_type.into(), name };
             let user = rules.first().map_or("", |it| it.principal.trim_start_matches("User:"));
             let required = self::to_rules(user, &right);
             if !required.is_empty() && required.iter().all(|it| remaining.contains(&it)) {
@@ -259,6 +274,14 @@ pub(crate) fn to_permissions(rules: &[RightImage]) -> (Vec<v1::Right>, Vec<Strin
         }
     }
     (permissions, remaining.into_iter().map(format_rule).collect())
+}
+
+/// Turns the permissions whose resource type is numbered above `kind_max` into text, for a client
+/// that could neither display nor parse them.
+pub(crate) fn limit_resource_types(user: &mut v1::User, kind_max: i32) {
+    let unknown = user.rights.extract_if(.., |right| right.kind > kind_max);
+    let rules = unknown.flat_map(|right| to_rules(&user.name, &right));
+    user.other_rights.extend(rules.map(|rule| format_rule(&rule)));
 }
 
 /// Formats an ACL rule in Kafka's terms.
@@ -288,7 +311,7 @@ pub(crate) fn format_rule(rule: &RightImage) -> String {
 mod tests {
     use super::*;
 
-    fn right(permission: v1::RightWord, kind: v1::ResourceKind, name: &str) -> v1::Right {
+    fn right(permission: v1::RightWord, kind: ResourceType, name: &str) -> v1::Right {
         v1::Right { word: permission.into(), kind: kind.into(), name: name.into() }
     }
 
@@ -305,7 +328,8 @@ mod tests {
 
     #[test]
     fn each_permission_allows_exactly_its_operations() {
-        use v1::{ResourceKind as Kind, RightWord};
+        use ResourceType as Kind;
+        use v1::RightWord;
         let acls = acls(&[
             ("billing", right(RightWord::Publish, Kind::Topic, "bills")),
             ("billing", right(RightWord::Consume, Kind::Topic, "orders.*")),
@@ -333,7 +357,8 @@ mod tests {
 
     #[test]
     fn wildcard_excludes_internal_topics_and_deny_wins() {
-        use v1::{ResourceKind as Kind, RightWord};
+        use ResourceType as Kind;
+        use v1::RightWord;
         let mut acls = acls(&[("a", right(RightWord::Consume, Kind::Topic, "*"))]);
         assert!(may(&acls, "a", Right::Consume, Resource::Topic("orders")));
         assert!(!may(&acls, "a", Right::Consume, Resource::Topic("__consumer_offsets")));
@@ -346,12 +371,15 @@ mod tests {
 
     #[test]
     fn permissions_round_trip_and_other_rules_become_text() {
-        use v1::{ResourceKind as Kind, RightWord};
+        use ResourceType as Kind;
+        use v1::RightWord;
         let granted = [
             right(RightWord::Admin, Kind::Cluster, ""),
             right(RightWord::Publish, Kind::Topic, "bills"),
             right(RightWord::Consume, Kind::Topic, "orders.*"),
             right(RightWord::See, Kind::Group, "g"),
+            right(RightWord::Admin, Kind::Transaction, "billing-*"),
+            right(RightWord::Publish, Kind::Transaction, "billing-*"),
         ];
         let mut stored: Vec<RightImage> = granted.iter().flat_map(|it| to_rules("a", it)).collect();
         let mut custom = stored[0].clone();
@@ -365,8 +393,10 @@ mod tests {
 
     #[test]
     fn permission_must_apply_to_the_resource_type() {
-        use v1::{ResourceKind as Kind, RightWord};
+        use ResourceType as Kind;
+        use v1::RightWord;
         assert!(parse_permission(&right(RightWord::Publish, Kind::Group, "g")).is_none());
         assert!(parse_permission(&right(RightWord::Consume, Kind::Cluster, "")).is_none());
+        assert!(parse_permission(&right(RightWord::Consume, Kind::Transaction, "t")).is_none());
     }
 }

@@ -2,12 +2,14 @@
 //! [`crate::service`].
 
 use highwater_proto::internal::AlterQuota;
+use highwater_proto::permission::{KIND_MAX_HEADER, ResourceType};
 use highwater_proto::{quota_mask, v1};
 use tonic::{Request, Response, Status};
 
 use super::caller_of;
 use super::calls::Calls;
 use super::listener_context::ListenerContext;
+use crate::access::rights::limit_resource_types;
 use crate::error::BrokerError;
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
@@ -62,8 +64,14 @@ async fn list_users(
     context: ListenerContext,
     request: Request<v1::ListUsersRequest>,
 ) -> Result<Response<v1::ListUsersResponse>, Status> {
-    let users = context.users(&caller_of(&request)?);
-    context.respond(users.map(|users| v1::ListUsersResponse { users }))
+    let kind_max = request.metadata().get(KIND_MAX_HEADER);
+    let kind_max: Option<i32> = kind_max.and_then(|value| value.to_str().ok()?.parse().ok());
+    let kind_max = kind_max.unwrap_or(ResourceType::Cluster.into());
+    let response = context.users(&caller_of(&request)?).map(|mut users| {
+        users.iter_mut().for_each(|user| limit_resource_types(user, kind_max));
+        v1::ListUsersResponse { users }
+    });
+    context.respond(response)
 }
 
 async fn change_right(

@@ -29,11 +29,9 @@ impl<'a> TryFrom<&'a v1::AclCheck> for AclCheck<'a> {
         let invalid = |field: &str, why: &str| {
             Err(BrokerError::InvalidArgument { field: field.to_owned(), why: why.to_owned() })
         };
-        let resource = match check.resource_type() {
-            v1::AclResourceType::Topic => Resource::Topic(&check.name),
-            v1::AclResourceType::Group => Resource::Group(&check.name),
-            v1::AclResourceType::Cluster => Resource::Cluster,
-            _ => return invalid("resource_type", "must be topic, group or cluster"),
+        let Some(resource) = Resource::of_kind(check.resource_type.cast_unsigned(), &check.name)
+        else {
+            return invalid("resource_type", "must be topic, group, transactional ID or cluster");
         };
         let operation = match check.operation() {
             v1::AclOperation::Unspecified | v1::AclOperation::All => {

@@ -9,7 +9,7 @@ use highwater_proto::v1;
 
 use super::Service;
 use super::users::{invalid, qualified};
-use crate::access::rights::{self, ANY, AclRules, CLUSTER, CLUSTER_NAME, GROUP, Operation, TOPIC};
+use crate::access::rights::{self, ANY, AclRules, CLUSTER, CLUSTER_NAME, Operation};
 use crate::access::{AuthMethod, Principal, Resource, Right, filter_matches};
 use crate::error::BrokerError;
 
@@ -143,7 +143,7 @@ impl Service {
             let why = "the admin socket has every permission".to_owned();
             return Ok(v1::ExplainResponse { is_allowed: true, why });
         }
-        let resource = resource(kind, &right.name).unwrap_or(Resource::Cluster);
+        let resource = Resource::of_kind(kind, &right.name).unwrap_or(Resource::Cluster);
         let rules = &self.node.shared_member_view()?.access.acls;
         let (is_allowed, why) =
             match rules.decide(&name, host, permission.required_operation(), resource) {
@@ -188,7 +188,7 @@ pub(super) fn validated_rules(
         return invalid_permission();
     }
     if right.kind() != v1::ResourceKind::Cluster && right.name.is_empty() {
-        return invalid("right", "specify a topic or group, or '*' for all");
+        return invalid("right", "specify a name, or '*' for all");
     }
     Ok(rules)
 }
@@ -197,17 +197,9 @@ fn invalid_permission<T>() -> Result<T, BrokerError> {
     invalid(
         "right",
         "is not a valid combination: a topic supports see, publish, consume and admin; \
-         a group supports see, consume and admin; the cluster supports see and admin",
+         a group supports see, consume and admin; a transaction supports see, publish and admin; \
+         the cluster supports see and admin",
     )
-}
-
-fn resource(kind: u32, name: &str) -> Option<Resource<'_>> {
-    match kind {
-        TOPIC => Some(Resource::Topic(name)),
-        GROUP => Some(Resource::Group(name)),
-        CLUSTER => Some(Resource::Cluster),
-        _ => None,
-    }
 }
 
 /// Finds a remaining rule that still allows a `withdrawn` operation, from some address, on every
@@ -221,7 +213,7 @@ fn wider_rule<'a>(rules: &'a AclRules, withdrawn: &[RightImage]) -> Option<&'a R
             (false, ANY) => "\0".to_owned(),
             (false, name) => name.to_owned(),
         };
-        let resource = resource(removed.kind, &name)?;
+        let resource = Resource::of_kind(removed.kind, &name)?;
         // A user with ALTER on the cluster can grant itself the rest of `admin cluster`.
         let operation = match (resource, Operation(removed.operation)) {
             (Resource::Cluster, Operation::ALL) => Operation::ALTER,

@@ -207,19 +207,20 @@ pub(crate) struct RightArgs {
     /// Action: see, publish, consume or admin.
     #[arg(value_name = "ACTION")]
     pub(crate) action: String,
-    /// Resource type: topic, group or cluster.
+    /// Resource type: topic, group, transaction or cluster.
     #[arg(value_name = "TYPE")]
     pub(crate) resource_type: String,
-    /// Topic or group name; a trailing '*' matches a prefix, as in 'orders.*'. Omit it for the
-    /// cluster.
+    /// Resource name; a trailing '*' matches a prefix, as in 'orders.*'. Omit it for the cluster.
     #[arg(value_name = "NAME")]
     pub(crate) resource_name: Option<String>,
 }
 
 impl RightArgs {
     pub(crate) fn to_right(&self) -> Result<Right, String> {
-        [&self.action, &self.resource_type, self.resource_name.as_deref().unwrap_or_default()]
-            .join(" ")
-            .parse()
+        let name = self.resource_name.as_deref().unwrap_or_default();
+        match Right::from_parts(&self.action, &self.resource_type, name) {
+            Some(right) => Ok(right),
+            None => [&self.action, &self.resource_type, name].join(" ").parse(),
+        }
     }
 }

@@ -81,8 +81,8 @@ pub(crate) struct Resource {
         default_missing_value = client::Acl::CLUSTER_NAME
     )]
     cluster: Option<String>,
-    /// A transactional ID.
-    #[arg(long, value_name = "ID")]
+    /// A transaction's name: Kafka's transactional ID.
+    #[arg(long, visible_alias = "transaction", value_name = "ID")]
     transactional_id: Option<String>,
     /// A delegation token, as in Kafka.
     #[arg(long, value_name = "ID")]

@@ -106,8 +106,15 @@ pub(super) async fn explain(
     {
         ("topic", Some(name)) => (AclResourceType::Topic, name),
         ("group", Some(name)) => (AclResourceType::Group, name),
+        ("transaction" | "transactional-id", Some(name)) => {
+            (AclResourceType::TransactionalId, name)
+        }
         ("cluster", None) => (AclResourceType::Cluster, client::Acl::CLUSTER_NAME),
-        _ => return Err(Failure::usage("specify the resource: topic NAME, group NAME or cluster")),
+        _ => {
+            return Err(Failure::usage(
+                "specify the resource: topic NAME, group NAME, transaction NAME or cluster",
+            ));
+        }
     };
     let mut check = AclCheck::new(acl::principal_of(user), operation, resource_type, name);
     check.host = host;

@@ -34,7 +34,7 @@ const NAMES: [&str; 14] = [
     "__audit",
 ];
 const HOSTS: [&str; 5] = ["*", "*", "10.0.0.7", "0:0:0:0:0:0:0:1", "::1"];
-const PERMISSIONS: [&str; 11] = [
+const PERMISSIONS: [&str; 14] = [
     "see topic orders",
     "see group g*",
     "see cluster",
@@ -46,6 +46,9 @@ const PERMISSIONS: [&str; 11] = [
     "admin topic orders",
     "admin group *",
     "admin cluster",
+    "see transaction *",
+    "publish transaction orders*",
+    "admin transaction orders",
 ];
 
 fn socket(cluster: &Cluster) -> String {

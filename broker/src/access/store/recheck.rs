@@ -7,7 +7,7 @@ use highwater_proto::internal::authorization::Credential;
 use highwater_proto::v1::AuthState;
 
 use super::Access;
-use crate::access::rights::{GROUP, Operation, TOPIC};
+use crate::access::rights::Operation;
 use crate::access::{AuthMethod, Principal, Resource};
 
 /// Why an [`Authorization`] no longer holds.
@@ -63,11 +63,7 @@ impl Access {
         if !is_valid {
             return Err(Revoked::Credential);
         }
-        let resource = match *kind {
-            TOPIC => Resource::Topic(name),
-            GROUP => Resource::Group(name),
-            _ => Resource::Cluster,
-        };
+        let resource = Resource::of_kind(*kind, name).unwrap_or(Resource::Cluster);
         let decision =
             self.acls.decide(&format!("User:{user}"), host, Operation(*operation), resource);
         decision.map(drop).map_err(|_| Revoked::Permission)

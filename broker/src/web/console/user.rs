@@ -7,6 +7,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use highwater_proto::permission::ResourceType;
 use highwater_proto::quantity::parse_duration;
 use highwater_proto::v1;
 use maud::{Markup, html};
@@ -31,11 +32,6 @@ const ACTIONS: [(&str, v1::RightWord); 4] = [
     ("see", v1::RightWord::See),
     ("admin", v1::RightWord::Admin),
 ];
-const KINDS: [(&str, v1::ResourceKind); 3] = [
-    ("topic", v1::ResourceKind::Topic),
-    ("group", v1::ResourceKind::Group),
-    ("cluster", v1::ResourceKind::Cluster),
-];
 
 pub(super) fn path(name: &str) -> String {
     format!("/users/{}", url_encode(name))
@@ -43,28 +39,29 @@ pub(super) fn path(name: &str) -> String {
 
 /// Renders the three form fields that specify a permission.
 pub(super) fn permission_fields(form: &Form<'_>) -> Markup {
+    let kinds: Vec<_> = ResourceType::VALUES.iter().map(|it| (it.name(), it.name())).collect();
     html! {
         (form.select("word", "Action", &ACTIONS.map(|(action, _)| (action, action))))
-        (form.select("kind", "Resource", &KINDS.map(|(kind, _)| (kind, kind))))
+        (form.select("kind", "Resource", &kinds))
         (form.text("name", "Name").placeholder("orders, orders.* or *").argument("right")
             .hint("Leave empty for the cluster."))
     }
 }
 
-/// Parses the permission in a form. Returns `None` if no topic or group name was entered.
+/// Parses the permission in a form. Returns `None` if it needs a name and none was entered.
 pub(super) fn parse_permission(fields: &Parameters) -> Result<Option<v1::Right>, HttpError> {
     let name = fields.non_empty("name").unwrap_or_default().to_owned();
     let value_of = |field: &str| fields.non_empty(field).unwrap_or_default().to_owned();
-    let kind = KINDS.iter().find(|(kind, _)| *kind == value_of("kind")).map(|(_, kind)| *kind);
+    let kind = ResourceType::named(&value_of("kind"));
     let action =
         ACTIONS.iter().find(|(action, _)| *action == value_of("word")).map(|(_, action)| *action);
     let (Some(action), Some(kind)) = (action, kind) else {
         return Err(HttpError::invalid(
             "right",
-            "needs an action (publish, consume, see, admin) and a resource (topic, group, cluster)",
+            "needs an action (publish, consume, see, admin) and a resource (topic, group, transaction, cluster)",
         ));
     };
-    let is_complete = !name.is_empty() || kind == v1::ResourceKind::Cluster;
+    let is_complete = !name.is_empty() || kind == ResourceType::Cluster;
     Ok(is_complete.then(|| v1::Right { word: action.into(), kind: kind.into(), name }))
 }
 
@@ -142,8 +139,8 @@ fn permissions_table(user: &v1::User, may_change: bool) -> Markup {
                         th scope="row" { (label) }
                         td { @if may_change {
                             form method="post" {
-                                input type="hidden" name="word" value=(form_value(&ACTIONS, right.word()));
-                                input type="hidden" name="kind" value=(form_value(&KINDS, right.kind()));
+                                input type="hidden" name="word" value=(action_name(right.word()));
+                                input type="hidden" name="kind" value=[ResourceType::of(right).map(ResourceType::name)];
                                 input type="hidden" name="name" value=(right.name);
                                 button name="do" value="take" aria-label={ "Revoke " (label) } { "Revoke" }
                             }
@@ -156,8 +153,8 @@ fn permissions_table(user: &v1::User, may_change: bool) -> Markup {
     }
 }
 
-fn form_value<T: PartialEq>(options: &[(&'static str, T)], wanted: T) -> &'static str {
-    options.iter().find(|(_, it)| *it == wanted).map_or("", |(action, _)| action)
+fn action_name(wanted: v1::RightWord) -> &'static str {
+    ACTIONS.iter().find(|(_, it)| *it == wanted).map_or("", |(action, _)| action)
 }
 
 fn keys(user: &v1::User, may_change: bool) -> Markup {
@@ -212,8 +209,9 @@ async fn try_change(
     match fields.non_empty("do").unwrap_or_default() {
         verb @ ("give" | "take") => {
             let right = parse_permission(fields)?;
-            let right =
-                right.ok_or_else(|| HttpError::invalid("name", "must specify a topic or group"))?;
+            let right = right.ok_or_else(|| {
+                HttpError::invalid("name", "must specify a topic, group or transaction")
+            })?;
             service.change_right(principal, name, &right, verb == "take").await?;
             if matches!(service.user(principal, name), Ok(None)) {
                 // The user had no record apart from the withdrawn permission, so its page is gone.

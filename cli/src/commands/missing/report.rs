@@ -177,19 +177,21 @@ fn grant_command(check: &AclCheck) -> Option<String> {
     if [user, name].iter().any(|text| text.is_empty() || *text == WILDCARD || text.contains('\0')) {
         return None;
     }
-    let action = match (operation, resource_type) {
-        (AclOperation::Write, AclResourceType::Topic) => Some("publish"),
-        (AclOperation::Read, AclResourceType::Topic | AclResourceType::Group) => Some("consume"),
+    let permission = match (operation, resource_type) {
+        (AclOperation::Write, AclResourceType::Topic) => Some("publish topic"),
+        (AclOperation::Write, AclResourceType::TransactionalId) => Some("publish transaction"),
+        (AclOperation::Read, AclResourceType::Topic) => Some("consume topic"),
+        (AclOperation::Read, AclResourceType::Group) => Some("consume group"),
         _ => None,
     };
-    // `user may` splits at whitespace and treats a trailing `*` as a prefix match.
+    // `user may` treats a trailing `*` as a prefix match.
     let is_plain = is_plain_user_name(user)
         && quote(name) == name.as_str()
         && !user.starts_with('-')
         && !name.starts_with('-');
-    Some(match action.filter(|_| is_plain) {
-        Some(action) => {
-            format!("broker-cli user may {} {action} {resource_type} {name}", quote(user))
+    Some(match permission.filter(|_| is_plain) {
+        Some(permission) => {
+            format!("broker-cli user may {} {permission} {name}", quote(user))
         }
         None => acl::command("add", &Acl::allow(principal, *operation, *resource_type, name)),
     })
@@ -240,6 +242,9 @@ mod tests {
             grant_command(&AclCheck::new(acl::principal_of(user), operation, group, name))
         };
         assert_eq!(command("a", "g").unwrap(), "broker-cli user may a consume group g");
+        let (write, id) = (AclOperation::Write, AclResourceType::TransactionalId);
+        let transaction = grant_command(&AclCheck::new("User:a", write, id, "t"));
+        assert_eq!(transaction.unwrap(), "broker-cli user may a publish transaction t");
         let literal = "broker-cli acl add --principal User:a --allow read --group 'g*'";
         assert_eq!(command("a", "g*").unwrap(), literal);
         for (user, name) in [("a", "*"), ("*", "g"), ("a", ""), ("a", "g\0h")] {

@@ -151,6 +151,9 @@ impl Record {
         let (resource_type, name) = match self.on.as_str() {
             "the cluster" => (AclResourceType::Cluster, Acl::CLUSTER_NAME),
             on if on.starts_with("topic") => (AclResourceType::Topic, name("topic '")?),
+            on if on.starts_with("transaction") => {
+                (AclResourceType::TransactionalId, name("transaction '")?)
+            }
             _ => (AclResourceType::Group, name("group '")?),
         };
         let operation =
@@ -193,6 +196,15 @@ mod tests {
         let check = AclCheck::new("User:shop", operation, group, "it's").host("::1");
         assert_eq!(tally.denied, [(check, Occurrences { count: 5, last_ms: 30 })].into());
         assert_eq!(tally.gaps(), [""; 0]);
+    }
+
+    #[test]
+    fn a_transaction_is_checked_as_a_transactional_id() {
+        let mut tally = Tally::new(None);
+        tally.add(&record(1, "WRITE", "transaction 'billing-1'", 1));
+        let (operation, id) = (AclOperation::Write, AclResourceType::TransactionalId);
+        let check = AclCheck::new("User:shop", operation, id, "billing-1").host("::1");
+        assert_eq!(tally.checks(), [check].into());
     }
 
     #[test]

@@ -41,6 +41,7 @@ mod split;
 #[cfg(test)]
 mod tests;
 mod timestamps;
+mod transaction;
 mod validate;
 mod varint;
 mod view;
@@ -54,6 +55,10 @@ pub use record::RecordView;
 pub use restore::{check_stored, gap, prepare_restore};
 pub use split::BatchPart;
 pub use timestamps::{check_timestamps, stamp_append_time};
+pub use transaction::{
+    MARKER_BATCH_BYTES, MarkerBatch, validate_and_normalize_transactional, validate_transactional,
+    without_transaction,
+};
 pub use validate::{BatchLimits, ValidateDepth, validate};
 pub use view::{BatchView, Records};
 #[expect(deprecated, reason = "released names stay exported")]

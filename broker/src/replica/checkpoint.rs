@@ -1,5 +1,5 @@
-//! The small files next to a replica's log: the `replica` file (identity and applied control state)
-//! and checkpoints of derived state.
+//! The small files next to a replica's log: the `replica` file (identity and applied control state),
+//! checkpoints of derived state, and the index of aborted transactions.
 //!
 //! A checkpoint is never ahead of the log: it is written only after its entry is durable. The
 //! checkpoint itself must be durable before the log start moves past that entry. A checkpoint whose
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::internal::{ReplicaCheckpoint, ReplicaState};
+use highwater_proto::internal::{AbortedIndexFile, ReplicaCheckpoint, ReplicaState};
 use highwater_storage::{
     Disk, DiskFile, LatestVersion, LogReader, StagedFile, StagedVersion, StorageError,
     read_small_file, write_small_file,
@@ -21,9 +21,11 @@ use prost::Message;
 
 const STATE_MAGIC: [u8; 8] = *b"HWREPLIC";
 const CHECKPOINT_MAGIC: [u8; 8] = *b"HWCHECKP";
+const ABORTED_MAGIC: [u8; 8] = *b"HWABORTS";
 const VERSION: u32 = 1;
 const STATE_FILE: &str = "replica";
 const CHECKPOINT_PREFIX: &str = "checkpoint-";
+const ABORTED_PREFIX: &str = "aborted-";
 
 /// The small files of one replica.
 #[derive(Clone, Debug)]
@@ -112,11 +114,14 @@ impl ReplicaFiles {
 
     /// Indexes of all checkpoints, ascending.
     pub(crate) fn checkpoints(&self) -> Result<Vec<u64>, StorageError> {
+        self.indexes(CHECKPOINT_PREFIX)
+    }
+
+    /// Returns the indexes in the names of the files that start with `prefix`, ascending.
+    fn indexes(&self, prefix: &str) -> Result<Vec<u64>, StorageError> {
         let names = self.disk.list(&self.dir).map_err(self.io_error("list", &self.dir))?;
-        let mut found: Vec<u64> = names
-            .iter()
-            .filter_map(|name| name.strip_prefix(CHECKPOINT_PREFIX)?.parse().ok())
-            .collect();
+        let mut found: Vec<u64> =
+            names.iter().filter_map(|name| name.strip_prefix(prefix)?.parse().ok()).collect();
         found.sort_unstable();
         Ok(found)
     }
@@ -160,8 +165,49 @@ impl ReplicaFiles {
         &self,
         should_remove: impl Fn(u64) -> bool,
     ) -> Result<(), StorageError> {
-        for index in self.checkpoints()?.into_iter().filter(|index| should_remove(*index)) {
-            let path = self.dir.join(checkpoint_name(index));
+        self.remove(CHECKPOINT_PREFIX, should_remove)
+    }
+
+    /// Loads the aborted transactions of the segment that starts at `first_index`. Returns `None`
+    /// if the file is missing or corrupt, since the segment can be scanned instead.
+    pub(crate) fn load_aborted(
+        &self,
+        first_index: u64,
+    ) -> Result<Option<AbortedIndexFile>, StorageError> {
+        match self.load(&indexed_name(ABORTED_PREFIX, first_index), ABORTED_MAGIC) {
+            Err(error) if error.is_corrupt() => Ok(None),
+            // The segment has left the log, and its file was removed during the read.
+            Err(StorageError::Io { source, .. }) if source.kind() == ErrorKind::NotFound => {
+                Ok(None)
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Writes the aborted transactions of the segment that starts at `first_index`, without an
+    /// fsync.
+    pub(crate) fn write_aborted_unsynced(
+        &self,
+        first_index: u64,
+        aborted: &AbortedIndexFile,
+    ) -> Result<(), StorageError> {
+        let path = self.dir.join(indexed_name(ABORTED_PREFIX, first_index));
+        StagedFile::write(&*self.disk, &path, ABORTED_MAGIC, VERSION, &aborted.encode_to_vec())?
+            .rename_into_place(&*self.disk)
+    }
+
+    /// Removes the files of aborted transactions of the segments that start before `first_index`.
+    pub(crate) fn remove_aborted_before(&self, first_index: u64) -> Result<(), StorageError> {
+        self.remove(ABORTED_PREFIX, |index| index < first_index)
+    }
+
+    fn remove(
+        &self,
+        prefix: &str,
+        should_remove: impl Fn(u64) -> bool,
+    ) -> Result<(), StorageError> {
+        for index in self.indexes(prefix)?.into_iter().filter(|index| should_remove(*index)) {
+            let path = self.dir.join(indexed_name(prefix, index));
             match self.disk.remove_file(&path) {
                 // Another thread removed it first.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -204,7 +250,11 @@ impl ReplicaFiles {
 }
 
 fn checkpoint_name(index: u64) -> String {
-    format!("{CHECKPOINT_PREFIX}{index:020}")
+    indexed_name(CHECKPOINT_PREFIX, index)
+}
+
+fn indexed_name(prefix: &str, index: u64) -> String {
+    format!("{prefix}{index:020}")
 }
 
 #[cfg(test)]

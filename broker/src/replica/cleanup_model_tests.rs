@@ -19,6 +19,7 @@ use super::core::{Conditions, Core, Effects, NewCore, Proposal, ProposalBody};
 use super::options::PartitionSettings;
 use super::retention::tests::config;
 use super::retention::{self, CheckTime, FutureSegments};
+use super::visibility::Visibility;
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -132,7 +133,7 @@ impl Partition {
         let sealed = &segments[..segments.len() - 1];
         let Self { settings, triggers, now_ms, .. } = self;
         let plan =
-            CompactionPlan::if_due(&reader, sealed, settings, *triggers, self.log_start(), *now_ms);
+            CompactionPlan::if_due(&reader, sealed, settings, *triggers, self.core.view(), *now_ms);
         // The map holds three of the five keys, so that passes also stop early.
         Some(plan.unwrap()?.execute(&reader, 4 * 24, [1, 2], &mut || Ok(())).unwrap().0)
     }
@@ -146,7 +147,9 @@ impl Partition {
         let (mut from, end) = (start, self.published.len() as u64);
         let mut records = BTreeMap::new();
         while from < end {
-            let stored = reader.read_offsets(from, end, u64::MAX).unwrap();
+            let stored = reader
+                .read_offsets(from, u64::MAX, Visibility::Committed, &self.core.view())
+                .unwrap();
             assert!(stored.next_offset > from, "a consumer is stuck at {from}");
             from = stored.next_offset;
             for entry in stored.entries {

@@ -8,25 +8,32 @@
 //! records that those keys do not supersede. Batches that keep all their records are copied byte
 //! for byte.
 //!
+//! A pass stops at the stable offset and drops all aborted batches, so the compacted part holds only
+//! committed records. The same thread saves the index of aborted transactions of every replica.
+//!
 //! A partition keeps its compacted part when compaction is turned off. Passes then only drop what
 //! lies below the log start offset, because no other code can shorten that part.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::batch::{
-    BatchError, BatchHeader, BatchView, CompactRecord, Compacted, Compression,
-};
+use highwater_proto::batch::{BatchError, BatchHeader, BatchView, CompactRecord, Compression};
 use highwater_storage::{SegmentInfo, StagedCompaction, StorageError, StoredEntry};
 use tokio::sync::oneshot;
 
 use super::background::StopSignal;
+use super::cleaner::{Cleaner, offset_of};
 use super::compaction_policy::{CompactionTriggers, SettingsSource};
+use super::core::ReplicaView;
+use super::envelope::MalformedEntry;
 use super::handle::PartitionHandle;
 use super::input::{Input, Queue};
 use super::key_map::KeyMap;
+use super::marker_entry::is_marker;
 use super::options::PartitionSettings;
 use super::partition_reader::PartitionReader;
+use super::visibility::Visibility;
 use super::wall_clock::WallClock;
 use crate::env::Clock;
 use crate::metrics::Metrics;
@@ -69,6 +76,7 @@ pub(super) fn run(
         let Some(replicas) = replicas() else { return };
         for replica in replicas {
             passes += 1;
+            save_aborted_index(&replica, stopping);
             match compact_if_due(&replica, config, passes, stopping) {
                 Ok(()) => {}
                 Err(PassError::Stopped) => return,
@@ -81,6 +89,25 @@ pub(super) fn run(
     }
 }
 
+/// Saves the index files of a replica's newly sealed segments, so that no reader has to scan them.
+fn save_aborted_index(replica: &PartitionHandle, stopping: &StopSignal) {
+    let view = *replica.shared.view.borrow();
+    if !view.is_in_service {
+        return;
+    }
+    loop {
+        match replica.shared.reader.aborted.save_next(view.aborted, view.committed_index) {
+            Ok(true) if !stopping.wait(Duration::ZERO) => {}
+            Ok(_) | Err(StorageError::Compacted { .. }) => return,
+            Err(error) => {
+                let (group, error) = (replica.shared.group, replica.read_error(error));
+                tracing::warn!(group, %error, "cannot save the index of aborted transactions; will retry");
+                return;
+            }
+        }
+    }
+}
+
 /// Why a compaction pass failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PassError {
@@ -88,6 +115,8 @@ pub(super) enum PassError {
     Storage(#[from] StorageError),
     #[error("the batch at offset {base_offset} cannot be compacted: {source}")]
     Batch { base_offset: u64, source: BatchError },
+    #[error(transparent)]
+    Marker(#[from] MalformedEntry),
     #[error("the node is stopping")]
     Stopped,
 }
@@ -115,8 +144,8 @@ fn compact_if_due(
     // Tombstones expire by age, so skip compaction while the clock is not trusted.
     let Some(now_ms) = config.wall_clock.now_ms() else { return Ok(()) };
     let triggers = *replica.shared.compaction_triggers.lock();
-    let log_start = replica.log_start_offset();
-    let plan = CompactionPlan::if_due(reader, sealed, &settings, triggers, log_start, now_ms)?;
+    let view = *replica.shared.view.borrow();
+    let plan = CompactionPlan::if_due(reader, sealed, &settings, triggers, view, now_ms)?;
     let Some(plan) = plan else { return Ok(()) };
     let group = replica.shared.group;
     if settings.compact && !config.settings_source.confirms(group, &settings, stopping) {
@@ -180,8 +209,8 @@ pub(super) struct CompactionPlan<'a> {
     end_offset: u64,
     cleaned_to: u64,
     next_horizon_ms: i64,
-    /// The log start offset. Records below it are dropped.
-    log_start: u64,
+    /// Records below its log start offset are dropped.
+    view: ReplicaView,
     now_ms: i64,
 }
 
@@ -193,7 +222,7 @@ impl<'a> CompactionPlan<'a> {
         sealed: &'a [SegmentInfo],
         settings: &'a PartitionSettings,
         triggers: CompactionTriggers,
-        log_start: u64,
+        view: ReplicaView,
         now_ms: i64,
     ) -> Result<Option<Self>, StorageError> {
         let manifest = reader.compacted.manifest();
@@ -203,17 +232,22 @@ impl<'a> CompactionPlan<'a> {
         let end_offset = manifest.as_ref().map_or(0, |manifest| manifest.end.next_offset);
         let cleaned_to = manifest.as_ref().map_or(0, |manifest| manifest.cleaned_to);
         let next_horizon_ms = manifest.as_ref().map_or(i64::MAX, |it| it.next_horizon_ms);
+        // After a restart, the markers for the compacted part may not be known to be committed.
+        if view.stable_offset < end_offset {
+            return Ok(None);
+        }
+        let log_start = view.log_start_offset;
         let is_eligible = |segment: &&SegmentInfo| {
             let lag_ms = settings.min_compaction_lag_ms;
             let is_old_enough =
                 lag_ms == 0 || now_ms.saturating_sub(segment.last_append_time_ms) >= lag_ms;
-            segment.end_offset <= log_start || (settings.compact && is_old_enough)
+            let is_stable = segment.end_offset <= view.stable_offset;
+            segment.end_offset <= log_start || (settings.compact && is_old_enough && is_stable)
         };
         // Skip segments that are already compacted and about to leave the log.
         let sealed = &sealed[sealed.partition_point(|segment| segment.end_offset <= end_offset)..];
         let sealed = &sealed[..sealed.iter().take_while(is_eligible).count()];
-        let plan =
-            Self { sealed, settings, end_offset, cleaned_to, next_horizon_ms, log_start, now_ms };
+        let plan = Self { sealed, settings, end_offset, cleaned_to, next_horizon_ms, view, now_ms };
 
         let compacted = manifest.iter().flat_map(|manifest| &manifest.segments);
         let segments = compacted
@@ -247,9 +281,10 @@ impl<'a> CompactionPlan<'a> {
         reader: &PartitionReader,
         lag_ms_max: Option<i64>,
     ) -> Result<bool, StorageError> {
-        let (from, to) = (self.cleaned_to.max(self.log_start), self.last_offset());
+        let (from, to) = (self.cleaned_to.max(self.view.log_start_offset), self.last_offset());
         let Some(lag_ms_max) = lag_ms_max.filter(|_| from < to) else { return Ok(false) };
-        let oldest = reader.read_offsets(from, to, 0)?.entries.into_iter().next();
+        let read = reader.read_offsets(from, 0, Visibility::KafkaUncommitted, &self.view)?;
+        let oldest = read.entries.into_iter().find(|entry| entry.end_offset() <= to);
         Ok(oldest
             .is_some_and(|it| self.now_ms.saturating_sub(it.meta.append_time_ms) >= lag_ms_max))
     }
@@ -270,9 +305,9 @@ impl<'a> CompactionPlan<'a> {
         // so a pass reads them if compaction is turned on again.
         let last = match settings.compact {
             true => self.last_offset(),
-            false => self.cleaned_to.max(self.log_start.min(self.last_offset())),
+            false => self.cleaned_to.max(self.view.log_start_offset.min(self.last_offset())),
         };
-        let keys_max = last.saturating_sub(self.cleaned_to.max(self.log_start));
+        let keys_max = last.saturating_sub(self.cleaned_to.max(self.view.log_start_offset));
         let mut map = KeyMap::new(keys_max, map_bytes_max, secret);
         let cleaned_to = self.build_key_map(reader, &mut map, last, &mut report, throttle)?;
         // Include only the segments whose keys were at least partly collected.
@@ -289,10 +324,12 @@ impl<'a> CompactionPlan<'a> {
             now_ms: self.now_ms,
             delete_horizon_ms: self.now_ms.saturating_add(settings.delete_retention_ms),
             next_horizon_ms: if settings.compact { i64::MAX } else { self.next_horizon_ms },
+            awaiting_marker: BTreeSet::new(),
         };
-        let mut from = self.log_start;
+        let mut from = self.view.log_start_offset;
         while from < end.next_offset {
-            let stored = reader.read_offsets(from, end.next_offset, STEP_BYTES)?;
+            let stored =
+                reader.read_for_compaction(from..end.next_offset, STEP_BYTES, &self.view)?;
             if stored.next_offset == from {
                 return Err(log_replaced(reader));
             }
@@ -321,13 +358,13 @@ impl<'a> CompactionPlan<'a> {
         report: &mut PassStats,
         throttle: &mut dyn FnMut() -> Result<(), PassError>,
     ) -> Result<u64, PassError> {
-        let mut from = self.cleaned_to.max(self.log_start);
+        let mut from = self.cleaned_to.max(self.view.log_start_offset);
         while from < to {
-            let stored = reader.read_offsets(from, to, STEP_BYTES)?;
+            let stored = reader.read_for_compaction(from..to, STEP_BYTES, &self.view)?;
             if stored.next_offset == from {
                 return Err(log_replaced(reader));
             }
-            for entry in &stored.entries {
+            for entry in stored.entries.iter().filter(|entry| !is_marker(&entry.meta)) {
                 throttle_if_compressed(entry, throttle)?;
                 report.bytes_read += entry.payload.len() as u64;
                 let mut full_at = None;
@@ -386,79 +423,4 @@ fn visit(
     let failed = |source| PassError::Batch { base_offset: entry.base_offset, source };
     let batch = BatchView::parse(entry.payload.clone()).map_err(failed)?;
     batch.visit(|record| visit(offset_of(entry, record), record)).map_err(failed)
-}
-
-fn offset_of(entry: &StoredEntry, record: CompactRecord<'_>) -> u64 {
-    u64::try_from(record.offset).unwrap_or(entry.base_offset)
-}
-
-/// Decides which records to keep.
-struct Cleaner<'a> {
-    map: &'a KeyMap,
-    /// Records at or after this offset are kept as they are.
-    cleaned_to: u64,
-    /// The record just before this offset is always kept, so that a consumer reading to the end
-    /// finds one.
-    end_offset: u64,
-    now_ms: i64,
-    /// The delete horizon for tombstones that do not have one yet.
-    delete_horizon_ms: i64,
-    /// The earliest delete horizon among the tombstones that are kept.
-    next_horizon_ms: i64,
-}
-
-impl Cleaner<'_> {
-    /// Returns the batch without its obsolete records, or `None` if none remain.
-    fn clean(
-        &mut self,
-        mut entry: StoredEntry,
-        dropped: &mut u64,
-    ) -> Result<Option<StoredEntry>, PassError> {
-        if entry.base_offset >= self.cleaned_to {
-            return Ok(Some(entry));
-        }
-        let failed = |source| PassError::Batch { base_offset: entry.base_offset, source };
-        let batch = BatchView::parse(entry.payload.clone()).map_err(failed)?;
-        let expired = batch.header().delete_horizon_ms().is_some_and(|at| at <= self.now_ms);
-        let mut tombstones = false;
-        let keep = |record: CompactRecord<'_>| {
-            let is_retained = self.retains(offset_of(&entry, record), record, expired);
-            *dropped += u64::from(!is_retained);
-            let is_last = offset_of(&entry, record) + 1 == self.end_offset;
-            tombstones |= is_retained && record.is_tombstone && !(is_last && expired);
-            is_retained
-        };
-        match batch.compact(keep, Some(self.delete_horizon_ms)).map_err(failed)? {
-            Compacted::Empty => return Ok(None),
-            Compacted::Unchanged => {
-                self.update_next_horizon(tombstones, batch.header().delete_horizon_ms());
-            }
-            Compacted::Rebuilt(bytes) => {
-                let rebuilt = BatchView::parse(bytes).map_err(failed)?;
-                self.update_next_horizon(tombstones, rebuilt.header().delete_horizon_ms());
-                entry.meta.max_timestamp_ms = rebuilt.header().max_timestamp_ms;
-                entry.payload = rebuilt.bytes().clone();
-            }
-        }
-        Ok(Some(entry))
-    }
-
-    fn retains(&self, offset: u64, record: CompactRecord<'_>, expired: bool) -> bool {
-        // A keyless record predates compaction on this topic, and is never superseded.
-        let Some(key) = record.key else { return true };
-        if offset >= self.cleaned_to {
-            return true;
-        }
-        let superseded = self.map.get(key).is_some_and(|last| last > offset);
-        // Older records with this key were dropped by the pass that first saw the tombstone, or are
-        // dropped by this one.
-        let is_removable = expired && record.is_tombstone && offset + 1 < self.end_offset;
-        !superseded && !is_removable
-    }
-
-    fn update_next_horizon(&mut self, has_tombstones: bool, horizon_ms: Option<i64>) {
-        if let Some(horizon_ms) = horizon_ms.filter(|_| has_tombstones) {
-            self.next_horizon_ms = self.next_horizon_ms.min(horizon_ms);
-        }
-    }
 }

@@ -10,11 +10,15 @@ use highwater_storage::{
     Compacted, Disk, EntryMeta, Log, LogOptions, LogStart, OpenSealed, SegmentInfo, SimDisk,
 };
 
+use super::aborted_index::AbortedIndex;
+use super::checkpoint::ReplicaFiles;
 use super::compaction_policy::CompactionTriggers;
 use super::compactor::{CompactionPlan, PassStats};
+use super::core::ReplicaView;
 use super::envelope;
 use super::options::PartitionSettings;
 use super::partition_reader::PartitionReader;
+use super::visibility::{Visibility, Visible};
 
 const DIR: &str = "g";
 const START: LogStart = LogStart { first_index: 6, prev_term: 5, next_offset: 0 };
@@ -50,7 +54,24 @@ impl Partition {
     }
 
     fn reader(&self) -> PartitionReader {
-        PartitionReader { log: self.log.reader(), compacted: self.part.reader() }
+        let files = ReplicaFiles::new(Arc::clone(&self.disk), Path::new(DIR));
+        let aborted = Arc::new(AbortedIndex::new(files, self.log.reader()));
+        PartitionReader { log: self.log.reader(), compacted: self.part.reader(), aborted }
+    }
+
+    /// Returns a view in which the whole log is committed.
+    fn view(&self) -> ReplicaView {
+        ReplicaView {
+            log_start_offset: self.log_start,
+            stable_offset: self.log.next_offset(),
+            high_watermark: self.log.next_offset(),
+            ..ReplicaView::default()
+        }
+    }
+
+    /// Reads one batch.
+    fn read(&self, from: u64) -> Visible {
+        self.reader().read_offsets(from, 1, Visibility::Committed, &self.view()).unwrap()
     }
 
     /// Appends a batch of keys and values that share one timestamp.
@@ -74,9 +95,9 @@ impl Partition {
     }
 
     fn plan<'a>(&'a self, segments: &'a [SegmentInfo], now_ms: i64) -> Option<CompactionPlan<'a>> {
-        let Self { settings, triggers, log_start, .. } = self;
+        let Self { settings, triggers, .. } = self;
         let sealed = &segments[..segments.len() - 1];
-        CompactionPlan::if_due(&self.reader(), sealed, settings, *triggers, *log_start, now_ms)
+        CompactionPlan::if_due(&self.reader(), sealed, settings, *triggers, self.view(), now_ms)
             .unwrap()
     }
 
@@ -96,9 +117,9 @@ impl Partition {
 
     /// Offset, timestamp, key and value of all records.
     fn records(&self) -> Vec<(u64, i64, String, Option<String>)> {
-        let (reader, mut out, mut from) = (self.reader(), Vec::new(), self.log_start);
+        let (mut out, mut from) = (Vec::new(), self.log_start);
         loop {
-            let stored = reader.read_offsets(from, self.log.next_offset(), 1).unwrap();
+            let stored = self.read(from);
             if stored.next_offset == from {
                 return out;
             }
@@ -127,8 +148,7 @@ fn the_last_record_of_each_key_stays_at_its_offset_with_every_codec() {
         partition.append(codec, 10, &[("a", Some("1")), ("b", Some("1")), ("c", Some("1"))]);
         partition.append(codec, 20, &[("a", Some("2")), ("d", Some("1"))]);
         partition.append(codec, 30, &[("a", Some("3")), ("b", Some("2"))]);
-        let untouched =
-            partition.reader().read_offsets(5, 7, 1).unwrap().entries[0].payload.clone();
+        let untouched = partition.read(5).entries[0].payload.clone();
         partition.log.roll().unwrap();
         partition.append(codec, 40, &[("a", Some("4"))]);
         let report = partition.pass(100);
@@ -145,14 +165,9 @@ fn the_last_record_of_each_key_stays_at_its_offset_with_every_codec() {
             record(7, 40, "a", "4"),
         ];
         assert_eq!(partition.records(), expected);
-        let reader = partition.reader();
-        let kept = reader.read_offsets(5, 7, 1).unwrap().entries[0].payload.clone();
+        let kept = partition.read(5).entries[0].payload.clone();
         assert_eq!(kept, untouched, "an unchanged batch is byte-identical");
-        assert_eq!(
-            reader.read_offsets(0, 8, 1).unwrap().next_offset,
-            3,
-            "offset spans are preserved"
-        );
+        assert_eq!(partition.read(0).next_offset, 3, "offset spans are preserved");
         assert!(!partition.is_due(100), "nothing new is sealed");
     }
 }
@@ -205,10 +220,10 @@ fn reads_skip_the_gap_left_by_superseded_batches() {
     assert_eq!(partition.offsets(), [8, 9]);
     let reader = partition.reader();
     for from in 0..8 {
-        assert_eq!(reader.read_offsets(from, 10, 1).unwrap().entries[0].base_offset, 8);
+        assert_eq!(partition.read(from).entries[0].base_offset, 8);
     }
     assert_eq!(reader.entry_at_time(0, 0, 10).unwrap().unwrap().base_offset, 8);
-    assert_eq!(reader.read_offsets(10, 10, 1).unwrap().next_offset, 10);
+    assert_eq!(partition.read(10).next_offset, 10);
 }
 
 #[test]

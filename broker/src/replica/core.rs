@@ -41,6 +41,8 @@ mod state;
 mod test_access;
 #[cfg(test)]
 mod test_group;
+mod transactions;
+mod view;
 mod waiters;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -61,6 +63,9 @@ pub(crate) use discard::{DiscardRequest, DiscardedSegments, DurableDiscard};
 pub(crate) use open::{CoreConfig, NewCore, OpenError, durable_floor};
 pub(crate) use proposal::{Conditions, FirstSequence, Proposal, ProposalBody};
 pub(crate) use quiesce::WakeTimer;
+pub(crate) use state::STATE_BYTES_MAX;
+pub(crate) use transactions::UnstableTransaction;
+pub(crate) use view::ReplicaView;
 pub use waiters::Appended;
 pub(crate) use waiters::CoreResponse;
 
@@ -68,7 +73,9 @@ use self::quiesce::Quiescence;
 use self::reads::Reads;
 use self::ready::AppendKind;
 use self::state::PartitionState;
+use self::transactions::EndingTransactions;
 use self::waiters::Waiters;
+use super::aborted_index::AbortedIndex;
 use super::checkpoint::ReplicaFiles;
 use super::convert;
 use super::envelope;
@@ -153,29 +160,6 @@ pub(crate) struct PersistRequest {
     pub(crate) hard_state: Option<HardState>,
 }
 
-/// The state of a replica that is published to readers and request routing.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ReplicaView {
-    pub(crate) is_leader: bool,
-    /// The replica is in service, so committed records can be read from it.
-    pub(crate) is_in_service: bool,
-    /// The leader has committed an entry in its own term, so its high watermark is at least that of
-    /// any earlier leader.
-    pub(crate) is_established_leader: bool,
-    /// On the leader: a membership change is in the log but not yet applied.
-    pub(crate) is_changing_members: bool,
-    /// Replica id of the leader; 0 if none is known.
-    pub(crate) leader: u64,
-    pub(crate) term: u64,
-    pub(crate) log_start_offset: u64,
-    pub(crate) high_watermark: u64,
-    pub(crate) log_end_offset: u64,
-    /// The end of the batches that may have been acknowledged before they were committed.
-    pub(crate) acknowledged_end_offset: u64,
-    /// The last entry known to be committed.
-    pub(crate) committed_index: u64,
-}
-
 /// Why a replica is out of service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Quarantine {
@@ -207,8 +191,8 @@ struct AppendAckRequest {
 /// Invariants:
 /// - Entries are in `log` before raft is notified of the append, and no acknowledgement claims more
 ///   durability than they have.
-/// - `log_start <= high_watermark <= log_end`. The high watermark is the end offset of the last
-///   committed entry on this replica.
+/// - `log_start <= stable_offset <= high_watermark <= log_end`. The high watermark is the end
+///   offset of the last committed entry on this replica.
 /// - Between calls, every entry known to raft is in `log`.
 pub(crate) struct Core {
     group: u64,
@@ -225,6 +209,8 @@ pub(crate) struct Core {
     state: ReplicaState,
     /// State derived from all entries in the log, committed or not.
     derived: PartitionState,
+    ending: EndingTransactions,
+    aborted: Arc<AbortedIndex>,
     /// State derived from the committed entries. Only the metadata group has one.
     machine: Option<Box<dyn StateMachine>>,
     unpersisted: VecDeque<UnpersistedReady>,
@@ -751,7 +737,11 @@ impl Core {
 
     /// Returns a reader over both the compacted segments and the log.
     pub(crate) fn partition_reader(&self) -> PartitionReader {
-        PartitionReader { log: self.log.reader(), compacted: self.compacted.reader() }
+        PartitionReader {
+            log: self.log.reader(),
+            compacted: self.compacted.reader(),
+            aborted: Arc::clone(&self.aborted),
+        }
     }
 
     /// Returns the last index that is both applied and durable. Raft never overwrites entries up to
@@ -762,24 +752,6 @@ impl Core {
 
     pub(crate) fn log_mut(&mut self) -> &mut Log {
         &mut self.log
-    }
-
-    pub(crate) fn view(&self) -> ReplicaView {
-        let is_leader = self.is_leader() && self.quarantined.is_none();
-        ReplicaView {
-            is_leader,
-            is_in_service: self.quarantined.is_none(),
-            is_established_leader: is_leader && self.raw.raft.commit_to_current_term(),
-            is_changing_members: is_leader && self.is_changing_members(),
-            leader: self.raw.raft.leader_id,
-            term: self.raw.raft.term,
-            log_start_offset: self.state.log_start_offset,
-            high_watermark: self.high_watermark,
-            log_end_offset: self.log.next_offset(),
-            // Another leader may have truncated the log since.
-            acknowledged_end_offset: self.acknowledged_end_offset.min(self.log.next_offset()),
-            committed_index: self.committed,
-        }
     }
 }
 

@@ -5,10 +5,14 @@
 //! reserved u16 (0), append time i64 (ms since the Unix epoch), base offset u64. Entries that raft
 //! itself creates (a new leader's first) have no envelope and no data.
 
+use std::path::Path;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use highwater_proto::batch::{self, BatchHeader};
-use highwater_storage::{EntryMeta, StoredEntry};
+use highwater_storage::{EntryMeta, StorageError, StoredEntry};
 use raft::eraftpb::{Entry, EntryType};
+
+use super::marker::TRANSACTIONS_LEVEL;
 
 const VERSION: u8 = 1;
 const ENVELOPE_BYTES: usize = 20;
@@ -17,7 +21,7 @@ const ENVELOPE_BYTES: usize = 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum EntryKind {
-    /// A record batch, the only kind that consumes offsets.
+    /// A record batch, which occupies one offset per record.
     Batch = 1,
     /// A new leader's first entry.
     NewLeader = 2,
@@ -27,6 +31,8 @@ pub(crate) enum EntryKind {
     AdvanceLogStart = 4,
     /// A command for the metadata state machine.
     Command = 5,
+    /// Commits or aborts a transaction, and occupies one offset.
+    Marker = 8,
 }
 
 impl EntryKind {
@@ -37,6 +43,7 @@ impl EntryKind {
             3 => Self::Members,
             4 => Self::AdvanceLogStart,
             5 => Self::Command,
+            8 => Self::Marker,
             _ => return None,
         })
     }
@@ -50,6 +57,7 @@ impl EntryKind {
             | Self::Members
             | Self::AdvanceLogStart
             | Self::Command => 1,
+            Self::Marker => TRANSACTIONS_LEVEL,
         }
     }
 }
@@ -69,6 +77,13 @@ pub(crate) struct Envelope {
 pub(crate) struct MalformedEntry {
     pub(crate) index: u64,
     pub(crate) why: String,
+}
+
+impl MalformedEntry {
+    /// Converts the error to corruption of the log in `dir`.
+    pub(crate) fn in_log(self, dir: &Path) -> StorageError {
+        StorageError::Corrupt { path: dir.to_owned(), index: self.index, detail: self.why }
+    }
 }
 
 impl Envelope {
@@ -158,6 +173,12 @@ pub(crate) fn parse(
         meta.offset_span = read.offset_span();
         meta.max_timestamp_ms = read.max_timestamp_ms;
         header = Some(read);
+    } else if envelope.kind == EntryKind::Marker {
+        if entry.data.len() < batch::MARKER_BATCH_BYTES {
+            return Err(malformed("it is shorter than a marker's control batch".into()));
+        }
+        // It keeps the lowest max timestamp, so that lookups by time pass over it.
+        meta.offset_span = 1;
     }
     Ok(ParsedEntry { meta, envelope: Some(envelope), header })
 }

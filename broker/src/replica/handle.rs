@@ -21,7 +21,7 @@ use super::input::{Input, MaySync, Queue};
 use super::members::{Follower, Members, Step};
 use super::partition_reader::Stored;
 use super::published::SharedState;
-use super::time_lookup;
+use super::visibility::{Visibility, Visible};
 use crate::budget::Decompressor;
 use crate::error::BrokerError;
 use crate::metrics::TopicTraffic;
@@ -133,12 +133,21 @@ impl PartitionHandle {
         conditions: Conditions,
         may_sync: MaySync,
     ) -> Result<AppendTicket, BrokerError> {
-        self.check_is_leader()?;
         let acks = match acks {
             v1::Acks::Unspecified => v1::Acks::QuorumFsync,
             acks => acks,
         };
         let body = ProposalBody::Batch { batch, header: *header, acks, conditions };
+        self.submit_append(body, may_sync)
+    }
+
+    #[inline]
+    pub(super) fn submit_append(
+        &self,
+        body: ProposalBody,
+        may_sync: MaySync,
+    ) -> Result<AppendTicket, BrokerError> {
+        self.check_is_leader()?;
         Ok(AppendTicket { response: self.propose(body, may_sync) })
     }
 
@@ -173,7 +182,7 @@ impl PartitionHandle {
         response
     }
 
-    fn check_is_leader(&self) -> Result<(), BrokerError> {
+    pub(super) fn check_is_leader(&self) -> Result<(), BrokerError> {
         self.check_in_service()?;
         let view = *self.shared.view.borrow();
         if view.is_leader { Ok(()) } else { Err(self.not_leader(&view)) }
@@ -197,7 +206,7 @@ impl PartitionHandle {
     }
 
     /// Converts a read error for the client, and quarantines the replica if the log is corrupt.
-    fn read_error(&self, error: StorageError) -> BrokerError {
+    pub(super) fn read_error(&self, error: StorageError) -> BrokerError {
         if error.is_corrupt() {
             let why = format!("the log cannot be read: {error}");
             self.report_corruption(why.clone());
@@ -315,12 +324,16 @@ impl PartitionHandle {
 
     /// Like [`Self::read_index`], but also waits briefly for the batches that were acknowledged
     /// before their commit, so that a producer finds its own events at any level of `acks`.
-    async fn acknowledged_view(&self) -> Result<ReplicaView, BrokerError> {
+    pub(super) async fn acknowledged_view(&self) -> Result<ReplicaView, BrokerError> {
         let mut view = self.read_index().await?;
         if view.high_watermark < view.acknowledged_end_offset {
-            let committed = self.wait_committed(view.acknowledged_end_offset - 1);
+            let committed =
+                self.wait_on_replica(view.acknowledged_end_offset - 1, Visibility::Uncommitted);
             _ = tokio::time::timeout(ACKNOWLEDGED_COMMIT_TIMEOUT, committed).await;
-            view.high_watermark = view.high_watermark.max(self.high_watermark());
+            let published = *self.shared.view.borrow();
+            if published.committed_index > view.committed_index {
+                view = published;
+            }
         }
         Ok(view)
     }
@@ -328,7 +341,15 @@ impl PartitionHandle {
     /// Returns the end of the partition, which covers every batch acknowledged as durable on a
     /// quorum before the call. It covers other acknowledged batches if they commit within a second.
     pub async fn end_offset(&self) -> Result<u64, BrokerError> {
-        Ok(self.acknowledged_view().await?.high_watermark)
+        self.visible_end_offset(Visibility::Uncommitted).await
+    }
+
+    /// Like [`Self::end_offset`], for a reader with `visibility`.
+    pub(crate) async fn visible_end_offset(
+        &self,
+        visibility: Visibility,
+    ) -> Result<u64, BrokerError> {
+        Ok(visibility.end_offset(&self.acknowledged_view().await?))
     }
 
     /// Whether this replica is the leader.
@@ -384,11 +405,21 @@ impl PartitionHandle {
         self.shared.reader.epoch_before(offset)
     }
 
-    /// Waits until the record at `offset` is readable from `source`.
+    /// Waits until `offset` is below the stable offset of `source`.
     pub async fn wait_readable(&self, offset: u64, source: Source) -> Result<(), BrokerError> {
+        self.wait_visible(offset, source, Visibility::Committed).await
+    }
+
+    /// Waits until a read from `offset` with `visibility` makes progress on `source`.
+    pub(crate) async fn wait_visible(
+        &self,
+        offset: u64,
+        source: Source,
+        visibility: Visibility,
+    ) -> Result<(), BrokerError> {
         match source {
-            Source::Leader => self.wait_readable_on_leader(offset).await,
-            Source::Replica => self.wait_committed(offset).await,
+            Source::Leader => self.wait_on_leader(offset, visibility).await,
+            Source::Replica => self.wait_on_replica(offset, visibility).await,
         }
     }
 
@@ -400,16 +431,19 @@ impl PartitionHandle {
         let _ = tokio::time::timeout(FIRST_COMMIT_TIMEOUT, established).await;
     }
 
-    /// Waits until this replica, leader or follower, knows that the record at `offset` is
-    /// committed.
-    async fn wait_committed(&self, offset: u64) -> Result<(), BrokerError> {
+    /// Waits until `offset` is readable on this replica, leader or follower.
+    async fn wait_on_replica(
+        &self,
+        offset: u64,
+        visibility: Visibility,
+    ) -> Result<(), BrokerError> {
         let mut view = self.shared.view.subscribe();
         loop {
             let now = *view.borrow_and_update();
             if !now.is_in_service || offset < now.log_start_offset {
                 return Err(self.not_leader(&now));
             }
-            if offset < now.high_watermark {
+            if offset < visibility.end_offset(&now) {
                 return Ok(());
             }
             if view.changed().await.is_err() {
@@ -421,7 +455,7 @@ impl PartitionHandle {
     /// Waits until `offset` is readable on the leader. Fails with `NotLeader` if leadership moves,
     /// and with `OffsetOutOfRange` if the offset is below the log start or beyond the log end of a
     /// confirmed leader.
-    async fn wait_readable_on_leader(&self, offset: u64) -> Result<(), BrokerError> {
+    async fn wait_on_leader(&self, offset: u64, visibility: Visibility) -> Result<(), BrokerError> {
         let mut view = self.shared.view.subscribe();
         loop {
             let now = *view.borrow_and_update();
@@ -431,7 +465,7 @@ impl PartitionHandle {
             if offset < now.log_start_offset {
                 return Err(out_of_range(offset_to_wire(offset), &now));
             }
-            if offset < now.high_watermark {
+            if offset < visibility.end_offset(&now) {
                 return Ok(());
             }
             self.check_within_end(offset, &now).await?;
@@ -454,12 +488,25 @@ impl PartitionHandle {
         Err(out_of_range(offset_to_wire(offset), &confirmed))
     }
 
-    /// Reads whole batches below the high watermark, starting with the one that contains `from` (or
-    /// the next one after a compaction gap).
+    /// Reads whole batches below the stable offset, starting with the one that contains `from` (or
+    /// the next one after a gap). Markers and the batches of aborted transactions are gaps.
     ///
-    /// Returns about `bytes_max` bytes and at least one batch, or none if nothing is readable yet.
+    /// Reads about `bytes_max` bytes, and advances `next_offset` unless nothing is readable yet.
     /// Payloads are slices of the mapped file, with the base offset and leader epoch filled in.
     pub fn read(&self, from: u64, bytes_max: u64, source: Source) -> Result<Stored, BrokerError> {
+        let Visible { entries, next_offset, .. } =
+            self.read_visible(from, bytes_max, source, Visibility::Committed)?;
+        Ok(Stored { entries, next_offset })
+    }
+
+    /// Like [`Self::read`], for a reader with `visibility`.
+    pub(crate) fn read_visible(
+        &self,
+        from: u64,
+        bytes_max: u64,
+        source: Source,
+        visibility: Visibility,
+    ) -> Result<Visible, BrokerError> {
         let view = *self.shared.view.borrow();
         let may_read = match source {
             Source::Leader => view.is_leader,
@@ -468,27 +515,25 @@ impl PartitionHandle {
         if !may_read {
             return Err(self.not_leader(&view));
         }
-        self.read_below(from, bytes_max, &view).map_err(|error| match source {
+        self.read_view(from, bytes_max, visibility, &view).map_err(|error| match source {
             Source::Leader => error,
             Source::Replica => self.not_leader(&view),
         })
     }
 
-    fn read_below(
+    fn read_view(
         &self,
         from: u64,
         bytes_max: u64,
+        visibility: Visibility,
         view: &ReplicaView,
-    ) -> Result<Stored, BrokerError> {
-        if from >= view.high_watermark {
-            return Ok(Stored { entries: Vec::new(), next_offset: from });
-        }
+    ) -> Result<Visible, BrokerError> {
         let requested = offset_to_wire(from);
-        if from < view.log_start_offset {
+        if from < view.log_start_offset && from < view.high_watermark {
             return Err(out_of_range(requested, view));
         }
-        match self.shared.reader.read_offsets(from, view.high_watermark, bytes_max) {
-            Ok(stored) => Ok(stored),
+        match self.shared.reader.read_offsets(from, bytes_max, visibility, view) {
+            Ok(visible) => Ok(visible),
             Err(StorageError::Compacted { .. }) => Err(out_of_range(requested, view)),
             Err(error) => Err(self.read_error(error)),
         }
@@ -543,9 +588,18 @@ impl PartitionHandle {
     }
 
     /// Resolves a position to an offset on the leader. A timestamp after the last record resolves
-    /// to the high watermark. Positions that depend on the end of the partition wait for leadership
+    /// to the stable offset. Positions that depend on the end of the partition wait for leadership
     /// to be confirmed.
     pub async fn resolve(&self, position: &v1::Position) -> Result<u64, BrokerError> {
+        self.resolve_visible(position, Visibility::Committed).await
+    }
+
+    /// Like [`Self::resolve`], for a reader with `visibility`.
+    pub(crate) async fn resolve_visible(
+        &self,
+        position: &v1::Position,
+        visibility: Visibility,
+    ) -> Result<u64, BrokerError> {
         use v1::position::At;
         let view = *self.shared.view.borrow();
         if !view.is_leader {
@@ -553,7 +607,7 @@ impl PartitionHandle {
         }
         match position.at {
             None | Some(At::Start(_)) => Ok(view.log_start_offset),
-            Some(At::End(_)) => self.end_offset().await,
+            Some(At::End(_)) => self.visible_end_offset(visibility).await,
             Some(At::Offset(requested)) => {
                 let offset =
                     u64::try_from(requested).map_err(|_| out_of_range(requested, &view))?;
@@ -564,63 +618,9 @@ impl PartitionHandle {
                 Ok(offset)
             }
             Some(At::TimestampMs(timestamp_ms)) => {
-                self.resolve_time(timestamp_ms, &self.acknowledged_view().await?).await
-            }
-        }
-    }
-
-    /// Returns the offset and timestamp of the first record at or after `timestamp_ms`, if any.
-    /// Confirms leadership first.
-    pub(crate) async fn record_at(
-        &self,
-        timestamp_ms: i64,
-    ) -> Result<Option<(u64, i64)>, BrokerError> {
-        self.find_time(timestamp_ms, &self.acknowledged_view().await?).await
-    }
-
-    /// Returns the offset and timestamp of the record with the largest timestamp.
-    pub(crate) async fn newest_record(&self) -> Result<Option<(u64, i64)>, BrokerError> {
-        let view = self.acknowledged_view().await?;
-        // Binary search: some record has a timestamp of at least `low`, and none exceeds `high`.
-        // The index makes each of the roughly 60 lookups fast.
-        let Some(mut found) = self.find_time(i64::MIN, &view).await? else { return Ok(None) };
-        let (mut low, mut high) = (found.1.max(0), i64::MAX);
-        while low < high {
-            let middle = low + (high - low) / 2 + 1;
-            match self.find_time(middle, &view).await? {
-                Some(later) => (found, low) = (later, later.1.max(middle)),
-                None => high = middle - 1,
-            }
-        }
-        Ok(Some(found))
-    }
-
-    async fn resolve_time(
-        &self,
-        timestamp_ms: i64,
-        view: &ReplicaView,
-    ) -> Result<u64, BrokerError> {
-        let found = self.find_time(timestamp_ms, view).await?;
-        Ok(found.map_or(view.high_watermark, |(offset, _)| offset))
-    }
-
-    async fn find_time(
-        &self,
-        timestamp_ms: i64,
-        view: &ReplicaView,
-    ) -> Result<Option<(u64, i64)>, BrokerError> {
-        // Records below the log start offset may still be on disk, but must not be returned.
-        let (start, end) = (view.log_start_offset, view.high_watermark);
-        let mut from = start;
-        loop {
-            let found = self.shared.reader.entry_at_time(timestamp_ms, from, end);
-            let Some(entry) = found.map_err(|error| self.read_error(error))? else {
-                return Ok(None);
-            };
-            from = entry.end_offset();
-            let found = time_lookup::first_in_batch(self, entry, timestamp_ms, start).await?;
-            if found.is_some() {
-                return Ok(found);
+                let view = self.acknowledged_view().await?;
+                let found = self.find_time(timestamp_ms, visibility, &view).await?;
+                Ok(found.map_or(visibility.end_offset(&view), |(offset, _)| offset))
             }
         }
     }

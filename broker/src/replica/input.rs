@@ -10,6 +10,7 @@ use raft::eraftpb::Message;
 use tokio::sync::oneshot;
 
 use super::core::{CoreResponse, DurableDiscard, ProposalBody};
+use super::marker::ProducerDescription;
 use super::members::GroupProgress;
 use super::options::PartitionSettings;
 use super::sync_pacer::SyncUrgency;
@@ -72,6 +73,8 @@ pub(crate) enum Input {
     ReadIndex { group: u64, response: oneshot::Sender<Result<CoreResponse, BrokerError>> },
     /// Respond with the position of every replica, if this one is the leader.
     Progress { group: u64, response: oneshot::Sender<Option<GroupProgress>> },
+    /// Respond with the producers that the partition remembers.
+    Producers { group: u64, response: oneshot::Sender<Vec<ProducerDescription>> },
     /// The syncer has made these sync points durable.
     Synced(Vec<GroupSyncPoint>),
     /// The result of storing a discard request.

@@ -78,3 +78,17 @@ pub(crate) struct OpenTransaction {
     /// The append time of its first batch, in milliseconds since the Unix epoch.
     pub(crate) started_at_ms: i64,
 }
+
+/// A producer as a partition remembers it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ProducerDescription {
+    pub(crate) producer: ProducerEpoch,
+    /// The sequence number of its last record in this epoch, or -1.
+    pub(crate) last_sequence: i32,
+    /// The append time of its last batch or marker, in milliseconds since the Unix epoch.
+    pub(crate) last_timestamp_ms: i64,
+    /// The coordinator epoch of its last marker.
+    pub(crate) coordinator_epoch: Option<u64>,
+    /// The first offset of its open transaction.
+    pub(crate) open_first_offset: Option<u64>,
+}

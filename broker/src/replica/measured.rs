@@ -17,6 +17,7 @@ use raft::eraftpb::Message;
 use super::convert;
 use super::core::{Conditions, Core, CoreConfig, Effects, NewCore, Proposal, ProposalBody};
 use super::partition_reader::PartitionReader;
+use super::visibility::Visibility;
 
 const GROUP: u64 = 7;
 const LEADER: u64 = 1;
@@ -86,8 +87,8 @@ impl MeasuredGroup {
     /// Reads committed batches starting at `from`, like a fetch. Returns the payload size and the
     /// next offset.
     pub fn read(&self, from: u64, bytes_max: u64) -> Outcome<(usize, u64)> {
-        let end = self.leader()?.view().high_watermark;
-        let stored = self.reader.read_offsets(from, end, bytes_max)?;
+        let view = self.leader()?.view();
+        let stored = self.reader.read_offsets(from, bytes_max, Visibility::Committed, &view)?;
         Ok((stored.entries.iter().map(|entry| entry.payload.len()).sum(), stored.next_offset))
     }
 

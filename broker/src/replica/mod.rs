@@ -19,8 +19,10 @@
 //! briefly, and never two at a time. Debug builds panic on the first lock that is taken out of
 //! order.
 
+mod aborted_index;
 mod background;
 mod checkpoint;
+mod cleaner;
 #[cfg(test)]
 mod cleanup_model_tests;
 mod compaction_policy;
@@ -43,6 +45,7 @@ mod input;
 mod key_map;
 mod logging;
 mod marker;
+mod marker_entry;
 #[cfg(feature = "instructions")]
 #[doc(hidden)]
 pub mod measured;
@@ -64,12 +67,16 @@ mod staging;
 mod sync_pacer;
 mod syncer;
 mod time_lookup;
+mod transaction_handle;
+mod transactions;
+mod visibility;
 mod wall_clock;
 mod worker;
 mod worker_replica;
 
 pub use self::core::{Appended, Quarantine, StateMachine};
-pub(crate) use self::core::{Conditions, FirstSequence};
+pub(crate) use self::core::{Conditions, FirstSequence, STATE_BYTES_MAX};
+pub(crate) use aborted_index::AbortedTransaction;
 pub(crate) use compaction_policy::{CompactionTriggers, SettingsRequest};
 pub(crate) use deferral::{process_deferred_inputs, with_deferred_inputs};
 #[expect(deprecated, reason = "re-exports the names of the first release")]
@@ -81,8 +88,10 @@ pub(crate) use epochs::EpochEnd;
 pub use handle::{AppendTicket, PartitionHandle, PartitionStatus, Source};
 pub(crate) use input::MaySync;
 pub(crate) use marker::{
-    Marker, OpenTransaction, Outcome, ProducerEpoch, TRANSACTIONS_LEVEL, Verification,
+    Marker, OpenTransaction, Outcome, ProducerDescription, ProducerEpoch, TRANSACTIONS_LEVEL,
+    Verification,
 };
 pub(crate) use members::{Follower, ReplicaPosition};
 pub use members::{Members, Step};
 pub use partition_reader::Stored;
+pub(crate) use visibility::{Visibility, Visible};

@@ -12,7 +12,8 @@ use crate::error::BrokerError;
 
 /// Batches remembered per producer, which is also how many it may have in flight.
 pub(crate) const BATCHES_REMEMBERED: usize = 5;
-/// Maximum producers per partition. The least recently active one is evicted first.
+/// Maximum producers per partition. The least recently active one is evicted first, unless it has
+/// an open transaction.
 pub(crate) const PRODUCERS_MAX: usize = 10_000;
 
 /// Producers by id.
@@ -56,6 +57,9 @@ impl Producers {
         &self,
         header: &BatchHeader,
     ) -> Result<Option<RememberedBatch>, BrokerError> {
+        if !has_sequence(header) {
+            return Ok(None);
+        }
         let producer_id = header.producer_id;
         let known = self.staged.get(&producer_id).or_else(|| self.by_id.get(&producer_id));
         let Some(known) = known else {
@@ -98,7 +102,7 @@ impl Producers {
 
     /// Includes a proposed batch in the checks of later ones, until [`Producers::unstage`].
     pub(crate) fn stage(&mut self, header: &BatchHeader, produced: RememberedBatch) {
-        if header.is_idempotent() {
+        if has_sequence(header) {
             let id = header.producer_id;
             let known = self.staged.remove(&id).or_else(|| self.by_id.get(&id).cloned());
             let mut producer = known.unwrap_or_else(|| Producer::new(header.producer_epoch));
@@ -112,9 +116,15 @@ impl Producers {
         self.staged.clear();
     }
 
-    /// Records a batch that is in the log. Ignores non-idempotent batches.
-    pub(crate) fn record(&mut self, header: &BatchHeader, produced: RememberedBatch) {
-        if !header.is_idempotent() {
+    /// Records a batch that is in the log. Ignores batches without a sequence number. Producers for
+    /// which `is_pinned` returns true are not evicted.
+    pub(crate) fn record(
+        &mut self,
+        header: &BatchHeader,
+        produced: RememberedBatch,
+        is_pinned: impl Fn(i64) -> bool,
+    ) {
+        if !has_sequence(header) {
             return;
         }
         let id = header.producer_id;
@@ -130,10 +140,22 @@ impl Producers {
             self.evicted_id_max.get_or_insert(-1);
         }
         while self.by_id.len() > PRODUCERS_MAX {
-            let Some((_, evicted)) = self.by_last_index.pop_first() else { break };
+            let oldest = self.by_last_index.iter().find(|(_, id)| !is_pinned(**id));
+            let Some((&index, &evicted)) = oldest else { break };
+            self.by_last_index.remove(&index);
             self.by_id.remove(&evicted);
             self.evicted_id_max = self.evicted_id_max.max(Some(evicted));
         }
+    }
+
+    pub(crate) fn ids(&self) -> impl Iterator<Item = i64> {
+        self.by_id.keys().copied()
+    }
+
+    /// Returns a producer's epoch and last batch.
+    pub(crate) fn last_batch(&self, producer_id: i64) -> Option<(i16, RememberedBatch)> {
+        let producer = self.by_id.get(&producer_id)?;
+        Some((producer.epoch, *producer.batches.back()?))
     }
 
     /// Returns whether this producer may have been evicted from the table.
@@ -175,6 +197,12 @@ impl Producers {
         producers.evicted_id_max = evicted_id_max.or(highest);
         producers
     }
+}
+
+/// Whether a batch is deduplicated. The offsets that a group coordinator writes for a transaction
+/// have a producer ID, but no sequence number.
+fn has_sequence(header: &BatchHeader) -> bool {
+    header.is_idempotent() && header.base_sequence >= 0
 }
 
 impl Producer {
@@ -254,7 +282,8 @@ mod tests {
         header: &BatchHeader,
         (index, term, offset, time): (u64, u64, u64, i64),
     ) {
-        producers.record(header, RememberedBatch::new(header, index, term, offset, time));
+        producers
+            .record(header, RememberedBatch::new(header, index, term, offset, time), |_| false);
     }
 
     #[test]

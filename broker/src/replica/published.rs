@@ -8,7 +8,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use super::compaction_policy::CompactionTriggers;
-use super::core::{Quarantine, ReplicaView};
+use super::core::{Quarantine, ReplicaView, UnstableTransaction};
 use super::members::{Follower, Members};
 use super::options::PartitionSettings;
 use super::partition_reader::PartitionReader;
@@ -31,6 +31,8 @@ pub(crate) struct SharedState {
     pub(crate) view: watch::Sender<ReplicaView>,
     /// The leader's view of its followers, refreshed a few times a second.
     pub(crate) followers: RankedLock<Mutex<Vec<Follower>>>,
+    /// Oldest first. Updated before `view`.
+    pub(crate) transactions: RankedLock<Mutex<Vec<UnstableTransaction>>>,
     pub(crate) quarantined: OnceLock<Quarantine>,
     /// The topic's traffic counters, cached so that counting produce and fetch traffic takes no
     /// lock.

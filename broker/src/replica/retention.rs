@@ -84,7 +84,7 @@ pub(crate) fn check(
     for segment in sealed {
         // Delete a segment for size only if the remainder still reaches the limit.
         let is_over_size = excess >= segment.bytes;
-        if !(is_too_old(segment) || is_over_size) || segment.end_offset > view.high_watermark {
+        if !(is_too_old(segment) || is_over_size) || segment.end_offset > view.stable_offset {
             break;
         }
         excess = excess.saturating_sub(segment.bytes);

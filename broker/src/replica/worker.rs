@@ -193,6 +193,11 @@ impl Worker {
             Input::Progress { group, response } => {
                 let _ = response.send(self.replicas.get(&group).and_then(|it| it.core.progress()));
             }
+            Input::Producers { group, response } => {
+                if let Some(replica) = self.replicas.get(&group) {
+                    let _ = response.send(replica.core.describe_producers());
+                }
+            }
             Input::Synced(synced) => {
                 for GroupSyncPoint { group, number, point } in synced {
                     self.with_core(group, |core, effects| core.persisted(number, &point, effects));
@@ -712,6 +717,9 @@ fn publish(
     if let Some(members) = replica.core.take_changed_members() {
         *replica.shared.members.write() = Arc::new(members);
         *replica.shared.followers.lock() = replica.core.followers();
+    }
+    if let Some(transactions) = replica.core.take_changed_transactions() {
+        *replica.shared.transactions.lock() = transactions;
     }
     let now = replica.core.view();
     let mut before = now;

@@ -49,6 +49,7 @@ impl Replica {
             durable_applied: AtomicU64::new(core.durable_applied_index()),
             view: watch::Sender::new(core.view()),
             followers: RankedLock::new(Rank::Leaf, Mutex::default()),
+            transactions: RankedLock::new(Rank::Leaf, Mutex::new(core.unstable_transactions())),
             quarantined: OnceLock::new(),
             traffic: OnceLock::new(),
         });

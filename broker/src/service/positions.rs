@@ -105,10 +105,14 @@ impl Service {
         match query {
             OffsetQuery::Start => Ok(at(handle.log_start_offset())),
             OffsetQuery::End => Ok(at(handle.end_offset().await?)),
-            OffsetQuery::Time(timestamp_ms) => {
-                Ok(handle.record_at(timestamp_ms).await?.map(with_timestamp))
-            }
-            OffsetQuery::Newest => Ok(handle.newest_record().await?.map(with_timestamp)),
+            OffsetQuery::Time(timestamp_ms) => Ok(handle
+                .record_at(timestamp_ms, crate::replica::Visibility::KafkaUncommitted)
+                .await?
+                .map(with_timestamp)),
+            OffsetQuery::Newest => Ok(handle
+                .newest_record(crate::replica::Visibility::KafkaUncommitted)
+                .await?
+                .map(with_timestamp)),
         }
     }
 }

@@ -150,10 +150,11 @@ impl BatchHeader {
         self.attributes & !ATTRIBUTES_CODEC
     }
 
-    /// Returns the set attribute bits that no stored batch has: all except the codec, the
-    /// log-append-time flag and the delete horizon.
+    /// Returns the set attribute bits that no stored batch of records has: all except the codec, the
+    /// log-append-time flag, the transactional bit and the delete horizon.
     pub(super) fn attributes_never_stored(&self) -> i16 {
-        self.attributes & !(ATTRIBUTES_CODEC | ATTRIBUTE_LOG_APPEND_TIME | ATTRIBUTE_DELETE_HORIZON)
+        let flags = ATTRIBUTE_LOG_APPEND_TIME | ATTRIBUTE_TRANSACTIONAL | ATTRIBUTE_DELETE_HORIZON;
+        self.attributes & !(ATTRIBUTES_CODEC | flags)
     }
 
     /// Whether the batch shows signs of compaction: offsets without a record, or a delete horizon.
@@ -188,6 +189,11 @@ impl BatchHeader {
     pub(super) fn with_transactional(self, is_transactional: bool) -> Self {
         let flag = if is_transactional { ATTRIBUTE_TRANSACTIONAL } else { 0 };
         Self { attributes: self.attributes & !ATTRIBUTE_TRANSACTIONAL | flag, ..self }
+    }
+
+    /// Replaces the attributes with those of a marker.
+    pub(super) fn into_control(self) -> Self {
+        Self { attributes: ATTRIBUTE_TRANSACTIONAL | ATTRIBUTE_CONTROL, ..self }
     }
 
     /// Whether this is a control batch, whose records are markers rather than user data.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::header::{self, BatchHeader};
+use super::transaction::Transactional;
 use super::validate::{self, HeaderKeys};
 use super::{BatchError, BatchLimits};
 
@@ -19,11 +20,19 @@ pub fn validate_and_normalize(
     batch: Bytes,
     limits: &BatchLimits,
 ) -> Result<(Bytes, BatchHeader), BatchError> {
+    normalize_as(batch, limits, Transactional::Forbidden)
+}
+
+pub(super) fn normalize_as(
+    batch: Bytes,
+    limits: &BatchLimits,
+    transactional: Transactional,
+) -> Result<(Bytes, BatchHeader), BatchError> {
     validate::check_size(&batch, limits)?;
     let stated = header::read_checked(&batch)?;
     let corrected = stated.with_create_time();
     corrected.compression()?;
-    validate::check_header(&corrected, limits)?;
+    validate::check_header(&corrected, limits, transactional)?;
     let max_timestamp_ms = validate::check_body(&batch, &corrected, limits, HeaderKeys::AnyBytes)?;
     let corrected = BatchHeader { max_timestamp_ms, ..corrected };
     header::replace_header(batch, stated, corrected)

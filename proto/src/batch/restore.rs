@@ -33,13 +33,18 @@ fn check_header(header: &BatchHeader, limits: &BatchLimits) -> Result<(), BatchE
         let (field, problem) = ("record count", "it is larger than the number of offsets");
         return Err(BatchError::InvalidField { field, value: records, problem });
     }
+    if header.is_transactional() && header.base_sequence == -1 {
+        // A group coordinator writes a transaction's offsets without a sequence number.
+        return validate::check_producer(&BatchHeader { base_sequence: 0, ..*header });
+    }
     validate::check_producer(header)
 }
 
 /// Fully validates a previously stored batch, and returns the batch to restore with its header.
 ///
 /// Any producer ID is removed, because it may now belong to another producer, whose events would be
-/// mistaken for duplicates. Removing it requires a copy and a new checksum.
+/// mistaken for duplicates. So is the transactional bit, because no marker will follow. Removing
+/// them requires a copy and a new checksum.
 ///
 /// # Errors
 /// Returns the first problem found, as [`validate`](super::validate()) does.
@@ -58,8 +63,12 @@ pub fn prepare_restore(
             return Err(BatchError::RecordTooLarge { index, bytes, bytes_max });
         }
     }
-    let corrected =
-        BatchHeader { producer_id: -1, producer_epoch: -1, base_sequence: -1, ..stated };
+    let corrected = BatchHeader {
+        producer_id: -1,
+        producer_epoch: -1,
+        base_sequence: -1,
+        ..stated.with_transactional(false)
+    };
     header::replace_header(batch, stated, corrected)
 }
 
@@ -157,7 +166,6 @@ mod tests {
         restore_with(|header| header.last_offset_delta = 2).unwrap_err();
         restore_with(|header| header.record_count = 3).unwrap_err();
         // Transactional and control batches.
-        restore_with(|header| header.attributes |= 1 << 4).unwrap_err();
         restore_with(|header| header.attributes |= 1 << 5).unwrap_err();
     }
 }

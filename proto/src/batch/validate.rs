@@ -5,6 +5,7 @@
 
 use super::header::{self, BatchHeader};
 use super::record::RecordRef;
+use super::transaction::Transactional;
 use super::varint::Cursor;
 use super::{
     BATCH_BYTES_MAX, BATCH_OVERHEAD_BYTES_MAX, BatchError, Compression, DECOMPRESSED_BYTES_MAX,
@@ -79,10 +80,19 @@ pub fn validate(
     depth: ValidateDepth,
     limits: &BatchLimits,
 ) -> Result<BatchHeader, BatchError> {
+    validate_as(bytes, depth, limits, Transactional::Forbidden)
+}
+
+pub(super) fn validate_as(
+    bytes: &[u8],
+    depth: ValidateDepth,
+    limits: &BatchLimits,
+    transactional: Transactional,
+) -> Result<BatchHeader, BatchError> {
     check_size(bytes, limits)?;
     let header = header::read_checked(bytes)?;
     header.compression()?;
-    check_header(&header, limits)?;
+    check_header(&header, limits, transactional)?;
     if header.max_timestamp_ms < header.base_timestamp_ms {
         return Err(BatchError::InvalidField {
             field: "max timestamp",
@@ -136,8 +146,24 @@ pub(super) fn check_body(
 
 /// Checks the fields of a header that `BatchHeader::read` returned, against each other and the
 /// limits.
-pub(super) fn check_header(header: &BatchHeader, limits: &BatchLimits) -> Result<(), BatchError> {
-    let forbidden = header.attributes_forbidden_to_clients();
+pub(super) fn check_header(
+    header: &BatchHeader,
+    limits: &BatchLimits,
+    transactional: Transactional,
+) -> Result<(), BatchError> {
+    let forbidden = match transactional {
+        Transactional::Forbidden => header.attributes_forbidden_to_clients(),
+        Transactional::Required if header.is_transactional() => {
+            header.with_transactional(false).attributes_forbidden_to_clients()
+        }
+        Transactional::Required => {
+            return Err(BatchError::InvalidField {
+                field: "attributes",
+                value: header.attributes.into(),
+                problem: "a batch in a transaction must have the transactional bit",
+            });
+        }
+    };
     if forbidden != 0 {
         return Err(BatchError::ForbiddenAttributes(forbidden));
     }
@@ -164,6 +190,9 @@ pub(super) fn check_producer(header: &BatchHeader) -> Result<(), BatchError> {
             header.producer_id,
             "it must be -1 (no producer) or non-negative",
         );
+    }
+    if header.is_transactional() && !header.is_idempotent() {
+        return invalid("producer id", header.producer_id, "a transactional batch needs one");
     }
     if header.is_idempotent() {
         if header.producer_epoch < 0 {

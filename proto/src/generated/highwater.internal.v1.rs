@@ -5719,6 +5719,9 @@ pub struct ReplicaCheckpoint {
     /// in older releases.
     #[prost(int64, optional, tag = "23")]
     pub evicted_producer_id_max: ::core::option::Option<i64>,
+    /// Absent until the partition's first transactional entry.
+    #[prost(message, optional, tag = "24")]
+    pub transactions: ::core::option::Option<TransactionsImage>,
 }
 /// The compacted part of a partition: immutable segment files, with gaps in indexes and offsets.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5836,4 +5839,122 @@ pub struct MemberChange {
     /// The replica.
     #[prost(uint64, tag = "2")]
     pub replica_id: u64,
+}
+/// What a marker's log entry carries after its control batch.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MarkerDetails {
+    /// The Raft term of the coordinator's partition. The batch has only its low 31 bits.
+    #[prost(uint64, tag = "1")]
+    pub coordinator_epoch: u64,
+    /// Which of its producer's transactions the marker ends.
+    #[prost(uint64, tag = "2")]
+    pub transaction_number: u64,
+    /// The first offset of the transaction. Absent if it has no records in this partition.
+    #[prost(uint64, optional, tag = "3")]
+    pub first_offset: ::core::option::Option<u64>,
+    /// Every transaction that begins below this offset ends at or before this marker.
+    #[prost(uint64, tag = "4")]
+    pub stable_offset: u64,
+    /// When compaction may remove the marker, in milliseconds since the Unix epoch. Set by the pass
+    /// that removes the last of the transaction's records.
+    #[prost(int64, optional, tag = "5")]
+    pub delete_horizon_ms: ::core::option::Option<i64>,
+}
+/// A partition's transaction state.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactionsImage {
+    /// The transactions without a marker, by producer id.
+    #[prost(message, repeated, tag = "1")]
+    pub open: ::prost::alloc::vec::Vec<OpenTransactionImage>,
+    /// The last marker of each recent producer, by producer id.
+    #[prost(message, repeated, tag = "2")]
+    pub markers: ::prost::alloc::vec::Vec<LastMarkerImage>,
+    /// The offset after the newest marker that was evicted from `markers`.
+    #[prost(uint64, tag = "3")]
+    pub forgotten_end_offset: u64,
+    /// The lowest first offset of an aborted transaction.
+    #[prost(uint64, tag = "4")]
+    pub aborted_start_offset: u64,
+    /// The offset after the last marker that aborted records; 0 if none did.
+    #[prost(uint64, tag = "5")]
+    pub aborted_end_offset: u64,
+}
+/// A transaction that has records in a partition, and no marker.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OpenTransactionImage {
+    /// The producer.
+    #[prost(int64, tag = "1")]
+    pub producer_id: i64,
+    /// The epoch of its batches.
+    #[prost(int32, tag = "2")]
+    pub epoch: i32,
+    /// Offset of its first record.
+    #[prost(uint64, tag = "3")]
+    pub first_offset: u64,
+    /// When its first batch was appended, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "4")]
+    pub started_at_ms: i64,
+}
+/// A producer's last marker in a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LastMarkerImage {
+    /// The producer.
+    #[prost(int64, tag = "1")]
+    pub producer_id: i64,
+    /// The highest epoch of its markers.
+    #[prost(int32, tag = "2")]
+    pub epoch: i32,
+    /// The Raft term of the coordinator's partition.
+    #[prost(uint64, tag = "3")]
+    pub coordinator_epoch: u64,
+    /// Which transaction it ended.
+    #[prost(uint64, tag = "4")]
+    pub transaction_number: u64,
+    /// Its offset.
+    #[prost(uint64, tag = "5")]
+    pub offset: u64,
+    /// Index of its log entry.
+    #[prost(uint64, tag = "6")]
+    pub index: u64,
+    /// Term of the entry.
+    #[prost(uint64, tag = "7")]
+    pub term: u64,
+    /// When it was appended, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "8")]
+    pub append_time_ms: i64,
+    /// The producer is known to have written nothing in `epoch` before this marker.
+    #[prost(bool, tag = "9")]
+    pub restarts_sequence: bool,
+}
+/// The file that lists the transactions that are aborted by the markers in one log segment.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AbortedIndexFile {
+    /// Index of the last entry that is reflected.
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    /// Its term.
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    /// The `stable_offset` of the last marker up to that entry; 0 if the segment has none.
+    #[prost(uint64, tag = "3")]
+    pub stable_offset: u64,
+    /// The transactions, in the order of their markers.
+    #[prost(message, repeated, tag = "4")]
+    pub aborted: ::prost::alloc::vec::Vec<AbortedRange>,
+}
+/// An aborted transaction's records in one partition.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AbortedRange {
+    /// The producer.
+    #[prost(int64, tag = "1")]
+    pub producer_id: i64,
+    /// Offset of its first record.
+    #[prost(uint64, tag = "2")]
+    pub first_offset: u64,
+    /// Offset of its marker.
+    #[prost(uint64, tag = "3")]
+    pub marker_offset: u64,
+    /// The marker's `stable_offset`.
+    #[prost(uint64, tag = "4")]
+    pub stable_offset: u64,
 }

@@ -14,6 +14,7 @@ use prost::Message as _;
 use raft::eraftpb::{ConfState, Message, MessageType, Snapshot};
 
 use super::{Core, CoreConfig, Effects, NewCore};
+use crate::replica::Visibility;
 use crate::replica::convert;
 
 const DIR: &str = "data/groups/1";
@@ -93,7 +94,10 @@ fn snapshot(core: &Core) -> (Message, highwater_storage::StagedCompaction) {
 
 /// Returns whether the snapshot was installed, and asserts that it was not installed partially.
 fn is_installed(core: &mut Core) -> bool {
-    let read = core.partition_reader().read_offsets(0, u64::MAX, u64::MAX).unwrap();
+    let read = core
+        .partition_reader()
+        .read_offsets(0, u64::MAX, Visibility::Uncommitted, &core.view())
+        .unwrap();
     if core.log_mut().first_index() < END.first_index {
         assert!(read.entries.is_empty());
         return false;

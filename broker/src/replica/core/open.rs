@@ -22,10 +22,12 @@ use super::members::{copy_members_from_checkpoint, copy_members_to_checkpoint};
 use super::quiesce::Quiescence;
 use super::reads::Reads;
 use super::state::PartitionState;
+use super::transactions::EndingTransactions;
 use super::{
     COMMITTED_BYTES_MAX, Core, MESSAGE_BYTES_MAX, MESSAGES_IN_FLIGHT_MAX, StateMachine,
     UNCOMMITTED_BYTES_MAX, Waiters, rebuild,
 };
+use crate::replica::aborted_index::AbortedIndex;
 use crate::replica::checkpoint::ReplicaFiles;
 use crate::replica::convert;
 use crate::replica::raft_log::RaftLog;
@@ -245,6 +247,11 @@ impl Core {
             read_error: Default::default(),
         };
         let high_watermark = log.reader().end_offset(commit).unwrap_or(log.start().next_offset);
+        let ending = match derived.transactions.has_marker_from(high_watermark) {
+            true => rebuild::ending_after(commit, &files, &log.reader())?,
+            false => EndingTransactions::default(),
+        };
+        let aborted = Arc::new(AbortedIndex::new(files.clone(), log.reader()));
         let raw = RawNode::new(&raft_config, raft_log, &config.logger)?;
         let election_ticks = config.election_ticks as usize;
         let mut core = Self {
@@ -259,6 +266,8 @@ impl Core {
             reserve: config.reserve,
             state,
             derived,
+            ending,
+            aborted,
             machine: config.machine,
             unpersisted: VecDeque::new(),
             durable_term: hard_state.term,

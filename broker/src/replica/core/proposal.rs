@@ -6,6 +6,7 @@ use highwater_proto::internal::MembersChange;
 use highwater_proto::v1::Acks;
 
 use crate::replica::envelope::EntryKind;
+use crate::replica::marker::{Marker, TRANSACTIONS_LEVEL, Verification};
 
 /// A request to append an entry. The response carries the same `token`.
 #[derive(Debug)]
@@ -46,12 +47,21 @@ pub(crate) struct Conditions {
     pub(crate) base_offset: Option<u64>,
     /// Whether the append time replaces the records' timestamps.
     pub(crate) stamps_append_time: bool,
+    /// Lets a transactional batch open its transaction in this partition.
+    pub(crate) verification: Option<Verification>,
 }
 
 #[derive(Debug)]
 pub(crate) enum ProposalBody {
     /// A validated batch.
     Batch { batch: Bytes, header: BatchHeader, acks: Acks, conditions: Conditions },
+    /// Ends a transaction. The response is sent once the marker is committed.
+    Marker {
+        marker: Marker,
+        /// Set if no coordinator knows the transaction: its first offset. Only the marker's
+        /// producer ID and outcome are then used.
+        orphan_at: Option<u64>,
+    },
     /// A state machine command. The response is the result of `apply`.
     Command(Bytes),
     /// Advances the log start offset. The response is the new offset, once applied.
@@ -64,6 +74,7 @@ impl ProposalBody {
     pub(super) fn kind(&self) -> EntryKind {
         match self {
             Self::Batch { .. } => EntryKind::Batch,
+            Self::Marker { .. } => EntryKind::Marker,
             Self::Command(_) => EntryKind::Command,
             Self::AdvanceLogStart(_) => EntryKind::AdvanceLogStart,
             Self::Members(_) => EntryKind::Members,
@@ -81,6 +92,7 @@ impl ProposalBody {
     /// Returns the cluster feature level that this proposal requires.
     pub(super) fn required_feature_level(&self) -> u32 {
         match self {
+            Self::Batch { header, .. } if header.is_transactional() => TRANSACTIONS_LEVEL,
             Self::Batch { batch, .. } if batch.len() > BATCH_BYTES_MAX => LARGE_BATCHES_LEVEL,
             Self::Batch { header, conditions, .. }
                 if conditions.stamps_append_time || header.is_log_append_time() =>

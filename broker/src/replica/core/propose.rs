@@ -18,7 +18,10 @@ use super::{
 };
 use crate::error::BrokerError;
 use crate::replica::envelope::{EntryKind, Envelope};
+use crate::replica::marker::Marker;
+use crate::replica::marker_entry::MARKER_ENTRY_BYTES_MAX;
 use crate::replica::producers::RememberedBatch;
+use crate::replica::transactions::{EntryPosition, MarkerAction};
 
 impl Core {
     /// Proposes entries in order. Each gets a response once it reaches the requested durability.
@@ -67,6 +70,7 @@ impl Core {
         // After a rejection, the remaining draft is empty.
         let _ = self.propose_draft(draft, effects);
         self.derived.producers.unstage();
+        self.derived.transactions.unstage();
     }
 
     /// Returns a constructor for the error if proposals cannot be accepted right now.
@@ -112,11 +116,11 @@ impl Core {
                 return Err(BrokerError::InvalidArgument { field: "from".to_owned(), why });
             }
             ProposalBody::Batch { batch, header, acks, conditions } => {
-                match self.handle_duplicate(token, &header, acks, draft, effects) {
-                    Ok(true) => return Ok(()),
-                    Err(BrokerError::UnknownProducer { producer_id })
-                        if self.may_resume(producer_id, conditions.first_sequence) => {}
-                    outcome => _ = outcome?,
+                // A transaction must not commit with a batch that was acknowledged and then lost.
+                let acks = if header.is_transactional() { Acks::QuorumFsync } else { acks };
+                if let Some(original) = self.check_producer(&header, &conditions)? {
+                    self.respond_as_duplicate(token, original, acks, draft, effects);
+                    return Ok(());
                 }
                 if !self.reserve.is_intact() {
                     return Err(BrokerError::DiskFull);
@@ -147,6 +151,9 @@ impl Core {
                 };
                 draft.waiters.push(waiter);
                 return Ok(());
+            }
+            ProposalBody::Marker { marker, orphan_at } => {
+                return self.draft_marker(token, marker, orphan_at, draft, effects);
             }
             ProposalBody::Command(command) if command.len() > COMMAND_BYTES_MAX => {
                 return Err(BrokerError::TooLarge {
@@ -189,6 +196,104 @@ impl Core {
         Ok(())
     }
 
+    /// Adds a marker to the draft, unless it is a duplicate. Markers are accepted on a full disk,
+    /// because an open transaction holds back the retention that would free space.
+    fn draft_marker(
+        &mut self,
+        token: u64,
+        marker: Marker,
+        orphan_at: Option<u64>,
+        draft: &mut Draft,
+        effects: &mut Effects,
+    ) -> Result<(), BrokerError> {
+        self.check_is_partition()?;
+        if marker.producer.id < 0 || marker.producer.epoch < 0 {
+            let why = "a marker needs a producer ID and an epoch that are not negative".to_owned();
+            return Err(BrokerError::InvalidArgument { field: "producer".to_owned(), why });
+        }
+        let action = match orphan_at {
+            None => self.derived.transactions.check_marker(marker)?,
+            Some(first_offset) => self.derived.transactions.check_orphan(marker, first_offset)?,
+        };
+        let acks = Acks::QuorumFsync;
+        let marker = match action {
+            MarkerAction::Append(marker) => marker,
+            MarkerAction::Duplicate(original) => {
+                self.respond_as_duplicate(token, original, acks, draft, effects);
+                return Ok(());
+            }
+        };
+        let uncommitted = self.raw.raft.uncommitted_size() as u64;
+        draft.check_uncommitted_limit(MARKER_ENTRY_BYTES_MAX, uncommitted)?;
+        let at = draft.next_position(self.raw.raft.term);
+        let entry = self.derived.transactions.stage_marker(marker, at);
+        draft.push(EntryKind::Marker, entry.encode(at.append_time_ms), 1);
+        let appended = Appended {
+            base_offset: at.offset,
+            leader_epoch: at.term,
+            duplicate: false,
+            append_time_ms: at.append_time_ms,
+        };
+        draft.waiters.push(Waiter { token, index: at.index, acks, appended, awaits_apply: false });
+        Ok(())
+    }
+
+    fn check_is_partition(&self) -> Result<(), BrokerError> {
+        match self.machine {
+            None => Ok(()),
+            Some(_) => {
+                Err(BrokerError::Internal("this group does not accept record batches".into()))
+            }
+        }
+    }
+
+    /// Checks a batch against its producer's epoch, transaction and sequence. Returns the original
+    /// if it duplicates a batch in the log or this draft.
+    fn check_producer(
+        &self,
+        header: &BatchHeader,
+        conditions: &Conditions,
+    ) -> Result<Option<EntryPosition>, BrokerError> {
+        self.check_is_partition()?;
+        if !header.is_idempotent() {
+            return Ok(None);
+        }
+        let transactions = &self.derived.transactions;
+        let has_transactions = header.is_transactional() || !transactions.is_empty();
+        if has_transactions {
+            transactions.check_epoch(header)?;
+        }
+        let sequence_error = match self.derived.producers.check(header) {
+            Ok(Some(RememberedBatch {
+                base_offset: offset, index, term, append_time_ms, ..
+            })) => {
+                return Ok(Some(EntryPosition { offset, index, term, append_time_ms }));
+            }
+            Ok(None) => None,
+            Err(error @ BrokerError::ProducerFenced { .. }) => return Err(error),
+            Err(error) => Some(error),
+        };
+        // A late batch is reported as such, whatever its sequence number.
+        if has_transactions {
+            transactions.check_batch(header, conditions.verification)?;
+        }
+        match sequence_error {
+            Some(BrokerError::UnknownProducer { producer_id })
+                if transactions.get(producer_id).restarts_sequence(header.producer_epoch) =>
+            {
+                let found = header.base_sequence;
+                Err(BrokerError::OutOfOrderSequence { producer_id, expected: 0, found })
+            }
+            Some(BrokerError::UnknownProducer { producer_id })
+                if self.may_resume(producer_id, conditions.first_sequence) =>
+            {
+                Ok(None)
+            }
+            Some(error) => Err(error),
+            None => Ok(None),
+        }
+    }
+
     /// Whether an unknown producer may start at a sequence number other than 0.
     fn may_resume(&self, producer_id: i64, first_sequence: FirstSequence) -> bool {
         match first_sequence {
@@ -199,31 +304,26 @@ impl Core {
     }
 
     fn stage(&mut self, header: &BatchHeader, draft: &Draft) {
-        let (term, time_ms) = (self.raw.raft.term, draft.append_time_ms);
+        let at = draft.next_position(self.raw.raft.term);
         let produced =
-            RememberedBatch::new(header, draft.next_index, term, draft.next_offset, time_ms);
+            RememberedBatch::new(header, at.index, at.term, at.offset, at.append_time_ms);
         self.derived.producers.stage(header, produced);
+        if header.is_transactional() {
+            self.derived.transactions.stage_batch(header, at);
+        }
     }
 
-    /// Returns whether the batch duplicates one in the log or this draft. If so, it gets the
-    /// original's outcome, now or once that is known.
-    fn handle_duplicate(
+    /// Gives a duplicate the outcome of its original, now or once that is known.
+    fn respond_as_duplicate(
         &mut self,
         token: u64,
-        header: &BatchHeader,
+        original: EntryPosition,
         acks: Acks,
         draft: &mut Draft,
         effects: &mut Effects,
-    ) -> Result<bool, BrokerError> {
-        if self.machine.is_some() {
-            return Err(BrokerError::Internal("this group does not accept record batches".into()));
-        }
-        if !header.is_idempotent() {
-            return Ok(false);
-        }
-        let Some(original) = self.derived.producers.check(header)? else { return Ok(false) };
+    ) {
         let appended = Appended {
-            base_offset: original.base_offset,
+            base_offset: original.offset,
             leader_epoch: original.term,
             duplicate: true,
             append_time_ms: original.append_time_ms,
@@ -241,7 +341,6 @@ impl Core {
         } else {
             self.waiters.insert(waiter);
         }
-        Ok(true)
     }
 
     /// Proposes the draft to raft in one step.
@@ -349,6 +448,11 @@ impl Draft {
             ..*self
         };
         std::mem::replace(self, rest)
+    }
+
+    fn next_position(&self, term: u64) -> EntryPosition {
+        let Self { next_offset: offset, next_index: index, append_time_ms, .. } = *self;
+        EntryPosition { offset, index, term, append_time_ms }
     }
 
     fn append_kind(&self) -> AppendKind {

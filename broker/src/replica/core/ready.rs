@@ -13,11 +13,13 @@ use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use raft::{Ready, SnapshotStatus};
 
 use super::state::PartitionState;
+use super::transactions::EndingTransactions;
 use super::{
     AppendedAck, Core, CoreResponse, Effects, OutboundMessage, PersistRequest, Quarantine,
     UnpersistedReady, rebuild,
 };
 use crate::replica::envelope::{self, EntryKind, ParsedEntry};
+use crate::replica::marker_entry::is_marker;
 use crate::replica::raft_log::decode_snapshot;
 
 /// Commands applied between two checkpoints of a state machine.
@@ -325,11 +327,17 @@ impl Core {
                     core.log.append_with_checksum(&parsed.meta, &parts, sum)
                 })?
             }
+            None if is_marker(&parsed.meta) => {
+                let stamp = envelope::stamp(&entry.data, self.log.next_offset(), entry.term);
+                let parts: [&[u8]; 2] = [&stamp, &entry.data[stamp.len()..]];
+                self.retry_with_reserve(|core| core.log.append(&parsed.meta, &parts))?
+            }
             None => {
                 self.retry_with_reserve(|core| core.log.append(&parsed.meta, &[&entry.data]))?
             }
         };
-        self.derived.apply(&parsed.meta, base_offset, parsed.header.as_ref());
+        let change = self.derived.apply(&parsed.meta, base_offset, &entry.data);
+        self.ending.appended(base_offset, change.map_err(|error| error.in_log(self.files.dir()))?);
         let end = base_offset + u64::from(parsed.meta.offset_span);
         self.end_offsets.push_back((entry.index, end));
         Ok(())
@@ -344,6 +352,7 @@ impl Core {
         );
         self.retry_with_reserve(|core| core.log.truncate_suffix(from))?;
         while self.end_offsets.pop_back_if(|(index, _)| *index >= from).is_some() {}
+        self.ending.truncated(self.log.next_offset());
         self.rebuild_derived()
     }
 
@@ -405,6 +414,7 @@ impl Core {
             self.high_watermark = self.high_watermark.max(end);
         }
         self.committed = committed;
+        self.ending.committed(self.high_watermark);
         self.waiters.acknowledge_committed(committed, effects);
     }
 
@@ -577,6 +587,7 @@ impl Core {
         self.files.remove_checkpoints(|index| index != checkpoint.index)?;
         self.files.sync_dir()?;
         self.derived = PartitionState::restore(&checkpoint);
+        self.ending = EndingTransactions::default();
         if let Some(machine) = &mut self.machine
             && let Err(why) = machine.restore(checkpoint.index, &checkpoint.state_machine)
         {

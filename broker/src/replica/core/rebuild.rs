@@ -1,13 +1,14 @@
 //! Rebuilds a partition's derived state from the newest checkpoint that matches its log, and the
 //! entries after it.
 
-use highwater_proto::batch::BatchHeader;
+use std::ops::Range;
+
 use highwater_proto::internal::ReplicaCheckpoint;
 use highwater_storage::{LogReader, StorageError};
 
-use super::state::PartitionState;
+use super::state::{PartitionState, TransactionChange};
+use super::transactions::EndingTransactions;
 use crate::replica::checkpoint::ReplicaFiles;
-use crate::replica::envelope::EntryKind;
 
 /// Bytes per read.
 const READ_BYTES: u64 = 4 << 20;
@@ -34,21 +35,37 @@ pub(super) fn state_after(
         state: PartitionState::restore(&checkpoint),
         applied_index: checkpoint.applied_index,
     };
-    let mut next = checkpoint.index + 1;
-    while next <= last {
-        let stored = reader.entries(next, last + 1, READ_BYTES)?;
-        for entry in &stored {
-            let meta = &entry.meta;
-            let header = (meta.kind == EntryKind::Batch as u8).then(|| {
-                BatchHeader::read(&entry.payload).map_err(|error| StorageError::Corrupt {
-                    path: files.dir().to_owned(),
-                    index: meta.index,
-                    detail: format!("the batch cannot be decoded: {error}"),
-                })
-            });
-            rebuilt.state.apply(meta, entry.base_offset, header.transpose()?.as_ref());
-        }
-        next += stored.len() as u64;
-    }
+    replay(&mut rebuilt.state, checkpoint.index + 1..last + 1, files, reader, |_, _| {})?;
     Ok(rebuilt)
+}
+
+/// Returns the transactions that are ended by the entries after `committed`.
+pub(super) fn ending_after(
+    committed: u64,
+    files: &ReplicaFiles,
+    reader: &LogReader,
+) -> Result<EndingTransactions, StorageError> {
+    let mut state = state_after(committed, files, reader)?.state;
+    let mut ending = EndingTransactions::default();
+    let indexes = committed + 1..reader.last_index() + 1;
+    replay(&mut state, indexes, files, reader, |offset, change| ending.appended(offset, change))?;
+    Ok(ending)
+}
+
+/// Applies the entries at `indexes`, and passes the offset and effect of each to `applied`.
+fn replay(
+    state: &mut PartitionState,
+    mut indexes: Range<u64>,
+    files: &ReplicaFiles,
+    reader: &LogReader,
+    mut applied: impl FnMut(u64, Option<TransactionChange>),
+) -> Result<(), StorageError> {
+    while !indexes.is_empty() {
+        for entry in reader.entries(indexes.start, indexes.end, READ_BYTES)? {
+            let change = state.apply(&entry.meta, entry.base_offset, &entry.payload);
+            applied(entry.base_offset, change.map_err(|error| error.in_log(files.dir()))?);
+            indexes.start += 1;
+        }
+    }
+    Ok(())
 }

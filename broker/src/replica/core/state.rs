@@ -7,12 +7,45 @@ use highwater_proto::batch::BatchHeader;
 use highwater_proto::internal::ReplicaCheckpoint;
 use highwater_storage::{EntryMeta, Log, LogReader};
 
-use crate::replica::producers::{Producers, RememberedBatch};
+use crate::replica::envelope::{EntryKind, MalformedEntry};
+use crate::replica::marker::OpenTransaction;
+use crate::replica::marker_entry::MarkerEntry;
+use crate::replica::producers::{BATCHES_REMEMBERED, PRODUCERS_MAX, Producers, RememberedBatch};
+use crate::replica::transactions::{
+    EntryPosition, MARKERS_MAX, OPEN_TRANSACTIONS_MAX, Transactions,
+};
+
+/// Maximum size of the encoded state, which must fit in the one message of a snapshot.
+pub(crate) const STATE_BYTES_MAX: usize = 8 << 20;
+
+/// Returns an upper bound on the encoded size of a nested message of `fields` numbers.
+const fn message_bytes_max(fields: usize) -> usize {
+    4 + 11 * fields
+}
+
+/// The share of a full producer table.
+const PRODUCERS_BYTES_MAX: usize =
+    PRODUCERS_MAX * (message_bytes_max(2) + BATCHES_REMEMBERED * message_bytes_max(6));
+/// The share of a full marker table and the most open transactions.
+const TRANSACTIONS_BYTES_MAX: usize =
+    MARKERS_MAX * message_bytes_max(9) + OPEN_TRANSACTIONS_MAX * message_bytes_max(4);
+
+const _: () = assert!(PRODUCERS_BYTES_MAX + TRANSACTIONS_BYTES_MAX < STATE_BYTES_MAX);
+// Eviction skips the producers with an open transaction, and must find another.
+const _: () = assert!(OPEN_TRANSACTIONS_MAX < PRODUCERS_MAX);
+
+/// How an entry changed the open transactions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TransactionChange {
+    Opened,
+    Ended(OpenTransaction),
+}
 
 /// The state after an entry.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PartitionState {
     pub(super) producers: Producers,
+    pub(super) transactions: Transactions,
     /// The highest append time in the log. Append times never decrease.
     pub(super) append_time_ms: i64,
 }
@@ -27,18 +60,34 @@ impl PartitionState {
         Self { append_time_ms, ..Self::default() }
     }
 
-    /// Updates the state for a newly appended entry. `batch` is its header, if it is a batch.
+    /// Updates the state for a newly appended entry. It never decompresses a batch, because a
+    /// truncation replays up to a segment of entries.
     pub(super) fn apply(
         &mut self,
         meta: &EntryMeta,
         base_offset: u64,
-        batch: Option<&BatchHeader>,
-    ) {
+        payload: &[u8],
+    ) -> Result<Option<TransactionChange>, MalformedEntry> {
+        let malformed = |why: String| MalformedEntry { index: meta.index, why };
         self.append_time_ms = self.append_time_ms.max(meta.append_time_ms);
-        if let Some(header) = batch {
-            let (index, term, time_ms) = (meta.index, meta.term, meta.append_time_ms);
-            self.producers
-                .record(header, RememberedBatch::new(header, index, term, base_offset, time_ms));
+        let at = EntryPosition::new(meta, base_offset);
+        match EntryKind::from_number(meta.kind) {
+            Some(EntryKind::Batch) => {
+                let header = BatchHeader::read(payload)
+                    .map_err(|error| malformed(format!("the batch cannot be decoded: {error}")))?;
+                let opens =
+                    header.is_transactional() && self.transactions.record_batch(&header, at);
+                let produced =
+                    RememberedBatch::new(&header, at.index, at.term, at.offset, at.append_time_ms);
+                self.producers.record(&header, produced, |id| self.transactions.is_open(id));
+                Ok(opens.then_some(TransactionChange::Opened))
+            }
+            Some(EntryKind::Marker) => {
+                let entry = MarkerEntry::decode(meta.index, payload)?;
+                let ended = self.transactions.record_marker(&entry, at).map_err(malformed)?;
+                Ok(ended.map(TransactionChange::Ended))
+            }
+            _ => Ok(None),
         }
     }
 
@@ -63,6 +112,7 @@ impl PartitionState {
         ReplicaCheckpoint {
             producers: self.producers.to_proto(),
             evicted_producer_id_max: self.producers.evicted_id_max(),
+            transactions: self.transactions.to_proto(),
             append_time_ms: self.append_time_ms,
             ..ReplicaCheckpoint::default()
         }
@@ -75,6 +125,11 @@ impl PartitionState {
                 &checkpoint.producers,
                 checkpoint.evicted_producer_id_max,
             ),
+            transactions: checkpoint
+                .transactions
+                .as_ref()
+                .map(Transactions::from_proto)
+                .unwrap_or_default(),
             append_time_ms: checkpoint.append_time_ms,
         }
     }
@@ -99,20 +154,20 @@ mod tests {
         let meta = EntryMeta {
             index,
             term: 1 + index / 7,
-            kind: 1,
+            kind: producer.map_or(EntryKind::NewLeader, |_| EntryKind::Batch) as u8,
             offset_span: records.into(),
             append_time_ms: time_ms,
             max_timestamp_ms: 0,
         };
-        let header = producer.map(|id| {
+        let batch = producer.map(|id| {
             let mut builder = BatchBuilder::new(Compression::None);
             builder.set_producer(id, epoch, i32::try_from(index).unwrap());
             for _ in 0..records {
                 builder.push(0, None, Some(b"v"), &[]).unwrap();
             }
-            BatchHeader::read(&builder.build().unwrap()).unwrap()
+            builder.build().unwrap()
         });
-        state.apply(&meta, index * 10, header.as_ref());
+        state.apply(&meta, index * 10, &batch.unwrap_or_default()).unwrap();
     }
 
     proptest! {

@@ -1,0 +1,61 @@
+//! The methods of a partition's handle that end transactions and report their state.
+
+use tokio::sync::oneshot;
+
+use super::core::{ProposalBody, UnstableTransaction};
+use super::handle::{AppendTicket, PartitionHandle};
+use super::input::{Input, MaySync, Queue};
+use super::marker::{Marker, OpenTransaction, Outcome, ProducerDescription, ProducerEpoch};
+use crate::error::BrokerError;
+
+impl PartitionHandle {
+    /// Queues a marker. The ticket completes once the marker, or the original of a duplicate, is
+    /// committed. It works on a full disk.
+    pub(crate) fn append_marker(&self, marker: Marker) -> Result<AppendTicket, BrokerError> {
+        // A coordinator writes to many partitions in a row, which then share one fsync.
+        self.submit_append(ProposalBody::Marker { marker, orphan_at: None }, MaySync::No)
+    }
+
+    /// Aborts a transaction that no coordinator knows. If it has ended in the meantime, nothing is
+    /// appended and the ticket reports a duplicate.
+    pub(crate) fn abort_orphan(&self, open: OpenTransaction) -> Result<AppendTicket, BrokerError> {
+        let marker = Marker {
+            producer: open.producer,
+            outcome: Outcome::Abort,
+            coordinator_epoch: 0,
+            transaction_number: 0,
+        };
+        let body = ProposalBody::Marker { marker, orphan_at: Some(open.first_offset) };
+        self.submit_append(body, MaySync::No)
+    }
+
+    /// Whether the log has a batch of this producer and epoch that no marker follows. This reflects
+    /// every append that has been responded to.
+    pub(crate) fn has_open_transaction(&self, producer: ProducerEpoch) -> bool {
+        let is_open =
+            |it: &UnstableTransaction| it.open.producer == producer && it.marker_offset.is_none();
+        self.shared.transactions.lock().iter().any(is_open)
+    }
+
+    /// Returns the transactions that have committed batches and no committed marker, oldest first.
+    pub(crate) fn open_transactions(&self) -> Vec<OpenTransaction> {
+        let high_watermark = self.high_watermark();
+        let transactions = self.shared.transactions.lock();
+        let open = transactions.iter().map(|unstable| unstable.open);
+        open.take_while(|open| open.first_offset < high_watermark).collect()
+    }
+
+    /// Returns the first offset of the oldest open transaction, or else the high watermark. It is
+    /// never below the log start offset.
+    pub(crate) fn stable_offset(&self) -> u64 {
+        self.shared.view.borrow().stable_offset
+    }
+
+    /// On the leader: describes every producer that the partition remembers, by ID.
+    pub(crate) async fn producers(&self) -> Result<Vec<ProducerDescription>, BrokerError> {
+        self.check_is_leader()?;
+        let (sender, response) = oneshot::channel();
+        self.inbox.push(Input::Producers { group: self.shared.group, response: sender });
+        response.await.map_err(|_| BrokerError::NotLeader { leader: None })
+    }
+}

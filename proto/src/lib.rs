@@ -14,6 +14,7 @@ pub mod deletion;
 pub mod epochs;
 #[doc(hidden)]
 pub mod escape;
+pub mod isolation;
 pub mod media_type;
 pub mod partitioner;
 pub mod pem;

@@ -148,6 +148,24 @@ pub trait PeerCalls: Send + Sync + 'static {
         address: &str,
         request: v1::FetchRequest,
     ) -> Result<v1::FetchResponse, PeerError>;
+    /// NodeService.ForwardUncommittedFetch. By default it fails, as it does on an older node.
+    async fn forward_uncommitted_fetch(
+        &self,
+        address: &str,
+        _request: v1::FetchRequest,
+    ) -> Result<v1::FetchResponse, PeerError> {
+        let why = "ForwardUncommittedFetch is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
+    /// NodeService.MeasureBacklogs. By default it fails, as it does on an older node.
+    async fn measure_backlogs(
+        &self,
+        address: &str,
+        _request: internal::MeasureBacklogsRequest,
+    ) -> Result<v1::BacklogServiceMeasureResponse, PeerError> {
+        let why = "MeasureBacklogs is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
     /// NodeService.ForwardFindEpoch. The default implementation, for transports that predate this
     /// call, fails.
     async fn forward_find_epoch(

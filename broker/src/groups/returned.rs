@@ -63,11 +63,12 @@ impl ReturnedOffsets {
         candidate.filter(|range| range.contains(&offset)).map_or(offset, |range| range.end)
     }
 
-    /// Counts the offsets in `log` that are not in the set.
-    pub(crate) fn count_waiting(&self, log: &Range<i64>) -> u64 {
-        let overlap = |it: &Range<i64>| (it.end.min(log.end) - it.start.max(log.start)).max(0);
-        let returned: i64 = self.ranges.iter().map(overlap).sum();
-        u64::try_from(log.end - log.start - returned).unwrap_or(0)
+    /// Returns the parts of `log` that are not in the set.
+    pub(crate) fn waiting_in(&self, log: &Range<i64>) -> Vec<Range<i64>> {
+        let starts = [log.start].into_iter().chain(self.ranges.iter().map(|it| it.end));
+        let ends = self.ranges.iter().map(|it| it.start).chain([log.end]);
+        let between = starts.zip(ends).map(|(start, end)| start.max(log.start)..end.min(log.end));
+        between.filter(|range| !range.is_empty()).collect()
     }
 }
 
@@ -149,7 +150,7 @@ mod tests {
                 prop_assert_eq!(Some(set.next_waiting(offset)), next_waiting(offset));
             }
             let waiting = (log_start..25).filter(|it| !model.contains(it)).count();
-            prop_assert_eq!(set.count_waiting(&(log_start..25)), waiting as u64);
+            prop_assert_eq!(set.waiting_in(&(log_start..25)).into_iter().flatten().count(), waiting);
         }
     }
 }

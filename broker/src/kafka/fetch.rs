@@ -11,7 +11,9 @@ use super::topic_key::TopicKey;
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors, wire_id};
 use crate::error::BrokerError;
-use crate::service::{EpochEnd, FetchTarget, NodeId, PollBounds, PolledPartition, wire_offset};
+use crate::service::{
+    EpochEnd, FetchTarget, Isolation, NodeId, PollBounds, PollMode, PolledPartition, wire_offset,
+};
 
 /// The first version that identifies topics by ID.
 const FIRST_TOPIC_ID_VERSION: i16 = 13;
@@ -26,12 +28,14 @@ const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
 /// The session ID that declines a session, so that the client keeps sending full requests.
 const NO_SESSION: i32 = 0;
+/// The `isolation_level` of a consumer that drops aborted records (KIP-98).
+const READ_COMMITTED: i8 = 1;
 
 struct FetchRequest {
     wait_ms_max: i32,
     bytes_min: i32,
     bytes_max: i32,
-    reads_committed_only: bool,
+    isolation: Isolation,
     /// Whether the request lists only the changes to a fetch session.
     is_incremental: bool,
     topics: Vec<(TopicKey, Vec<FetchTarget>)>,
@@ -46,7 +50,7 @@ impl Kafka {
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
         let request = self.read_fetch(version, body)?;
-        let FetchRequest { topics, reads_committed_only, .. } = request;
+        let FetchRequest { topics, isolation, .. } = request;
         if request.is_incremental {
             let (throttle_time_ms, topics) = (0, [(); 0]);
             write_head(version, throttle_time_ms, errors::FETCH_SESSION_ID_NOT_FOUND, out);
@@ -61,6 +65,10 @@ impl Kafka {
             bytes_min: unsigned(request.bytes_min),
             bytes_max: unsigned(request.bytes_max).min(BYTES_MAX),
             rack: &request.rack,
+            mode: match message_format(version) {
+                Some(_) => PollMode::MessageSets,
+                None => PollMode::Batches(isolation),
+            },
         };
         let (position, can_reach) = (&self.session.fetch_position, |node| self.can_reach(node));
         let (mut fetched, throttle) =
@@ -78,7 +86,7 @@ impl Kafka {
             topic.write(out);
             out.list(&targets, |out, target| {
                 let result = fetched.next().unwrap_or(Err(BrokerError::NotLeader { leader: None }));
-                write_partition(version, &topic, target, result, reads_committed_only, out);
+                write_partition(version, &topic, target, result, isolation, out);
             });
             out.tags();
         });
@@ -97,7 +105,7 @@ impl Kafka {
         }
         let (wait_ms_max, bytes_min) = (body.i32()?, body.i32()?);
         let bytes_max = if version >= 3 { body.i32()? } else { i32::MAX };
-        let reads_committed_only = version >= 4 && body.i8()? == 1;
+        let isolation = if version >= 4 { read_isolation(body)? } else { Isolation::Uncommitted };
         // Only the epoch decides. Clients without a session send either 0 or -1 as its ID.
         let (_session_id, session_epoch) =
             if version >= 7 { (body.i32()?, body.i32()?) } else { (NO_SESSION, FINAL_EPOCH) };
@@ -113,7 +121,7 @@ impl Kafka {
             wait_ms_max,
             bytes_min,
             bytes_max,
-            reads_committed_only,
+            isolation,
             is_incremental: !matches!(session_epoch, INITIAL_EPOCH | FINAL_EPOCH),
             topics,
             rack: if version >= 11 { body.string()? } else { String::new() },
@@ -142,6 +150,11 @@ impl Kafka {
         body.tags()?;
         Ok((topic, deduplicate(targets)))
     }
+}
+
+/// Reads the `isolation_level` of a Fetch or ListOffsets request.
+pub(super) fn read_isolation(body: &mut Reader) -> Result<Isolation, ProtocolError> {
+    Ok(if body.i8()? == READ_COMMITTED { Isolation::Committed } else { Isolation::Uncommitted })
 }
 
 /// Writes the fields that precede the topics.
@@ -180,7 +193,7 @@ fn write_partition(
     topic: &TopicKey,
     target: &FetchTarget,
     result: Result<PolledPartition, BrokerError>,
-    reads_committed_only: bool,
+    isolation: Isolation,
     out: &mut Writer,
 ) {
     let (code, fetched, preferred_replica) = match result {
@@ -198,17 +211,21 @@ fn write_partition(
     out.i16(code);
     out.i64(high_watermark);
     if version >= 4 {
-        // Without transactions, the last stable offset equals the high watermark.
-        out.i64(high_watermark);
+        let last_stable_offset = offset(known.map(|it| it.stable_offset));
+        out.i64(last_stable_offset);
     }
     if version >= 5 {
         out.i64(offset(known.map(|it| it.log_start_offset)));
     }
     if version >= 4 {
-        let aborted_transactions = [(); 0];
-        match reads_committed_only {
-            true => out.list(aborted_transactions, |_, ()| {}),
-            false => out.null_list(),
+        let aborted_transactions = known.map_or(&[][..], |it| &it.aborted);
+        match isolation {
+            Isolation::Committed => out.list(aborted_transactions, |out, aborted| {
+                out.i64(aborted.producer_id);
+                out.i64(wire_offset(aborted.first_offset));
+                out.tags();
+            }),
+            Isolation::Uncommitted => out.null_list(),
         }
     }
     if version >= 11 {

@@ -1,10 +1,11 @@
 //! ListOffsets and InitProducerId.
 
+use super::fetch::read_isolation;
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::error::BrokerError;
 use crate::join::join_all;
-use crate::service::{FoundOffset, OffsetQuery, wire_offset};
+use crate::service::{FoundOffset, Isolation, OffsetQuery, wire_offset};
 
 /// The special timestamps of ListOffsets.
 const LATEST: i64 = -1;
@@ -22,6 +23,7 @@ struct PartitionRequest {
     timestamp: i64,
     /// The number of offsets to return. Only version 0 can ask for several.
     offsets_max: i32,
+    isolation: Isolation,
 }
 
 /// One partition of the response: the offsets that were found, or an error code.
@@ -56,10 +58,7 @@ impl Kafka {
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
         let _replica_id = body.i32()?;
-        if version >= 2 {
-            // Only committed records are ever visible.
-            let _isolation_level = body.i8()?;
-        }
+        let isolation = if version >= 2 { read_isolation(body)? } else { Isolation::Uncommitted };
         let topics = body.list(|body| {
             let topic = body.string()?;
             let partitions = body.list(|body| {
@@ -72,6 +71,7 @@ impl Kafka {
                     known_epoch,
                     timestamp,
                     offsets_max,
+                    isolation,
                 })
             })?;
             body.tags().map(|()| (topic, partitions))
@@ -145,8 +145,9 @@ impl Kafka {
             _ => return Err(errors::UNSUPPORTED_VERSION),
         };
         let partition = u32::try_from(request.index).unwrap_or(u32::MAX);
+        let PartitionRequest { isolation, known_epoch, .. } = request;
         let found =
-            self.service.find_offset(&self.caller, topic, partition, query, request.known_epoch);
+            self.service.find_offset(&self.caller, topic, partition, query, isolation, known_epoch);
         found.await.map_err(|error| errors::code_for(&error))
     }
 

@@ -6,6 +6,7 @@ use super::core::{ProposalBody, UnstableTransaction};
 use super::handle::{AppendTicket, PartitionHandle};
 use super::input::{Input, MaySync, Queue};
 use super::marker::{Marker, OpenTransaction, Outcome, ProducerDescription, ProducerEpoch};
+use super::visibility::Visibility;
 use crate::error::BrokerError;
 
 impl PartitionHandle {
@@ -49,6 +50,16 @@ impl PartitionHandle {
     /// never below the log start offset.
     pub(crate) fn stable_offset(&self) -> u64 {
         self.shared.view.borrow().stable_offset
+    }
+
+    /// Returns the first offset that a reader cannot see yet, without confirming leadership.
+    pub(crate) fn readable_end_offset(&self, visibility: Visibility) -> u64 {
+        visibility.end_offset(&self.shared.view.borrow())
+    }
+
+    /// Returns an offset from which the log has neither markers nor aborted records.
+    pub(crate) fn markers_end_offset(&self) -> u64 {
+        self.shared.view.borrow().markers_end_offset
     }
 
     /// On the leader: describes every producer that the partition remembers, by ID.

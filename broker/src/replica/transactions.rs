@@ -157,6 +157,12 @@ impl Transactions {
         self.by_marker_offset.range(offset..).next().is_some()
     }
 
+    /// Returns the offset after the last marker, or 0 if there has been none.
+    pub(crate) fn markers_end_offset(&self) -> u64 {
+        let last = self.by_marker_offset.last_key_value();
+        last.map_or(self.forgotten_end_offset, |(offset, _)| offset + 1)
+    }
+
     pub(crate) fn aborted_span(&self) -> AbortedSpan {
         self.aborted
     }

@@ -1,5 +1,7 @@
-//! ConsumerService and EpochService of one listener. The Subscribe stream is in `subscribe`.
+//! ConsumerService, BacklogService and EpochService of one listener. The Subscribe stream is in
+//! `subscribe`.
 
+use highwater_proto::isolation::{self, Isolation};
 use highwater_proto::v1;
 use highwater_transport::grpc;
 use tonic::{Request, Response, Status, Streaming};
@@ -7,11 +9,23 @@ use tonic::{Request, Response, Status, Streaming};
 use super::calls::{Calls, ResponseStream};
 use super::listener_context::{ListenerContext, deadline};
 use super::{caller_of, response_memory, subscribe};
+use crate::error::BrokerError;
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.ConsumerService/Fetch", context, fetch);
     calls.stream(grpc::SUBSCRIBE, context, subscribe);
+    calls.unary("/highwater.v1.BacklogService/Measure", context, measure);
     calls.unary("/highwater.v1.EpochService/FindEpoch", context, find_epoch);
+}
+
+fn isolation_of<T>(context: &ListenerContext, request: &Request<T>) -> Result<Isolation, Status> {
+    let Some(value) = request.metadata().get(isolation::HEADER) else {
+        return Ok(Isolation::Committed);
+    };
+    Isolation::from_header_value(value.as_bytes()).ok_or_else(|| {
+        let (field, why) = (isolation::HEADER.into(), "must be committed or uncommitted".into());
+        context.status(&BrokerError::InvalidArgument { field, why }.into())
+    })
 }
 
 async fn fetch(
@@ -19,7 +33,8 @@ async fn fetch(
     request: Request<v1::FetchRequest>,
 ) -> Result<Response<v1::FetchResponse>, Status> {
     let caller = caller_of(&request)?;
-    let fetched = context.fetch(&caller, request.into_inner()).await;
+    let isolation = isolation_of(&context, &request)?;
+    let fetched = context.fetch(&caller, request.into_inner(), isolation).await;
     let (response, memory) = fetched.map_err(|error| context.status(&error))?;
     Ok(response_memory::response(response, memory))
 }
@@ -30,7 +45,18 @@ async fn subscribe(
 ) -> Result<Response<ResponseStream<v1::SubscribeResponse>>, Status> {
     let time_left = deadline(request.metadata().as_ref());
     let caller = caller_of(&request)?;
-    Ok(subscribe::serve(context, caller, request.into_inner(), time_left))
+    let isolation = isolation_of(&context, &request)?;
+    Ok(subscribe::serve(context, caller, isolation, request.into_inner(), time_left))
+}
+
+async fn measure(
+    context: ListenerContext,
+    request: Request<v1::BacklogServiceMeasureRequest>,
+) -> Result<Response<v1::BacklogServiceMeasureResponse>, Status> {
+    let caller = caller_of(&request)?;
+    let isolation = isolation_of(&context, &request)?;
+    let backlogs = context.measure_topic(&caller, request.get_ref(), isolation).await;
+    context.respond(backlogs.map(|backlogs| v1::BacklogServiceMeasureResponse { backlogs }))
 }
 
 async fn find_epoch(

@@ -19,8 +19,8 @@ use super::wait_until_set;
 use crate::access::Principal;
 use crate::budget::Reservation;
 use crate::error::BrokerError;
-use crate::service::NodeId;
 use crate::service::subscription::{EndReason, Event, Subscription};
+use crate::service::{Isolation, NodeId};
 
 /// The capacity of the queue to the connection: one message being sent, and one being prepared.
 const QUEUED_MAX: usize = 2;
@@ -29,6 +29,7 @@ const QUEUED_MAX: usize = 2;
 pub(super) fn serve(
     context: ListenerContext,
     caller: Principal,
+    isolation: Isolation,
     inbound: Streaming<v1::SubscribeRequest>,
     deadline: Option<Duration>,
 ) -> tonic::Response<ResponseStream<v1::SubscribeResponse>> {
@@ -45,7 +46,7 @@ pub(super) fn serve(
                 "the stream's deadline has passed",
             ))),
             () = client.context.access_revoked(&caller) => Err(StreamEnd::Failed(permissions_changed())),
-            end_reason = client.run(caller.clone(), inbound) => end_reason,
+            end_reason = client.run(caller.clone(), isolation, inbound) => end_reason,
         };
         if let Err(StreamEnd::Failed(status)) = end_reason {
             // This fails only if the client has disconnected.
@@ -88,6 +89,7 @@ impl Client {
     async fn run(
         &self,
         caller: Principal,
+        isolation: Isolation,
         mut inbound: Streaming<v1::SubscribeRequest>,
     ) -> Result<(), StreamEnd> {
         let init = match inbound.message().await? {
@@ -100,7 +102,7 @@ impl Client {
         let (service, context) = (Arc::clone(self.context.shared()), self.context.clone());
         let can_reach = Box::new(move |node| context.address_of(node).is_some());
         let caller = with_client_info(caller, init.client.as_ref());
-        let mut subscription = Subscription::new(service, caller, &init, can_reach)
+        let mut subscription = Subscription::new(service, caller, &init, isolation, can_reach)
             .map_err(|error| self.status(error))?;
         self.assign(&mut subscription, init.partitions).await?;
         let mut stopping = self.context.watch_stopping();

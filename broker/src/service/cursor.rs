@@ -11,7 +11,7 @@ use highwater_proto::epochs::may_span_recovery;
 use highwater_proto::v1;
 
 use super::error::CallError;
-use super::{Service, decode, wire_offset};
+use super::{Isolation, Service, decode, wire_offset};
 use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
 use crate::error::BrokerError;
@@ -243,7 +243,7 @@ impl Service {
             }
             Err(_) => {
                 let request = first_record(topic, topic_id, partition, position);
-                let (fetched, _) = self.fetch_at_leader(&request).await?;
+                let (fetched, _) = self.fetch_at_leader(&request, Isolation::Committed).await?;
                 (first_offset(&fetched), fetched.leader_epoch)
             }
         };
@@ -308,7 +308,7 @@ impl Service {
             records_max: records_max.min(SLICE_RECORDS_MAX),
             ..Default::default()
         };
-        let outcome = self.fetch_at_leader(&request).await;
+        let outcome = self.fetch_at_leader(&request, Isolation::Committed).await;
         // Checked after the read, so that a recovery between the two cannot go unnoticed.
         let may_be_truncated = position.epoch.is_some_and(|epoch| match &outcome {
             Ok((fetched, _)) => may_span_recovery(epoch, fetched.leader_epoch),
@@ -355,6 +355,8 @@ fn first_record(
     }
 }
 
+/// Returns the offset of the first record, or else the end offset, after any trailing markers.
 fn first_offset(fetched: &v1::FetchResponse) -> i64 {
-    fetched.records.first().map_or(fetched.next_offset, |record| record.offset)
+    let end = fetched.next_offset.max(fetched.high_watermark);
+    fetched.records.first().map_or(end, |record| record.offset)
 }

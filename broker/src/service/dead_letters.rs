@@ -12,7 +12,7 @@ use futures::stream::{self, StreamExt};
 use highwater_proto::v1;
 
 use super::error::CallError;
-use super::{LEADER_WAIT_MAX, LEADER_WAIT_STEP, Service, TopicView, offset_range};
+use super::{Isolation, LEADER_WAIT_MAX, LEADER_WAIT_STEP, Service, TopicView, offset_range};
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::groups::{RETURNED_BYTES_MAX, ReturnedOffsets, requeue_group_of};
@@ -21,6 +21,13 @@ use crate::groups::{RETURNED_BYTES_MAX, ReturnedOffsets, requeue_group_of};
 const LOOKUP_CONCURRENCY: usize = 32;
 /// How long a count of waiting letters waits for coordinators.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The number of letters in a topic.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LetterCounts {
+    pub(crate) all: u64,
+    pub(crate) waiting: u64,
+}
 
 /// The returned letters of one topic. All others are waiting.
 #[derive(Clone, Debug)]
@@ -48,16 +55,6 @@ impl ReturnedLetters {
         self.by_partition.entry(partition).or_default().insert(offsets);
     }
 
-    /// Counts the waiting letters. Returns `None` if the leader of a partition did not respond.
-    pub(crate) fn count_waiting(&self, partitions: &[v1::Partition]) -> Option<u64> {
-        let none = ReturnedOffsets::default();
-        let count = |it: &v1::Partition| {
-            let returned = self.by_partition.get(&it.partition).unwrap_or(&none);
-            Some(returned.count_waiting(&offset_range(it)?))
-        };
-        partitions.iter().map(count).sum()
-    }
-
     /// Fails if the state could not be stored with these letters added.
     pub(crate) fn check_room(
         &self,
@@ -81,6 +78,33 @@ impl ReturnedLetters {
 }
 
 impl Service {
+    /// Counts the letters in `partitions`. Returns `None` if a leader did not respond, or without
+    /// `see` on the topic.
+    pub(crate) async fn count_letters(
+        &self,
+        principal: &Principal,
+        returned: &ReturnedLetters,
+        partitions: &[v1::Partition],
+    ) -> Option<LetterCounts> {
+        self.authorize(principal, Right::See, Resource::Topic(&returned.topic)).ok()?;
+        let (view, none) = (self.node.shared_view(), ReturnedOffsets::default());
+        let (mut logs, mut waiting) = (Vec::new(), Vec::new());
+        for it in partitions {
+            let raft_group = view.placement(&returned.topic, it.partition)?.group;
+            let log = offset_range(it)?;
+            let ranges = returned.by_partition.get(&it.partition).unwrap_or(&none).waiting_in(&log);
+            waiting.extend(ranges.into_iter().map(|range| (raft_group, range)));
+            logs.push((raft_group, log));
+        }
+        // An exactly-once worker's letters are followed by markers, so offsets would count them twice.
+        let ranges = [logs, waiting].concat();
+        let backlogs = self.measure(&ranges, Isolation::Committed).await;
+        let counts: Vec<u64> =
+            backlogs.into_iter().map(|it| Some(it?.records)).collect::<Option<_>>()?;
+        let (all, waiting) = counts.split_at(partitions.len());
+        Some(LetterCounts { all: all.iter().sum(), waiting: waiting.iter().sum() })
+    }
+
     /// Counts the waiting letters of each topic, by topic ID. A count is `None` if a leader or a
     /// coordinator did not respond.
     pub(crate) async fn count_waiting_letters(
@@ -102,7 +126,8 @@ impl Service {
                     {
                         return Some(0);
                     }
-                    self.fetch_returned(&topic).await.ok()?.count_waiting(&partitions)
+                    let returned = self.fetch_returned(&topic).await.ok()?;
+                    Some(self.count_letters(principal, &returned, &partitions).await?.waiting)
                 };
                 let time_left = give_up_at.saturating_sub(self.clock.monotonic());
                 let count = tokio::time::timeout(time_left, count).await.ok().flatten();

@@ -9,26 +9,33 @@ use bytes::Bytes;
 use futures::FutureExt;
 use highwater_proto::batch::{BATCH_BYTES_MAX, BatchHeader};
 use highwater_proto::v1;
+use highwater_storage::StoredEntry;
 use prost::Message;
 
 use super::decode::{self, AcquiredResources, Attempt, Decoder};
 use super::error::{CallError, from_peer};
 use super::excerpt::excerpt;
 use super::fault_hook::FaultPoint;
+use super::isolation::{self, Isolation};
 use super::quota_buckets::Limit;
+use super::record_counter::{END_READS_MAX, RecordCounter};
 use super::{FETCH_BYTES_MAX, Service, wire_offset};
 use crate::access::{Principal, Resource, Right};
 use crate::budget::{ReadLimits, Reservation};
 use crate::cluster::TopicView;
 use crate::env::Tasks;
 use crate::error::BrokerError;
-use crate::replica::{PartitionHandle, Source, Stored};
+use crate::replica::{PartitionHandle, Source, TRANSACTIONS_LEVEL, Visibility, Visible};
 
 /// Longest wait of a Fetch.
 const WAIT_MS_MAX: u32 = 60_000;
 
 /// The size limit of a Fetch that sets none.
 const BYTES_DEFAULT: u64 = 1 << 20;
+
+/// The size of a read that follows one of only hidden batches. With a small limit, a reader would
+/// pass an aborted transaction one batch at a time.
+const SKIP_BYTES: u64 = 1 << 20;
 
 /// Maximum encoded size of a response, unless a single batch or record is larger. gRPC libraries
 /// accept 4 MiB by default; the margin is for the response's other fields.
@@ -55,11 +62,13 @@ pub(crate) struct Chunk {
     pub(crate) records: Vec<v1::FetchedRecord>,
     /// The offset at which the next read starts.
     pub(crate) next_offset: u64,
+    /// The first offset that the reader could not read yet, at the time of the read.
+    pub(crate) end_offset: u64,
     /// The bytes to charge for it.
     pub(crate) bytes: u64,
     /// The records to charge for it.
     pub(crate) record_count: u64,
-    /// Whether it skips offsets whose records no longer exist.
+    /// Whether it skips offsets that have no record for this reader.
     pub(crate) has_gaps: bool,
     /// The reservation for the decompressed records. Hold it until they are sent.
     pub(crate) memory: Reservation,
@@ -73,8 +82,13 @@ impl Chunk {
         let Some((part, end)) = excerpt(first, from, bytes_max) else { return };
         let Ok(header) = BatchHeader::read(&part) else { return };
         let stored = (end - u64::from(header.offset_span()), end, part);
-        *self =
-            collect_batches(from, [stored].into_iter(), ReadBounds { bytes_max, records_max: 1 });
+        let bounds = ReadBounds { bytes_max, records_max: 1 };
+        let cut = collect_batches(from, [stored].into_iter(), bounds);
+        *self = Self { end_offset: self.end_offset, ..cut };
+    }
+
+    fn is_empty(&self) -> bool {
+        self.batches.is_empty() && self.records.is_empty()
     }
 }
 
@@ -103,6 +117,7 @@ pub(super) struct Read {
     pub(super) source: Source,
     pub(super) from: u64,
     pub(super) format: v1::FetchFormat,
+    pub(super) visibility: Visibility,
     pub(super) bounds: ReadBounds,
 }
 
@@ -110,12 +125,33 @@ impl Read {
     /// Reads on this thread. The chunk is empty if nothing is readable yet. Stored batches are
     /// slices of the memory-mapped segment.
     pub(super) fn attempt(&self, acquired: AcquiredResources) -> Result<Attempt, BrokerError> {
+        let Self { from, bounds, source, visibility, .. } = *self;
+        let mut read = self.handle.read_visible(from, bounds.bytes_max, source, visibility)?;
+        if read.entries.is_empty() && read.next_offset > from {
+            read = self.handle.read_visible(read.next_offset, SKIP_BYTES, source, visibility)?;
+        }
+        let Visible { entries, next_offset, high_watermark, stable_offset, .. } = read;
+        let entries_end = entries.last().map_or(from, StoredEntry::end_offset);
+        let mut attempt = self.collect(entries, acquired)?;
+        if let Attempt::Done(chunk) = &mut attempt {
+            if chunk.next_offset == entries_end && next_offset > entries_end {
+                (chunk.next_offset, chunk.has_gaps) = (next_offset, true);
+            }
+            let is_committed = self.visibility.is_committed();
+            chunk.end_offset = if is_committed { stable_offset } else { high_watermark };
+        }
+        Ok(attempt)
+    }
+
+    /// Takes as much of `entries` as the bounds allow, in the requested format.
+    fn collect(
+        &self,
+        entries: Vec<StoredEntry>,
+        acquired: AcquiredResources,
+    ) -> Result<Attempt, BrokerError> {
         let Self { from, bounds, .. } = *self;
-        let Stored { entries, next_offset } =
-            self.handle.read(from, bounds.bytes_max, self.source)?;
         if entries.is_empty() {
-            let chunk = Chunk { next_offset, has_gaps: next_offset > from, ..Chunk::default() };
-            return Ok(Attempt::Done(chunk));
+            return Ok(Attempt::Done(Chunk { next_offset: from, ..Chunk::default() }));
         }
         let stored = entries.into_iter().map(|entry| {
             let end = entry.base_offset + u64::from(entry.meta.offset_span);
@@ -231,12 +267,15 @@ impl Service {
         &self,
         principal: &Principal,
         request: v1::FetchRequest,
+        isolation: Isolation,
     ) -> Result<FetchOutput, CallError> {
         let topic = Resource::Topic(&request.topic);
         self.authorize(principal, Right::Consume, topic)?;
         let fetching = match self.quota_rate(principal, Limit::ConsumeBytes) {
-            None => self.fetch_anywhere(&request).left_future(),
-            Some(_) => self.fetch_metered(principal, request.clone()).boxed().right_future(),
+            None => self.fetch_anywhere(&request, isolation).left_future(),
+            Some(_) => {
+                self.fetch_metered(principal, request.clone(), isolation).boxed().right_future()
+            }
         };
         let fetching =
             async { Ok(self.reserve_for_encoding(&request.topic, fetching.await?).await?) };
@@ -247,8 +286,9 @@ impl Service {
     pub(crate) async fn fetch_for_node(
         &self,
         request: &v1::FetchRequest,
+        isolation: Isolation,
     ) -> Result<FetchOutput, BrokerError> {
-        self.reserve_for_encoding(&request.topic, self.fetch_here(request).await?).await
+        self.reserve_for_encoding(&request.topic, self.fetch_here(request, isolation).await?).await
     }
 
     /// Waits for the memory into which a unary response copies a large batch or record. Without a
@@ -272,6 +312,7 @@ impl Service {
         &self,
         principal: &Principal,
         mut request: v1::FetchRequest,
+        isolation: Isolation,
     ) -> Result<FetchOutput, CallError> {
         check_wait(&request)?;
         let bytes_max = bytes_max(&request);
@@ -279,7 +320,7 @@ impl Service {
         loop {
             let mut prepaid = self.prepay_read(principal, bytes_max).await?;
             request.bytes_max = u32::try_from(prepaid.cap(bytes_max)).unwrap_or(u32::MAX);
-            let mut fetched = self.fetch_anywhere(&request).await?;
+            let mut fetched = self.fetch_anywhere(&request, isolation).await?;
             if is_empty(&fetched.0) && wait_ms > 0 {
                 drop(prepaid);
                 let at = Some(v1::position::At::Offset(fetched.0.next_offset));
@@ -287,7 +328,7 @@ impl Service {
                 request.topic_id = fetched.0.topic_id;
                 let wait_ms_max = std::mem::take(&mut wait_ms);
                 let long_poll = v1::FetchRequest { wait_ms_max, ..request.clone() };
-                fetched = self.fetch_anywhere(&long_poll).await?;
+                fetched = self.fetch_anywhere(&long_poll, isolation).await?;
                 if is_empty(&fetched.0) {
                     return Ok(fetched);
                 }
@@ -304,21 +345,25 @@ impl Service {
         }
     }
 
-    async fn fetch_anywhere(&self, request: &v1::FetchRequest) -> Result<FetchOutput, CallError> {
+    async fn fetch_anywhere(
+        &self,
+        request: &v1::FetchRequest,
+        isolation: Isolation,
+    ) -> Result<FetchOutput, CallError> {
         if request.from_replica
-            && let Ok(response) = self.fetch_from_replica(request).await
+            && let Ok(response) = self.fetch_from_replica(request, isolation).await
         {
             return Ok(response);
         }
-        self.retry_until_leader(|| self.fetch_at_leader(request)).await
+        self.retry_until_leader(|| self.fetch_at_leader(request, isolation)).await
     }
 
-    /// Fetches records that the broker itself inspects and drops, without authorization.
+    /// Fetches committed records that the broker itself inspects and drops, without authorization.
     pub(super) async fn peek(
         &self,
         request: v1::FetchRequest,
     ) -> Result<v1::FetchResponse, CallError> {
-        Ok(self.fetch_anywhere(&request).await?.0)
+        Ok(self.fetch_anywhere(&request, Isolation::Committed).await?.0)
     }
 
     /// Updates the metrics for records that are sent to a consumer.
@@ -340,15 +385,16 @@ impl Service {
     pub(super) async fn fetch_at_leader(
         &self,
         request: &v1::FetchRequest,
+        isolation: Isolation,
     ) -> Result<FetchOutput, CallError> {
-        let leader = match self.fetch_here(request).await {
+        let leader = match self.fetch_here(request, isolation).await {
             Err(BrokerError::NotLeader { leader: Some(leader) }) if leader != self.node.id() => {
                 leader
             }
             outcome => return Ok(outcome?),
         };
         let address = self.internal_address_of(leader)?;
-        self.fetch_forwarded(&address, request).await
+        self.fetch_forwarded(&address, request, isolation).await
     }
 
     /// Fetches from another node. The records stay in this node's memory until they are sent, so
@@ -357,14 +403,21 @@ impl Service {
         &self,
         address: &str,
         request: &v1::FetchRequest,
+        isolation: Isolation,
     ) -> Result<FetchOutput, CallError> {
+        // Below that level there are no transactions, and the leader may lack the method.
+        let is_uncommitted =
+            isolation == Isolation::Uncommitted && self.node.feature_level() >= TRANSACTIONS_LEVEL;
         let budget = &self.read_limits.forwarded;
         let memory_of = |it: &v1::FetchResponse| {
             it.records.iter().map(decode::memory_bytes).sum::<usize>().max(large_item_bytes(it))
         };
         let mut memory = Reservation::default();
         loop {
-            let forwarded = self.calls.forward_fetch(address, request.clone()).await;
+            let forwarded = match is_uncommitted {
+                true => self.calls.forward_uncommitted_fetch(address, request.clone()).await,
+                false => self.calls.forward_fetch(address, request.clone()).await,
+            };
             let mut response = forwarded.map_err(from_peer)?;
             if budget.try_grow(&request.topic, &mut memory, memory_of(&response)) {
                 return Ok((response, memory));
@@ -382,16 +435,39 @@ impl Service {
     }
 
     /// Fetches from a partition that this node leads, without forwarding.
-    async fn fetch_here(&self, request: &v1::FetchRequest) -> Result<FetchOutput, BrokerError> {
+    async fn fetch_here(
+        &self,
+        request: &v1::FetchRequest,
+        isolation: Isolation,
+    ) -> Result<FetchOutput, BrokerError> {
         check_wait(request)?;
         self.check_fault(FaultPoint::Read, &request.topic)?;
         self.topic(&request.topic, &request.topic_id, false).await?;
         let (topic, handle) =
             self.node.route(&request.topic, &request.topic_id, request.partition)?;
-        let from = handle.resolve(request.position.as_ref().unwrap_or(&start())).await?;
+        let (position, visibility) =
+            (request.position.unwrap_or(start()), isolation::filtered(isolation));
+        let from = handle.resolve_visible(&position, visibility).await?;
         // The high watermark in the response must cover every acknowledged record.
         handle.wait_until_established().await;
-        self.fetch_from(request, &topic, &handle, Source::Leader, from).await
+        let (mut response, memory) =
+            self.fetch_from(request, &topic, &handle, Source::Leader, visibility, from).await?;
+        if matches!(position.at, Some(v1::position::At::End(_))) && is_empty(&response) {
+            response.next_offset = wire_offset(self.records_end(handle, visibility, from).await);
+        }
+        Ok((response, memory))
+    }
+
+    /// Returns the offset after the last record before `end`. A reader that stops at the end of a
+    /// partition waits for the record before that offset, which therefore must not be a marker.
+    async fn records_end(&self, handle: PartitionHandle, visibility: Visibility, end: u64) -> u64 {
+        let find = move || {
+            let mut counter =
+                RecordCounter { handle: &handle, visibility, reads_left: END_READS_MAX };
+            counter.records_end(handle.log_start_offset().min(end)..end)
+        };
+        // Retention may delete the records meanwhile. `end` is a valid position in any case.
+        self.run_blocking("finding the last record", find).await.unwrap_or(end)
     }
 
     /// Fetches from this node's replica, leader or not. On any error, the caller falls back to the
@@ -399,6 +475,7 @@ impl Service {
     async fn fetch_from_replica(
         &self,
         request: &v1::FetchRequest,
+        isolation: Isolation,
     ) -> Result<FetchOutput, BrokerError> {
         check_wait(request)?;
         self.check_fault(FaultPoint::Read, &request.topic)?;
@@ -409,7 +486,8 @@ impl Service {
             return Err(BrokerError::NotLeader { leader: None });
         }
         let from = handle.resolve_here(request.position.as_ref().unwrap_or(&start()))?;
-        self.fetch_from(request, &topic, &handle, Source::Replica, from).await
+        let visibility = isolation::filtered(isolation);
+        self.fetch_from(request, &topic, &handle, Source::Replica, visibility, from).await
     }
 
     async fn fetch_from(
@@ -418,33 +496,45 @@ impl Service {
         topic: &Arc<TopicView>,
         handle: &PartitionHandle,
         source: Source,
-        from: u64,
+        visibility: Visibility,
+        mut from: u64,
     ) -> Result<FetchOutput, BrokerError> {
         let format = format(request.format)?;
-        let wait = Duration::from_millis(u64::from(request.wait_ms_max));
-        // Polled at least once, so that an out-of-range offset is reported even with a zero wait.
-        if let Ok(outcome) = tokio::time::timeout(wait, handle.wait_readable(from, source)).await {
-            outcome?;
-        }
+        let deadline = self.clock.monotonic() + Duration::from_millis(request.wait_ms_max.into());
         let or_default = |value: u32, default: u64| if value == 0 { default } else { value.into() };
         let bounds = ReadBounds {
             bytes_max: bytes_max(request),
             records_max: or_default(request.records_max, u64::MAX),
         };
-        let read = Read {
-            limits: Arc::clone(&self.read_limits),
-            topic: Arc::clone(topic),
-            handle: handle.clone(),
-            source,
-            from,
-            format,
-            bounds,
+        let chunk = loop {
+            let wait = deadline.saturating_sub(self.clock.monotonic());
+            let readable = handle.wait_visible(from, source, visibility);
+            // Polled at least once, so that an out-of-range offset is reported even with a zero wait.
+            if let Ok(outcome) = tokio::time::timeout(wait, readable).await {
+                outcome?;
+            }
+            let read = Read {
+                limits: Arc::clone(&self.read_limits),
+                topic: Arc::clone(topic),
+                handle: handle.clone(),
+                source,
+                from,
+                format,
+                visibility,
+                bounds,
+            };
+            let chunk = read.run(&self.tasks).await?;
+            // Clients take an empty response for the end, so read on after markers and aborted records.
+            let is_at_end = chunk.next_offset >= chunk.end_offset && wait.is_zero();
+            if !chunk.is_empty() || chunk.next_offset == from || is_at_end {
+                break chunk;
+            }
+            from = chunk.next_offset;
         };
-        let chunk = read.run(&self.tasks).await?;
         self.count_fetched(&topic.name, handle, chunk.record_count, chunk.bytes);
         let response = v1::FetchResponse {
             topic_id: topic.id.clone(),
-            high_watermark: wire_offset(handle.high_watermark()),
+            high_watermark: wire_offset(chunk.end_offset),
             log_start_offset: wire_offset(handle.log_start_offset()),
             next_offset: wire_offset(chunk.next_offset),
             records: chunk.records,

@@ -165,6 +165,6 @@ impl Service {
         for group in &mut items {
             hide_topics(group, &mut is_visible);
         }
-        GatheredResults { items: self.with_lag(items).await, failures }
+        GatheredResults { items: self.with_lag(principal, items).await, failures }
     }
 }

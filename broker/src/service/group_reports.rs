@@ -12,7 +12,8 @@ use futures::stream::{self, StreamExt};
 use highwater_proto::{stall, v1};
 
 use super::lag::next_and_lag;
-use super::{DescribeFor, Lag, Service, offset_range};
+use super::{DescribeFor, Isolation, Lag, Service, offset_range};
+use crate::access::Principal;
 use crate::cluster::TopicView;
 
 /// Concurrent reads of event timestamps.
@@ -24,6 +25,7 @@ pub(crate) enum ConsumptionState {
     Reading,
     Stuck,
     CaughtUp,
+    HeldBack,
     NotAssigned,
     MemberAway,
     Moving,
@@ -40,6 +42,7 @@ impl fmt::Display for ConsumptionState {
             Self::Reading => "reading",
             Self::Stuck => "stuck",
             Self::CaughtUp => "caught up",
+            Self::HeldBack => "held back",
             Self::NotAssigned => "not assigned",
             Self::MemberAway => "member away",
             Self::Moving => "moving",
@@ -80,7 +83,27 @@ pub(crate) struct PartitionReport {
     pub(crate) lag_ms: Option<i64>,
     /// Since when events have waited without a commit, if that is unusually long.
     pub(crate) stuck_since_ms: Option<i64>,
+    /// The open transaction at which the group will have to stop.
+    pub(crate) held_by: Option<v1::BlockingTransaction>,
     pub(crate) flow: ConsumptionState,
+}
+
+impl PartitionReport {
+    /// Returns the offsets from the group's position to the high watermark, if there are any.
+    fn unread(&self) -> Option<Range<i64>> {
+        let offsets = self.offsets.as_ref()?;
+        let next = self.committed_offset.unwrap_or(0).max(offsets.start);
+        Some(next..offsets.end).filter(|unread| !unread.is_empty())
+    }
+
+    /// Replaces the lag in offsets with the number of records that the group can read.
+    fn set_backlog(&mut self, backlog: v1::PartitionBacklog) {
+        if self.lag.is_some() || backlog.records == 0 {
+            self.lag = Some(i64::try_from(backlog.records).unwrap_or(i64::MAX));
+        }
+        // A group that is already past the transaction reads uncommitted records.
+        self.held_by = backlog.held_by.filter(|it| self.committed_offset <= Some(it.stable_offset));
+    }
 }
 
 impl GroupReport {
@@ -121,6 +144,7 @@ impl Service {
     /// and idle partitions stay asleep.
     pub(super) async fn with_lag(
         &self,
+        principal: &Principal,
         groups: Vec<v1::GroupServiceDescribeResponse>,
     ) -> Vec<GroupReport> {
         let partitions = || groups.iter().flat_map(|group| &group.partitions);
@@ -134,8 +158,13 @@ impl Service {
             .into_iter()
             .filter_map(|(topic, it)| Some(((topic, it.partition), offset_range(&it)?)))
             .collect();
+        let mut partitions: Vec<Vec<PartitionReport>> = groups
+            .iter()
+            .map(|group| group.partitions.iter().map(|it| partition_report(it, &logs)).collect())
+            .collect();
+        self.add_backlogs(principal, partitions.iter_mut().flatten().collect()).await;
         let mut reports: Vec<GroupReport> =
-            groups.into_iter().map(|group| report(group, &logs)).collect();
+            groups.into_iter().zip(partitions).map(|(group, it)| report(group, it)).collect();
         let mut lagging = Vec::new();
         for group in &mut reports {
             for it in &mut group.partitions {
@@ -146,6 +175,26 @@ impl Service {
         }
         stream::iter(lagging).buffer_unordered(READ_CONCURRENCY).collect::<()>().await;
         reports
+    }
+
+    /// Has the leaders count the unread records, and names the transactions that hide some.
+    async fn add_backlogs(&self, principal: &Principal, partitions: Vec<&mut PartitionReport>) {
+        let view = self.node.shared_view();
+        let (mut ranges, mut behind) = (Vec::new(), Vec::new());
+        for it in partitions {
+            if let Some((placement, unread)) =
+                view.placement(&it.topic, it.partition).zip(it.unread())
+            {
+                ranges.push((placement.group, unread));
+                behind.push(it);
+            }
+        }
+        let backlogs = self.measure(&ranges, Isolation::Committed).await;
+        for (partition, backlog) in behind.iter_mut().zip(backlogs) {
+            if let Some(backlog) = backlog {
+                partition.set_backlog(backlog);
+            }
+        }
     }
 
     async fn add_time_lag(&self, state: v1::GroupState, partition: &mut PartitionReport) {
@@ -167,9 +216,31 @@ impl Service {
     }
 }
 
+/// Returns a report with the lag in offsets. [`report`] sets its state.
+fn partition_report(
+    described: &v1::GroupPartition,
+    logs: &HashMap<(String, u32), Range<i64>>,
+) -> PartitionReport {
+    let offsets = logs.get(&(described.topic.clone(), described.partition));
+    let lag = offsets.and_then(|offsets| next_and_lag(described.committed_offset, offsets));
+    PartitionReport {
+        topic: described.topic.clone(),
+        partition: described.partition,
+        member_id: described.member_id.clone(),
+        committed_offset: described.committed_offset,
+        committed_at_ms: described.committed_at_ms,
+        offsets: offsets.cloned(),
+        lag: lag.map(|(_, lag)| i64::try_from(lag).unwrap_or(i64::MAX)),
+        lag_ms: None,
+        stuck_since_ms: None,
+        held_by: None,
+        flow: ConsumptionState::Reading,
+    }
+}
+
 fn report(
     group: v1::GroupServiceDescribeResponse,
-    logs: &HashMap<(String, u32), Range<i64>>,
+    mut partitions: Vec<PartitionReport>,
 ) -> GroupReport {
     let away: BTreeSet<&str> = group
         .members
@@ -177,24 +248,9 @@ fn report(
         .filter(|member| !member.is_connected)
         .map(|member| member.member_id.as_str())
         .collect();
-    let partitions = group.partitions.iter().map(|it| {
-        let offsets = logs.get(&(it.topic.clone(), it.partition));
-        let lag = offsets.and_then(|offsets| next_and_lag(it.committed_offset, offsets));
-        let lag = lag.map(|(_, lag)| i64::try_from(lag).unwrap_or(i64::MAX));
-        PartitionReport {
-            topic: it.topic.clone(),
-            partition: it.partition,
-            member_id: it.member_id.clone(),
-            committed_offset: it.committed_offset,
-            committed_at_ms: it.committed_at_ms,
-            offsets: offsets.cloned(),
-            lag,
-            lag_ms: None,
-            stuck_since_ms: None,
-            flow: flow(it, offsets, away.contains(it.member_id.as_str())),
-        }
-    });
-    let partitions = partitions.collect();
+    for (described, report) in group.partitions.iter().zip(&mut partitions) {
+        report.flow = flow(described, report, away.contains(described.member_id.as_str()));
+    }
     GroupReport {
         state: group.state(),
         group: group.group,
@@ -206,12 +262,12 @@ fn report(
 
 fn flow(
     partition: &v1::GroupPartition,
-    offsets: Option<&Range<i64>>,
+    report: &PartitionReport,
     is_away: bool,
 ) -> ConsumptionState {
     use v1::MemberActivity as Activity;
-    let Some(offsets) = offsets else { return ConsumptionState::LeaderMissing };
-    let lag = next_and_lag(partition.committed_offset, offsets).map(|(_, lag)| lag);
+    let Some(offsets) = &report.offsets else { return ConsumptionState::LeaderMissing };
+    let lag = report.lag;
     let is_lost = partition.committed_offset.is_some_and(|offset| offset < offsets.start);
     match partition.activity() {
         Activity::RetentionPassed => ConsumptionState::RetentionPassed,
@@ -220,6 +276,7 @@ fn flow(
         _ if is_away => ConsumptionState::MemberAway,
         _ if partition.is_moving => ConsumptionState::Moving,
         Activity::Paused => ConsumptionState::Paused,
+        _ if lag == Some(0) && report.held_by.is_some() => ConsumptionState::HeldBack,
         _ if lag == Some(0) => ConsumptionState::CaughtUp,
         Activity::NoLeader => ConsumptionState::LeaderMissing,
         Activity::OutOfCredit => ConsumptionState::OutOfCredit,

@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures::stream::{self, StreamExt};
 use highwater_proto::v1;
 
-use super::Service;
+use super::{Isolation, Service};
 use crate::cluster::{GroupId, PartitionView, SharedView};
 use crate::groups::ObservedGroup;
 use crate::metrics::GroupLag;
@@ -39,6 +39,8 @@ pub(super) struct LagCache {
     /// Log start offset and high watermark of each partition whose leader responded to the last
     /// refresh.
     bounds: HashMap<GroupId, (i64, i64)>,
+    /// The number of committed records from each lagging position on, as its leader counted them.
+    counts: HashMap<PartitionOffset, u64>,
     /// The timestamps of the records that groups will consume next.
     timestamps: HashMap<PartitionOffset, i64>,
     /// For each consumer group and partition without a committed offset, the high watermark when
@@ -75,8 +77,8 @@ struct PartitionLag {
     is_lower_bound: bool,
 }
 
-/// Returns a group's next offset and its lag, in a partition that holds `offsets`. Without a
-/// committed offset, they are known only if the partition is empty.
+/// Returns a group's next offset and its lag in offsets, in a partition that holds `offsets`.
+/// Without a committed offset, they are known only if the partition is empty.
 pub(super) fn next_and_lag(committed: Option<i64>, offsets: &Range<i64>) -> Option<(i64, u64)> {
     let next = committed.or(offsets.is_empty().then_some(offsets.start))?.max(offsets.start);
     Some((next, u64::try_from(offsets.end - next).unwrap_or(0)))
@@ -129,7 +131,8 @@ impl LagCache {
         let (start, end) = *self.bounds.get(&raft_group)?;
         let first_observed = || self.first_observed_ends.get(&position.key()).copied();
         let from = position.committed.or_else(first_observed);
-        let (next, records) = next_and_lag(from, &(start..end))?;
+        let (next, offsets) = next_and_lag(from, &(start..end))?;
+        let records = self.counts.get(&(raft_group, next)).copied().unwrap_or(offsets);
         let is_lower_bound = position.committed.is_none() && next > start;
         Some(PartitionLag { next: (raft_group, next), records, is_lower_bound })
     }
@@ -205,6 +208,12 @@ impl Service {
         cache.bounds =
             self.offset_bounds(&view, &placements.values().copied().collect::<Vec<_>>()).await;
         cache.observe_ends(&positions);
+        cache.counts.clear();
+        let lags = positions.iter().filter_map(|it| cache.partition_lag(it));
+        let lagging = lags.filter(|lag| lag.records > 0);
+        let ranges = lagging.filter_map(|lag| Some((lag.next, cache.bounds.get(&lag.next.0)?.1)));
+        let ranges = ranges.collect();
+        cache.counts = self.count_records(ranges).await;
         let next = positions.iter().filter_map(|it| Some((it, cache.partition_lag(it)?)));
         let next: HashMap<PartitionOffset, &Position<'_>> = next
             .filter(|(_, lag)| lag.records > 0)
@@ -257,7 +266,7 @@ impl Service {
             ..Default::default()
         };
         // Retention may have deleted the record, which only leaves its age unknown.
-        let (fetched, _) = self.fetch_at_leader(&request).await.ok()?;
+        let (fetched, _) = self.fetch_at_leader(&request, Isolation::Committed).await.ok()?;
         fetched.records.first().map(|record| record.timestamp_ms)
     }
 }

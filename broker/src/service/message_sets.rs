@@ -12,7 +12,7 @@ use super::{FetchTarget, PolledPartition, Service};
 use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
 use crate::error::BrokerError;
-use crate::replica::Source;
+use crate::replica::{Source, Visibility};
 
 /// The message sets of one response, while it is being built.
 struct Response {
@@ -93,6 +93,7 @@ impl Service {
                 source: Source::Leader,
                 from,
                 format: v1::FetchFormat::Records,
+                visibility: Visibility::Uncommitted,
                 bounds: ReadBounds { bytes_max: target.bytes_max, records_max: end - from },
             };
             let chunk = read.run(&self.tasks).await?;

@@ -11,13 +11,14 @@ use futures::stream::FuturesUnordered;
 use highwater_proto::v1;
 
 use super::excerpt::excerpt;
+use super::isolation::{self, Isolation};
 use super::positions::{check_epoch, fence_recovered};
 use super::quota_buckets::Limit;
 use super::{FaultPoint, NodeId, QueuePosition, Service, Throttle};
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::join::join_all;
-use crate::replica::{EpochEnd, PartitionHandle, Source, Stored};
+use crate::replica::{AbortedTransaction, EpochEnd, PartitionHandle, Source, Visibility, Visible};
 
 /// Records within this distance of the log end are assumed to be in memory. Other reads may wait
 /// for the disk.
@@ -59,6 +60,25 @@ pub(crate) struct PollBounds<'a> {
     pub(crate) bytes_max: u64,
     /// The client's rack, or empty. It reads from a replica there if one is in sync.
     pub(crate) rack: &'a str,
+    pub(crate) mode: PollMode,
+}
+
+/// What a client can do with transactions.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum PollMode {
+    /// It receives every batch, and drops markers and aborted records itself.
+    Batches(Isolation),
+    /// It predates transactions. As in Kafka, it reads uncommitted records, but no markers.
+    MessageSets,
+}
+
+impl PollMode {
+    fn visibility(self) -> Visibility {
+        match self {
+            Self::Batches(isolation) => isolation::unfiltered(isolation),
+            Self::MessageSets => Visibility::Uncommitted,
+        }
+    }
 }
 
 /// The result of polling one partition.
@@ -66,7 +86,10 @@ pub(crate) struct PollBounds<'a> {
 pub(crate) struct PolledPartition {
     /// Whole batches as they are stored; the first may begin before the requested offset.
     pub(crate) batches: Vec<Bytes>,
+    /// For committed reads, the aborted transactions that overlap the batches, by first offset.
+    pub(crate) aborted: Vec<AbortedTransaction>,
     pub(crate) high_watermark: u64,
+    pub(crate) stable_offset: u64,
     pub(crate) log_start_offset: u64,
     /// Set instead of batches if the client's last records are not in this log.
     pub(crate) diverging: Option<EpochEnd>,
@@ -78,6 +101,7 @@ pub(crate) struct PolledPartition {
 struct PartitionRead {
     handle: PartitionHandle,
     source: Source,
+    visibility: Visibility,
     next_offset: u64,
     bytes_left: u64,
     polled: PolledPartition,
@@ -112,7 +136,7 @@ impl Service {
         let deadline = self.clock.monotonic() + bounds.wait;
         let open = |target: &FetchTarget| {
             self.authorize(principal, Right::Consume, Resource::Topic(&target.topic))?;
-            let mut reading = self.open_partition(target, bounds.rack)?;
+            let mut reading = self.open_partition(target, bounds.rack, bounds.mode.visibility())?;
             if !bounds.rack.is_empty() {
                 let nearest = self.redirect_target(target, bounds.rack);
                 reading.polled.preferred_replica = nearest.filter(|node| can_reach(*node));
@@ -213,6 +237,7 @@ impl Service {
         &self,
         target: &FetchTarget,
         rack: &str,
+        visibility: Visibility,
     ) -> Result<PartitionRead, BrokerError> {
         self.check_fault(FaultPoint::Read, &target.topic)?;
         let (handle, source) = match self.node.route(&target.topic, "", target.partition) {
@@ -230,7 +255,7 @@ impl Service {
                 high_watermark: handle.high_watermark(),
             })?;
         let (bytes_left, polled) = (target.bytes_max, PolledPartition::default());
-        Ok(PartitionRead { handle, source, next_offset, bytes_left, polled })
+        Ok(PartitionRead { handle, source, visibility, next_offset, bytes_left, polled })
     }
 
     /// Returns this node's follower if it may serve the client: one in its rack, or one that knows
@@ -380,18 +405,23 @@ impl PartitionRead {
     /// Completes with `index` once there is more to read.
     fn arrival(&self, index: usize) -> Arrival {
         let (handle, source, offset) = (self.handle.clone(), self.source, self.next_offset);
-        Box::pin(async move { (index, handle.wait_readable(offset, source).await) })
+        let visibility = self.visibility;
+        Box::pin(async move { (index, handle.wait_visible(offset, source, visibility).await) })
     }
 
     fn record_offsets(&mut self) {
+        // In this order, the stable offset cannot exceed the high watermark.
+        self.polled.stable_offset = self.handle.stable_offset();
         self.polled.high_watermark = self.handle.high_watermark();
         self.polled.log_start_offset = self.handle.log_start_offset();
     }
 
-    /// Whether the read has reached the high watermark. A read stops short at a size limit and at
+    /// Whether the read has reached the end. A read stops short at a size limit and at
     /// the end of the compacted part; the client then fetches again immediately.
     fn is_caught_up(&self) -> bool {
-        !self.is_redirected() && self.next_offset >= self.polled.high_watermark
+        let PolledPartition { high_watermark, stable_offset, .. } = self.polled;
+        let end = if self.visibility.is_committed() { stable_offset } else { high_watermark };
+        !self.is_redirected() && self.next_offset >= end
     }
 
     /// Whether the client is sent to another offset or replica instead of receiving records.
@@ -408,9 +438,6 @@ impl PartitionRead {
         is_response_empty: bool,
         may_cut: bool,
     ) -> Result<u64, BrokerError> {
-        // Record the high watermark before reading, so that a read that ends below it is known to
-        // have been cut short.
-        self.record_offsets();
         let wanted = space_left.min(self.bytes_left);
         let allowed = match (is_response_empty, self.polled.batches.is_empty()) {
             (true, _) => u64::MAX,
@@ -418,29 +445,54 @@ impl PartitionRead {
             (false, false) => wanted,
         };
         if allowed == 0 || self.is_redirected() {
+            self.record_offsets();
             return Ok(0);
         }
-        let Stored { entries, next_offset } =
-            self.handle.read(self.next_offset, wanted, self.source)?;
+        let Visible { entries, next_offset, aborted, .. } = self.read_past_gaps(wanted)?;
         if let Some(first) = entries.first().filter(|_| may_cut && is_response_empty)
             && let Some((part, next_offset)) = excerpt(&first.payload, self.next_offset, space_left)
         {
             let bytes = part.len() as u64;
-            self.next_offset = next_offset;
-            self.bytes_left = self.bytes_left.saturating_sub(bytes);
+            self.advance(next_offset, bytes, aborted);
             self.polled.batches.push(part);
             return Ok(bytes);
         }
         let bytes: u64 = entries.iter().map(|entry| entry.payload.len() as u64).sum();
         if bytes > allowed {
-            // Signal that there is more data, even if it arrived after the high watermark was
-            // recorded.
-            self.polled.high_watermark = self.polled.high_watermark.max(next_offset);
             return Ok(0);
         }
-        self.next_offset = next_offset;
-        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+        self.advance(next_offset, bytes, aborted);
         self.polled.batches.extend(entries.into_iter().map(|entry| entry.payload));
         Ok(bytes)
+    }
+
+    /// Reads the next batches, and records the offsets that the read saw. An empty response cannot
+    /// move the client's position, so the result is empty only at the end.
+    fn read_past_gaps(&mut self, bytes_max: u64) -> Result<Visible, BrokerError> {
+        self.polled.log_start_offset = self.handle.log_start_offset();
+        loop {
+            let from = self.next_offset;
+            let read = self.handle.read_visible(from, bytes_max, self.source, self.visibility)?;
+            self.polled.high_watermark = read.high_watermark;
+            self.polled.stable_offset = read.stable_offset;
+            if !read.entries.is_empty() || read.next_offset == from {
+                return Ok(read);
+            }
+            self.next_offset = read.next_offset;
+        }
+    }
+
+    /// Accounts for batches that end at `next_offset`, with the transactions that their read found.
+    fn advance(&mut self, next_offset: u64, bytes: u64, aborted: Vec<AbortedTransaction>) {
+        self.next_offset = next_offset;
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+        if aborted.is_empty() {
+            return;
+        }
+        // A transaction may overlap several reads of one response.
+        let all = &mut self.polled.aborted;
+        all.extend(aborted.into_iter().filter(|it| it.first_offset < next_offset));
+        all.sort_by_key(|it| it.first_offset);
+        all.dedup_by_key(|it| it.first_offset);
     }
 }

@@ -2,6 +2,7 @@
 
 use highwater_proto::epochs::may_span_recovery;
 
+use super::isolation::{self, Isolation};
 use super::{Service, wire_offset};
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
@@ -12,7 +13,7 @@ use crate::replica::PartitionHandle;
 pub(crate) enum OffsetQuery {
     /// The log start offset.
     Start,
-    /// The offset after the last readable record.
+    /// The first offset that cannot be read yet.
     End,
     /// The first record with at least this timestamp, in milliseconds since the Unix epoch.
     Time(i64),
@@ -93,6 +94,7 @@ impl Service {
         topic: &str,
         partition: u32,
         query: OffsetQuery,
+        isolation: Isolation,
         known_epoch: i32,
     ) -> Result<Option<FoundOffset>, BrokerError> {
         self.authorize(principal, Right::See, Resource::Topic(topic))?;
@@ -102,17 +104,14 @@ impl Service {
         let at = |offset| Some(FoundOffset { offset, timestamp_ms: None, leader_epoch });
         let with_timestamp =
             |(offset, time)| FoundOffset { offset, timestamp_ms: Some(time), leader_epoch };
+        let visibility = isolation::unfiltered(isolation);
         match query {
             OffsetQuery::Start => Ok(at(handle.log_start_offset())),
-            OffsetQuery::End => Ok(at(handle.end_offset().await?)),
-            OffsetQuery::Time(timestamp_ms) => Ok(handle
-                .record_at(timestamp_ms, crate::replica::Visibility::KafkaUncommitted)
-                .await?
-                .map(with_timestamp)),
-            OffsetQuery::Newest => Ok(handle
-                .newest_record(crate::replica::Visibility::KafkaUncommitted)
-                .await?
-                .map(with_timestamp)),
+            OffsetQuery::End => Ok(at(handle.visible_end_offset(visibility).await?)),
+            OffsetQuery::Time(timestamp_ms) => {
+                Ok(handle.record_at(timestamp_ms, visibility).await?.map(with_timestamp))
+            }
+            OffsetQuery::Newest => Ok(handle.newest_record(visibility).await?.map(with_timestamp)),
         }
     }
 }

@@ -11,11 +11,11 @@ use futures::stream::{self, StreamExt};
 use highwater_proto::v1;
 use prost::Message;
 
-use super::Service;
 use super::cursor::{Cursor, LogPosition, PartitionSlice, SLICE_BYTES_MAX};
 use super::decode::memory_bytes;
 use super::error::CallError;
 use super::quota_buckets::Limit;
+use super::{Isolation, Service};
 use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
 
@@ -360,8 +360,19 @@ impl Service {
                 start = at;
             }
         }
+        if scanned == 0 && start > log_start {
+            // An aborted transaction may span many steps.
+            start = self.previous_records_end(cursor, partition, start).await.unwrap_or(start);
+        }
         let next = LogPosition { offset: start, epoch: None };
         Ok(Step { matched, scanned, next, lost: None, is_exhausted: start <= log_start })
+    }
+
+    /// Returns the offset after the last record before `end`, or 0 if there is none.
+    async fn previous_records_end(&self, cursor: &Cursor, partition: u32, end: i64) -> Option<i64> {
+        let raft_group = self.node.shared_view().placement(&cursor.topic, partition)?.group;
+        let backlog = self.measure(&[(raft_group, 0..end)], Isolation::Committed).await.pop()??;
+        Some(backlog.end_offset)
     }
 }
 

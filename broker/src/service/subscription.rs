@@ -4,7 +4,7 @@
 //! result to [`Subscription::advance`], and sends every [`Subscription::next_event`] before it does
 //! anything else. A client that does not read therefore holds at most one batch here.
 //!
-//! A subscription waits for the high watermark without polling. It is independent of consumer
+//! A subscription waits for new records without polling. It is independent of consumer
 //! groups, and none of its state outlives the stream.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -23,6 +23,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::credit::CreditBalance;
 use super::decode::{AcquiredResources, Attempt};
 use super::fetch::{self, Chunk, Read, ReadBounds};
+use super::isolation::{self, Isolation};
 use super::nearest::{IN_SYNC_FAILURES_MAX, REPLICA_CHECK_INTERVAL};
 use super::quota_buckets::Limit;
 use super::throttle::PrepaidQuota;
@@ -31,7 +32,7 @@ use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
 use crate::cluster::{GroupId, NodeId, SharedView, TopicView};
 use crate::error::{BrokerError, CapacityLimit};
-use crate::replica::{PartitionHandle, Source};
+use crate::replica::{PartitionHandle, Source, Visibility};
 
 /// The approximate size limit of one message.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
@@ -118,7 +119,7 @@ struct Cursor {
     /// Consecutive checks in which this replica was not in sync.
     sync_check_failures: u32,
     next_offset: u64,
-    /// Consecutive reads that did not reach the high watermark.
+    /// Consecutive reads that did not reach the end.
     reads_behind: u32,
     /// Cancels this cursor's wait.
     wait: Option<AbortHandle>,
@@ -151,6 +152,7 @@ pub(crate) struct Subscription {
     heartbeats: Interval,
     replica_checks: Interval,
     format: v1::FetchFormat,
+    visibility: Visibility,
     credits: CreditBalance,
     /// Whether the client is limited to [`LEGACY_CLIENT_BYTES_MAX`].
     is_legacy_client: bool,
@@ -186,6 +188,7 @@ impl Subscription {
         service: Arc<Service>,
         caller: Principal,
         init: &v1::SubscribeInit,
+        isolation: Isolation,
         can_reach: CanReach,
     ) -> Result<Self, BrokerError> {
         if !init.group.is_empty() {
@@ -214,6 +217,7 @@ impl Subscription {
             heartbeats: delayed_interval(HEARTBEAT),
             replica_checks: delayed_interval(REPLICA_CHECK_INTERVAL),
             format: fetch::format(init.format)?,
+            visibility: isolation::filtered(isolation),
             credits,
             is_legacy_client: init.client.as_ref().is_some_and(|client| {
                 client.feature_level < LARGE_BATCHES_LEVEL
@@ -240,10 +244,11 @@ impl Subscription {
         partitions: Vec<v1::SubscribePartition>,
     ) -> BoxStream<'static, ResolvedPartition> {
         let (service, caller) = (Arc::clone(&self.service), self.caller.clone());
+        let visibility = self.visibility;
         let open_one = move |wanted| {
             let (service, caller) = (Arc::clone(&service), caller.clone());
             async move {
-                let cursor = open(&service, &caller, &wanted).await;
+                let cursor = open(&service, &caller, &wanted, visibility).await;
                 ResolvedPartition { wanted, cursor }
             }
         };
@@ -267,7 +272,7 @@ impl Subscription {
             topic_id: cursor.topic.id.clone(),
             partition: wanted.partition,
             offset: wire_offset(cursor.next_offset),
-            high_watermark: wire_offset(cursor.handle.high_watermark()),
+            high_watermark: wire_offset(cursor.handle.readable_end_offset(self.visibility)),
             log_start_offset: wire_offset(cursor.handle.log_start_offset()),
         };
         self.send(Event::Assigned(assigned));
@@ -383,8 +388,8 @@ impl Subscription {
         let (handle, offset) = (cursor.handle.clone(), cursor.next_offset);
         let (abort, registration) = AbortHandle::new_pair();
         cursor.wait = Some(abort);
-        let source = cursor.source;
-        let readable = async move { handle.wait_readable(offset, source).await };
+        let (source, visibility) = (cursor.source, self.visibility);
+        let readable = async move { handle.wait_visible(offset, source, visibility).await };
         let wait = Abortable::new(readable, registration).map(move |outcome| (cursor_id, outcome));
         self.waiting.push(wait.boxed());
     }
@@ -433,6 +438,7 @@ impl Subscription {
             source: cursor.source,
             from: cursor.next_offset,
             format: self.format,
+            visibility: self.visibility,
             bounds,
         };
         // Recent data is in memory, so it is read on this thread.
@@ -483,12 +489,12 @@ impl Subscription {
             };
             return self.end(cursor_id, error.into());
         }
-        let high_watermark = cursor.handle.high_watermark();
+        let end_offset = chunk.end_offset;
         if chunk.next_offset > cursor.next_offset {
-            self.push_chunk(cursor_id, chunk, high_watermark);
+            self.push_chunk(cursor_id, chunk);
         }
         let Some(cursor) = self.cursors.get_mut(&cursor_id) else { return };
-        let has_more = cursor.next_offset < high_watermark;
+        let has_more = cursor.next_offset < end_offset;
         cursor.reads_behind = if has_more { cursor.reads_behind.saturating_add(1) } else { 0 };
         if has_more {
             self.ready.push_back(cursor_id);
@@ -497,7 +503,7 @@ impl Subscription {
         }
     }
 
-    fn push_chunk(&mut self, cursor_id: CursorId, chunk: Chunk, high_watermark: u64) {
+    fn push_chunk(&mut self, cursor_id: CursorId, chunk: Chunk) {
         let Some(cursor) = self.cursors.get_mut(&cursor_id) else { return };
         cursor.next_offset = chunk.next_offset;
         let batch = v1::FetchedBatch {
@@ -506,7 +512,7 @@ impl Subscription {
             records: chunk.records,
             batches: chunk.batches,
             next_offset: wire_offset(chunk.next_offset),
-            high_watermark: wire_offset(high_watermark),
+            high_watermark: wire_offset(chunk.end_offset),
             record_count: u32::try_from(chunk.record_count).unwrap_or(u32::MAX),
             has_gaps: chunk.has_gaps,
         };
@@ -625,6 +631,7 @@ async fn open(
     service: &Service,
     caller: &Principal,
     wanted: &v1::SubscribePartition,
+    visibility: Visibility,
 ) -> Result<Cursor, BrokerError> {
     service.authorize(caller, Right::Consume, Resource::Topic(&wanted.topic))?;
     service.check_fault(FaultPoint::Read, &wanted.topic)?;
@@ -638,7 +645,7 @@ async fn open(
         (topic, handle, Source::Replica, next_offset)
     } else {
         let (topic, handle) = service.node.route(topic, topic_id, partition)?;
-        let next_offset = handle.resolve(position).await?;
+        let next_offset = handle.resolve_visible(position, visibility).await?;
         (topic, handle, Source::Leader, next_offset)
     };
     Ok(Cursor {

@@ -21,12 +21,29 @@ const AUTHORIZATION_ERRORS: [&str; 3] = ["error_code: 29,", "error_code: 30,", "
 /// The restricted methods that each permission allows on its own. The requests are empty, and `*`
 /// matches their empty names.
 const ALLOWED_METHODS: [(&str, &[&str]); 9] = [
-    ("see topic *", &["EpochService/FindEpoch", "TopicService/Get"]),
-    ("publish topic *", &["EpochService/FindEpoch", "ProducerService/Produce", "TopicService/Get"]),
-    ("consume topic *", &["ConsumerService/Fetch", "EpochService/FindEpoch", "TopicService/Get"]),
+    ("see topic *", &["BacklogService/Measure", "EpochService/FindEpoch", "TopicService/Get"]),
+    (
+        "publish topic *",
+        &[
+            "BacklogService/Measure",
+            "EpochService/FindEpoch",
+            "ProducerService/Produce",
+            "TopicService/Get",
+        ],
+    ),
+    (
+        "consume topic *",
+        &[
+            "BacklogService/Measure",
+            "ConsumerService/Fetch",
+            "EpochService/FindEpoch",
+            "TopicService/Get",
+        ],
+    ),
     (
         "admin topic *",
         &[
+            "BacklogService/Measure",
             "EpochService/FindEpoch",
             "TopicService/Create",
             "TopicService/Delete",

@@ -186,7 +186,7 @@ impl BatchHeader {
     }
 
     /// Sets or clears the flag that makes the batch part of a transaction.
-    pub(super) fn with_transactional(self, is_transactional: bool) -> Self {
+    pub fn with_transactional(self, is_transactional: bool) -> Self {
         let flag = if is_transactional { ATTRIBUTE_TRANSACTIONAL } else { 0 };
         Self { attributes: self.attributes & !ATTRIBUTE_TRANSACTIONAL | flag, ..self }
     }

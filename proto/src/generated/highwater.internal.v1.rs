@@ -2159,6 +2159,29 @@ pub struct GroupState {
     #[prost(message, optional, tag = "2")]
     pub partition: ::core::option::Option<super::super::v1::Partition>,
 }
+/// Requests the backlog in ranges of offsets.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MeasureBacklogsRequest {
+    /// The ranges, in any partitions.
+    #[prost(message, repeated, tag = "1")]
+    pub ranges: ::prost::alloc::vec::Vec<GroupRange>,
+    /// Whether the records of open and aborted transactions count.
+    #[prost(bool, tag = "2")]
+    pub is_uncommitted: bool,
+}
+/// The offsets start \<= offset \< end of a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GroupRange {
+    /// The partition's Raft group.
+    #[prost(uint64, tag = "1")]
+    pub group_id: u64,
+    /// First offset in the range.
+    #[prost(int64, tag = "2")]
+    pub start: i64,
+    /// First offset after the range.
+    #[prost(int64, tag = "3")]
+    pub end: i64,
+}
 /// Requests the members of Raft groups.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetMembersRequest {
@@ -3070,6 +3093,66 @@ pub mod node_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Measures ranges of the partitions that this node leads. Requires feature level 6.
+        pub async fn measure_backlogs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MeasureBacklogsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::v1::BacklogServiceMeasureResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.NodeService/MeasureBacklogs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.NodeService",
+                        "MeasureBacklogs",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Like ForwardFetch, for uncommitted records. Requires feature level 6.
+        pub async fn forward_uncommitted_fetch(
+            &mut self,
+            request: impl tonic::IntoRequest<super::super::super::v1::FetchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::v1::FetchResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.NodeService/ForwardUncommittedFetch",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.NodeService",
+                        "ForwardUncommittedFetch",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// A client's Delete, for a group that this node coordinates. Older nodes do not implement it.
         pub async fn forward_delete_group(
             &mut self,
@@ -3444,6 +3527,22 @@ pub mod node_service_server {
             request: tonic::Request<super::WriteMarkersRequest>,
         ) -> std::result::Result<
             tonic::Response<super::WriteMarkersResponse>,
+            tonic::Status,
+        >;
+        /// Measures ranges of the partitions that this node leads. Requires feature level 6.
+        async fn measure_backlogs(
+            &self,
+            request: tonic::Request<super::MeasureBacklogsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::v1::BacklogServiceMeasureResponse>,
+            tonic::Status,
+        >;
+        /// Like ForwardFetch, for uncommitted records. Requires feature level 6.
+        async fn forward_uncommitted_fetch(
+            &self,
+            request: tonic::Request<super::super::super::v1::FetchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::v1::FetchResponse>,
             tonic::Status,
         >;
         /// A client's Delete, for a group that this node coordinates. Older nodes do not implement it.
@@ -4704,6 +4803,102 @@ pub mod node_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = WriteMarkersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.NodeService/MeasureBacklogs" => {
+                    #[allow(non_camel_case_types)]
+                    struct MeasureBacklogsSvc<T: NodeService>(pub Arc<T>);
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<super::MeasureBacklogsRequest>
+                    for MeasureBacklogsSvc<T> {
+                        type Response = super::super::super::v1::BacklogServiceMeasureResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MeasureBacklogsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeService>::measure_backlogs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MeasureBacklogsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.NodeService/ForwardUncommittedFetch" => {
+                    #[allow(non_camel_case_types)]
+                    struct ForwardUncommittedFetchSvc<T: NodeService>(pub Arc<T>);
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<super::super::super::v1::FetchRequest>
+                    for ForwardUncommittedFetchSvc<T> {
+                        type Response = super::super::super::v1::FetchResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::super::super::v1::FetchRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeService>::forward_uncommitted_fetch(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ForwardUncommittedFetchSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

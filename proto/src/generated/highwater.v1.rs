@@ -4530,6 +4530,387 @@ pub mod ask_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Requests the backlog in some ranges of one topic.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BacklogServiceMeasureRequest {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// At most 1,000 ranges. An empty range still reports the transaction that blocks its partition.
+    #[prost(message, repeated, tag = "2")]
+    pub ranges: ::prost::alloc::vec::Vec<PartitionRange>,
+    /// Whether to look up the names of the blocking transactions, which queries every coordinator.
+    #[prost(bool, tag = "3")]
+    pub wants_names: bool,
+}
+/// The offsets start \<= offset \< end of a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionRange {
+    /// The partition.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// First offset in the range.
+    #[prost(int64, tag = "2")]
+    pub start: i64,
+    /// First offset after the range.
+    #[prost(int64, tag = "3")]
+    pub end: i64,
+}
+/// The backlog in each range.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BacklogServiceMeasureResponse {
+    /// In the order of the request.
+    #[prost(message, repeated, tag = "1")]
+    pub backlogs: ::prost::alloc::vec::Vec<PartitionBacklog>,
+}
+/// What a consumer can read in a range.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionBacklog {
+    /// False if the partition's leader did not respond. The other fields are then not set.
+    #[prost(bool, tag = "1")]
+    pub is_known: bool,
+    /// The number of readable records. For a large range, this is an upper bound.
+    #[prost(uint64, tag = "2")]
+    pub records: u64,
+    /// The offset after the last readable record; the start of the range if there is none.
+    #[prost(int64, tag = "3")]
+    pub end_offset: i64,
+    /// The partition's oldest open transaction, if there is one.
+    #[prost(message, optional, tag = "4")]
+    pub held_by: ::core::option::Option<BlockingTransaction>,
+    /// Whether the leader knows that it has compacted nothing from the start of the range on.
+    #[prost(bool, tag = "5")]
+    pub is_uncompacted: bool,
+    /// The epoch of that leader.
+    #[prost(uint64, tag = "6")]
+    pub leader_epoch: u64,
+}
+/// The open transaction at which committed reads of a partition stop.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BlockingTransaction {
+    /// Its name; empty if it was not requested, the caller may not see it, or its coordinator did not
+    /// respond.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Its producer ID.
+    #[prost(int64, tag = "2")]
+    pub producer_id: i64,
+    /// The offset at which committed reads stop.
+    #[prost(int64, tag = "3")]
+    pub stable_offset: i64,
+    /// When its first batch was appended, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "4")]
+    pub started_at_ms: i64,
+}
+/// Generated client implementations.
+pub mod backlog_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// A difference of offsets overstates what a consumer has left to read: transaction markers and
+    /// aborted records occupy offsets too, and an open transaction hides everything after its first
+    /// record.
+    #[derive(Debug, Clone)]
+    pub struct BacklogServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl BacklogServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> BacklogServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> BacklogServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            BacklogServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Measures ranges of a topic at the partitions' leaders. Any node accepts the request. It follows
+        /// the `highwater-isolation` header, as ConsumerService does, and needs permission to see the topic.
+        pub async fn measure(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BacklogServiceMeasureRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BacklogServiceMeasureResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BacklogService/Measure",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.BacklogService", "Measure"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod backlog_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with BacklogServiceServer.
+    #[async_trait]
+    pub trait BacklogService: std::marker::Send + std::marker::Sync + 'static {
+        /// Measures ranges of a topic at the partitions' leaders. Any node accepts the request. It follows
+        /// the `highwater-isolation` header, as ConsumerService does, and needs permission to see the topic.
+        async fn measure(
+            &self,
+            request: tonic::Request<super::BacklogServiceMeasureRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BacklogServiceMeasureResponse>,
+            tonic::Status,
+        >;
+    }
+    /// A difference of offsets overstates what a consumer has left to read: transaction markers and
+    /// aborted records occupy offsets too, and an open transaction hides everything after its first
+    /// record.
+    #[derive(Debug)]
+    pub struct BacklogServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> BacklogServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for BacklogServiceServer<T>
+    where
+        T: BacklogService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.BacklogService/Measure" => {
+                    #[allow(non_camel_case_types)]
+                    struct MeasureSvc<T: BacklogService>(pub Arc<T>);
+                    impl<
+                        T: BacklogService,
+                    > tonic::server::UnaryService<super::BacklogServiceMeasureRequest>
+                    for MeasureSvc<T> {
+                        type Response = super::BacklogServiceMeasureResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BacklogServiceMeasureRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BacklogService>::measure(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MeasureSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for BacklogServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.BacklogService";
+    impl<T> tonic::server::NamedService for BacklogServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// The limits of a client ID, enforced on each node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClientQuota {
@@ -5008,7 +5389,8 @@ pub struct FetchResponse {
     /// First retained offset.
     #[prost(int64, tag = "3")]
     pub log_start_offset: i64,
-    /// Where the next fetch should start.
+    /// Where the next fetch should start. After an empty fetch at Position.end, it is the offset after
+    /// the last readable record, so a reader that has received the record before it is at the end.
     #[prost(int64, tag = "4")]
     pub next_offset: i64,
     /// The records, with FETCH_FORMAT_RECORDS.
@@ -5224,7 +5606,8 @@ pub struct FetchedBatch {
     /// keys, values and headers.
     #[prost(uint32, tag = "7")]
     pub record_count: u32,
-    /// Whether compaction has removed records before, between or after this message's batches.
+    /// Whether offsets are skipped before, between or after this message's batches, because of
+    /// compaction, markers or aborted records. A message may consist of a gap alone.
     #[prost(bool, tag = "8")]
     pub has_gaps: bool,
 }
@@ -5310,7 +5693,11 @@ pub mod consumer_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Reads events from partitions. Only committed events are ever returned.
+    /// Reads events from partitions. Only events that a majority has stored are ever returned.
+    ///
+    /// A read omits aborted transactions, and stops at the first event of the oldest open one. With the
+    /// request header `highwater-isolation: uncommitted`, it returns their events too. Transaction
+    /// markers are never returned, so offsets have gaps.
     #[derive(Debug, Clone)]
     pub struct ConsumerServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -5474,7 +5861,11 @@ pub mod consumer_service_server {
             request: tonic::Request<tonic::Streaming<super::SubscribeRequest>>,
         ) -> std::result::Result<tonic::Response<Self::SubscribeStream>, tonic::Status>;
     }
-    /// Reads events from partitions. Only committed events are ever returned.
+    /// Reads events from partitions. Only events that a majority has stored are ever returned.
+    ///
+    /// A read omits aborted transactions, and stops at the first event of the oldest open one. With the
+    /// request header `highwater-isolation: uncommitted`, it returns their events too. Transaction
+    /// markers are never returned, so offsets have gaps.
     #[derive(Debug)]
     pub struct ConsumerServiceServer<T> {
         inner: Arc<T>,

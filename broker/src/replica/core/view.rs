@@ -28,6 +28,8 @@ pub(crate) struct ReplicaView {
     /// The last entry known to be committed.
     pub(crate) committed_index: u64,
     pub(crate) aborted: AbortedSpan,
+    /// The offset after the last appended marker.
+    pub(crate) markers_end_offset: u64,
 }
 
 impl Core {
@@ -48,6 +50,7 @@ impl Core {
             acknowledged_end_offset: self.acknowledged_end_offset.min(self.log.next_offset()),
             committed_index: self.committed,
             aborted: self.derived.transactions.aborted_span(),
+            markers_end_offset: self.derived.transactions.markers_end_offset(),
         }
     }
 }

@@ -16,6 +16,8 @@ node_methods! {
     GET_PARTITIONS = "GetPartitions",
     FORWARD_PRODUCE = "ForwardProduce",
     FORWARD_FETCH = "ForwardFetch",
+    FORWARD_UNCOMMITTED_FETCH = "ForwardUncommittedFetch",
+    MEASURE_BACKLOGS = "MeasureBacklogs",
     FORWARD_FIND_EPOCH = "ForwardFindEpoch",
     FORWARD_TRIM = "ForwardTrim",
     FORWARD_RESTORE = "ForwardRestore",

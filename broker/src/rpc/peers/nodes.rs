@@ -7,6 +7,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use highwater_proto::isolation::Isolation;
 use highwater_proto::{internal, v1};
 use tonic::{Request, Response, Status};
 
@@ -62,6 +63,12 @@ impl NodeService {
         calls.unary(node_methods::GET_PARTITIONS, &service, Self::get_partitions);
         calls.unary(node_methods::FORWARD_PRODUCE, &service, Self::forward_produce);
         calls.unary(node_methods::FORWARD_FETCH, &service, Self::forward_fetch);
+        calls.unary(
+            node_methods::FORWARD_UNCOMMITTED_FETCH,
+            &service,
+            Self::forward_uncommitted_fetch,
+        );
+        calls.unary(node_methods::MEASURE_BACKLOGS, &service, Self::measure_backlogs);
         calls.unary(node_methods::FORWARD_FIND_EPOCH, &service, Self::forward_find_epoch);
         calls.unary(node_methods::FORWARD_TRIM, &service, Self::forward_trim);
         calls.unary(node_methods::FORWARD_RESTORE, &service, Self::forward_restore);
@@ -233,10 +240,34 @@ impl NodeService {
         self: Arc<Self>,
         request: Request<v1::FetchRequest>,
     ) -> Result<Response<v1::FetchResponse>, Status> {
+        self.fetch(request, Isolation::Committed).await
+    }
+
+    async fn forward_uncommitted_fetch(
+        self: Arc<Self>,
+        request: Request<v1::FetchRequest>,
+    ) -> Result<Response<v1::FetchResponse>, Status> {
+        self.fetch(request, Isolation::Uncommitted).await
+    }
+
+    async fn fetch(
+        &self,
+        request: Request<v1::FetchRequest>,
+        isolation: Isolation,
+    ) -> Result<Response<v1::FetchResponse>, Status> {
         self.check(&request)?;
         let (response, memory) =
-            respond(self.context.fetch_for_node(request.get_ref()).await)?.into_inner();
+            respond(self.context.fetch_for_node(request.get_ref(), isolation).await)?.into_inner();
         Ok(crate::rpc::response_memory::response(response, memory))
+    }
+
+    async fn measure_backlogs(
+        self: Arc<Self>,
+        request: Request<internal::MeasureBacklogsRequest>,
+    ) -> Result<Response<v1::BacklogServiceMeasureResponse>, Status> {
+        self.check(&request)?;
+        let backlogs = self.context.measure_here(request.into_inner()).await;
+        respond(backlogs.map(|backlogs| v1::BacklogServiceMeasureResponse { backlogs }))
     }
 
     async fn forward_commit_offsets(

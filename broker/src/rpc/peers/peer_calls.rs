@@ -299,6 +299,23 @@ impl PeerCalls for GrpcPeerCalls {
         self.call_with_wait(address, node_methods::FORWARD_FETCH, request, wait).await
     }
 
+    async fn forward_uncommitted_fetch(
+        &self,
+        address: &str,
+        request: v1::FetchRequest,
+    ) -> Result<v1::FetchResponse, PeerError> {
+        let wait = Duration::from_millis(u64::from(request.wait_ms_max));
+        self.call_with_wait(address, node_methods::FORWARD_UNCOMMITTED_FETCH, request, wait).await
+    }
+
+    async fn measure_backlogs(
+        &self,
+        address: &str,
+        request: internal::MeasureBacklogsRequest,
+    ) -> Result<v1::BacklogServiceMeasureResponse, PeerError> {
+        self.call(address, node_methods::MEASURE_BACKLOGS, request).await
+    }
+
     async fn forward_find_epoch(
         &self,
         address: &str,

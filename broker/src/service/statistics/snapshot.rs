@@ -118,6 +118,8 @@ type Reports = BTreeMap<NodeId, GetStatisticsResponse>;
 struct Leaders<'a> {
     view: &'a SharedView,
     by_raft_group: HashMap<GroupId, (NodeId, &'a LedPartition)>,
+    /// The number of committed records from each lagging position on.
+    counts: HashMap<PartitionOffset, u64>,
 }
 
 impl<'a> Leaders<'a> {
@@ -132,7 +134,7 @@ impl<'a> Leaders<'a> {
                 }
             }
         }
-        Self { view, by_raft_group }
+        Self { view, by_raft_group, counts: HashMap::new() }
     }
 
     fn of(&self, position: &GroupPosition) -> Option<&'a LedPartition> {
@@ -145,7 +147,18 @@ impl<'a> Leaders<'a> {
         let led = self.of(position)?;
         let offsets = led.log_start_offset..led.high_watermark;
         let (next, lag) = next_and_lag(position.committed_offset, &offsets)?;
-        Some(((led.group_id, next), i64::try_from(lag).unwrap_or(i64::MAX)))
+        let next = (led.group_id, next);
+        let lag = self.counts.get(&next).copied().unwrap_or(lag);
+        Some((next, i64::try_from(lag).unwrap_or(i64::MAX)))
+    }
+
+    /// Returns the high watermark for each position that is below it.
+    fn unread_ranges(&self, positions: &[&GroupPosition]) -> BTreeMap<PartitionOffset, i64> {
+        let range = |position: &&GroupPosition| {
+            let (next, _) = self.next_and_lag(position).filter(|(_, lag)| *lag > 0)?;
+            Some((next, self.of(position)?.high_watermark))
+        };
+        positions.iter().filter_map(range).collect()
     }
 
     fn topic(&self, topic: &Arc<TopicView>) -> TopicStatistics {
@@ -203,12 +216,13 @@ impl Service {
         let view = self.node.shared_view();
         let requests = view.nodes.values().map(|node| self.request_report(node));
         let reports: Reports = join_all(requests).await.into_iter().flatten().collect();
-        let leaders = Leaders::new(&view, &reports);
+        let mut leaders = Leaders::new(&view, &reports);
         // A group that has just moved may appear in two reports.
         let groups = reports.values().flat_map(|report| &report.groups);
         let groups: BTreeMap<&str, &CoordinatedGroup> =
             groups.map(|group| (group.group.as_str(), group)).collect();
         let positions: Vec<&GroupPosition> = groups.values().flat_map(|it| &it.positions).collect();
+        leaders.counts = self.count_records(leaders.unread_ranges(&positions)).await;
         let timestamps = self.next_event_timestamps(&leaders, &positions).await;
         let now_ms = self.clock.wall_ms();
         let missing_groups = match leaders.missing_coordinators(&reports) {

@@ -80,6 +80,27 @@ struct PartitionView<'a> {
     lag: Option<i64>,
     lag_ms: Option<i64>,
     status: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    held_by: Option<TransactionView<'a>>,
+}
+
+/// The open transaction at which a group has to stop.
+#[derive(Serialize)]
+struct TransactionView<'a> {
+    /// Null if the caller may not see it, or its coordinator did not respond.
+    transaction: Option<&'a str>,
+    producer_id: i64,
+    stable_offset: i64,
+    started_at_ms: i64,
+}
+
+impl<'a> From<&'a v1::BlockingTransaction> for TransactionView<'a> {
+    fn from(blocking: &'a v1::BlockingTransaction) -> Self {
+        let v1::BlockingTransaction { ref name, producer_id, stable_offset, started_at_ms } =
+            *blocking;
+        let transaction = Some(name.as_str()).filter(|name| !name.is_empty());
+        Self { transaction, producer_id, stable_offset, started_at_ms }
+    }
 }
 
 impl From<&GroupReport> for LagView {
@@ -109,6 +130,7 @@ impl<'a> From<&'a PartitionReport> for PartitionView<'a> {
             lag: report.lag,
             lag_ms: report.lag_ms,
             status: report.flow.to_string(),
+            held_by: report.held_by.as_ref().map(Into::into),
         }
     }
 }

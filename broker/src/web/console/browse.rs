@@ -13,8 +13,8 @@ use super::form::Form;
 use super::text::{count, number, size, timestamp};
 use super::{events, paths, requeue, table};
 use crate::service::{
-    Action, CURSOR_PARTITIONS_MAX, Cursor, Page, ReturnedLetters, ScanDirection, is_internal,
-    offset_range,
+    Action, CURSOR_PARTITIONS_MAX, Cursor, LetterCounts, Page, ReturnedLetters, ScanDirection,
+    is_internal, offset_range,
 };
 use crate::web::caller::Caller;
 use crate::web::http_error::HttpError;
@@ -75,6 +75,10 @@ pub(super) async fn show(
     };
     let returned = dead_letters::look_up(web, caller, &topic.name).await;
     let returned = returned.as_ref();
+    let counts = match returned {
+        Some(it) => web.service.count_letters(&caller.principal, it, &topic.partitions).await,
+        None => None,
+    };
     // The page must not fail with a read, because the user needs it to diagnose the outage.
     let list = if let Some(it) = query.partitions().find(|it| offset_range(it).is_none()) {
         html! { p.notice.bad {
@@ -84,12 +88,12 @@ pub(super) async fn show(
     } else if query.state.is_some() && returned.is_none() {
         html! {}
     } else {
-        list(web, caller, &query, returned, publish).await?
+        list(web, caller, &query, returned, counts, publish).await?
     };
     let markup = html! {
         @if dead_letters::is_topic(&topic.name) {
             (requeue::report(parameters.text("returned").unwrap_or_default()))
-            (dead_letters::tabs(topic, returned, query.state, &query.selection()))
+            (dead_letters::tabs(topic, returned, counts, query.state, &query.selection()))
         }
         (search_form(topic, &parameters, Ok(&query)))
         (list)
@@ -142,6 +146,7 @@ async fn list(
     caller: &Caller,
     query: &EventQuery<'_>,
     returned: Option<&ReturnedLetters>,
+    counts: Option<LetterCounts>,
     publish: Markup,
 ) -> Result<Markup, HttpError> {
     let from = query.cursor(web, caller).await?;
@@ -171,7 +176,7 @@ async fn list(
             }
         }
         p.notice.download-status role="status" hidden {}
-        @if let Some(returned) = returned { (requeue::buttons(web, caller, query.topic, returned, &page)) }
+        @if returned.is_some() { (requeue::buttons(web, caller, query.topic, counts, &page)) }
         (table("Events", html! {
             table.events {
                 thead { (rows.head()) }

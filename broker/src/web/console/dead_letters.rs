@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use super::paths;
 use super::text::{UNKNOWN, excerpt, number};
 pub(super) use crate::service::is_dead_letter_topic as is_topic;
-use crate::service::{Action, ReturnedLetters, TopicView};
+use crate::service::{Action, LetterCounts, ReturnedLetters, TopicView};
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::http_error::HttpError;
@@ -113,16 +113,18 @@ pub(super) async fn look_up(web: &Web, caller: &Caller, topic: &str) -> Option<R
 pub(super) fn tabs(
     topic: &v1::Topic,
     returned: Option<&ReturnedLetters>,
+    counts: Option<LetterCounts>,
     current: Option<LetterState>,
     selection: &str,
 ) -> Markup {
-    let waiting = returned.and_then(|returned| returned.count_waiting(&topic.partitions));
-    let logs = topic.partitions.iter().map(|it| it.high_watermark - it.log_start_offset);
-    let total = waiting.and(u64::try_from(logs.sum::<i64>()).ok());
     let tabs = [
-        (None, "All", total),
-        (Some(LetterState::Waiting), "Waiting", waiting),
-        (Some(LetterState::Returned), "Returned", total.zip(waiting).map(|(all, it)| all - it)),
+        (None, "All", counts.map(|it| it.all)),
+        (Some(LetterState::Waiting), "Waiting", counts.map(|it| it.waiting)),
+        (
+            Some(LetterState::Returned),
+            "Returned",
+            counts.map(|it| it.all.saturating_sub(it.waiting)),
+        ),
     ];
     html! {
         p { "A service failed to process these events. Returning one publishes it to its original partition, where its group processes it again." }

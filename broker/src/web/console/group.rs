@@ -25,6 +25,7 @@ fn explain_flow(flow: ConsumptionState) -> &'static str {
         ConsumptionState::Reading => "its member has events to process",
         ConsumptionState::Stuck => "the consumer does not commit",
         ConsumptionState::CaughtUp => "all events have been processed",
+        ConsumptionState::HeldBack => "waiting for an open transaction to end",
         ConsumptionState::NotAssigned => "no member of this group is assigned to it",
         ConsumptionState::MemberAway => {
             "its member is disconnected; another takes over when the session expires"
@@ -106,17 +107,20 @@ fn backlog(report: &GroupReport, statistics: Option<&GroupStatistics>) -> Backlo
 fn status_summary(report: &GroupReport, backlog: &Backlog) -> Markup {
     let mut waits: BTreeMap<&str, i64> = BTreeMap::new();
     for it in &report.partitions {
-        if it.lag != Some(0) && it.flow != ConsumptionState::Reading {
+        let is_waiting = it.lag != Some(0) || it.flow == ConsumptionState::HeldBack;
+        if is_waiting && it.flow != ConsumptionState::Reading {
             *waits.entry(explain_flow(it.flow)).or_default() += 1;
         }
     }
     let progress = backlog.progress(!report.members.is_empty());
+    let is_held_back = report.partitions.iter().any(|it| it.held_by.is_some());
     let Lag { known, unknown_partitions } = backlog.lag;
     html! {
         section class={ "verdict " (progress::tone(progress)) } {
             @if progress != Progress::Unknown { p.progress { (progress::label(progress)) } }
             p {
                 @match known {
+                    0 if unknown_partitions == 0 && is_held_back => "All events before the open transactions have been processed.",
                     0 if unknown_partitions == 0 => "All events have been processed.",
                     0 => "The lag is unknown.",
                     lag => {
@@ -162,11 +166,24 @@ fn partitions(report: &GroupReport) -> Markup {
                         td data-label="Status" {
                             strong .stuck[it.stuck_since_ms.is_some() && !it.member_id.is_empty()] { (it.flow) }
                             ": " (explain_flow(it.flow))
+                            @if let Some(blocking) = &it.held_by { ". " (blocking_transaction(blocking)) }
                         }
                     }
                 }
             }
         }
+    }
+}
+
+fn blocking_transaction(blocking: &v1::BlockingTransaction) -> Markup {
+    html! {
+        "Reading stops at offset " (number(blocking.stable_offset)) " until "
+        @if blocking.name.is_empty() {
+            "the transaction of producer " (blocking.producer_id)
+        } @else {
+            "transaction " code { (blocking.name) }
+        }
+        " ends."
     }
 }
 

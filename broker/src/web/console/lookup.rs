@@ -3,6 +3,7 @@
 use highwater_proto::v1;
 
 use crate::budget::Reservation;
+use crate::service::Isolation;
 use crate::web::caller::Caller;
 use crate::web::http_error::HttpError;
 use crate::web::{Web, positions};
@@ -34,7 +35,8 @@ pub(super) async fn find_reserved(
         bytes_max: 1,
         ..Default::default()
     };
-    let (fetched, memory) = web.service.fetch(&caller.principal, fetch).await?;
+    let (fetched, memory) =
+        web.service.fetch(&caller.principal, fetch, Isolation::Committed).await?;
     let found = fetched.records.into_iter().next().filter(|record| record.offset == offset);
     found.map(|record| (record, memory)).ok_or_else(|| {
         HttpError::invalid(

@@ -16,7 +16,7 @@ use super::dead_letters::{self, LetterState, Origin};
 use super::form::{Confirmation, confirm};
 use super::text::{count, excerpt, number};
 use super::{PageResult, head, lookup, paths, redirect, table};
-use crate::service::{Action, Page, ReturnedLetters, offset_range, requeue_group_of};
+use crate::service::{Action, LetterCounts, Page, ReturnedLetters, offset_range, requeue_group_of};
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
@@ -46,7 +46,7 @@ pub(super) fn buttons(
     web: &Web,
     caller: &Caller,
     topic: &v1::Topic,
-    returned: &ReturnedLetters,
+    counts: Option<LetterCounts>,
     page: &Page,
 ) -> Markup {
     let origins: Vec<_> =
@@ -55,7 +55,7 @@ pub(super) fn buttons(
         true => !web.is_read_only(),
         false => origins.iter().any(|origin| origin.may_return(web, caller, &topic.name)),
     };
-    let is_needed = !origins.is_empty() && returned.count_waiting(&topic.partitions) != Some(0);
+    let is_needed = !origins.is_empty() && counts.is_none_or(|it| it.waiting > 0);
     let may_return_all = web.may(caller, Action::CommitOffsets(&requeue_group_of(&topic.name)));
     html! {
         @if is_offered {
@@ -138,7 +138,8 @@ pub(super) async fn ask(
         // Return exactly the letters that were counted.
         end.next
             .extend(partitions.iter().filter_map(|it| Some((it.partition, offset_range(it)?.end))));
-        (returned.count_waiting(&partitions), html! {}, ("until", positions::format_cursor(&end)))
+        let counts = web.service.count_letters(&caller.principal, &returned, &partitions).await;
+        (counts.map(|it| it.waiting), html! {}, ("until", positions::format_cursor(&end)))
     } else {
         let letters = parse_letters(selected.iter().map(String::as_str))?;
         let (due, list) = preview(&web, &caller, &topic, &letters, &returned, is_again).await?;

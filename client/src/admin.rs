@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_proto::deletion::{DELETION_KEY, Deletion};
+use highwater_proto::isolation::Isolation;
 use highwater_proto::v1;
 use highwater_proto::v1::topic_service_plan_request::Change;
 use tonic::{Code, Request};
@@ -391,6 +392,17 @@ impl Admin {
         partition: u32,
         options: FetchOptions,
     ) -> Result<Fetched, AdminError> {
+        self.fetch_with_isolation(topic, partition, options, Isolation::Committed).await
+    }
+
+    /// Like [`Admin::fetch`], but can also read the records of open and aborted transactions.
+    pub async fn fetch_with_isolation(
+        &self,
+        topic: &str,
+        partition: u32,
+        options: FetchOptions,
+        isolation: Isolation,
+    ) -> Result<Fetched, AdminError> {
         // Clamped to the broker's limit, which also keeps the additions below from overflowing.
         let wait_max = options.wait_max.min(FETCH_WAIT_MAX);
         let wait_ms_max = u32::try_from(wait_max.as_millis()).unwrap_or(u32::MAX);
@@ -416,7 +428,7 @@ impl Admin {
                 request,
                 async move |channel, mut request| {
                     request.extensions_mut().insert(BrokerWait(wait_max));
-                    consumer_service(channel).fetch(request).await
+                    consumer_service(channel.with_isolation(isolation)).fetch(request).await
                 },
             )
             .await?;

@@ -86,6 +86,7 @@ mod admin;
 mod alarm;
 pub mod ask;
 mod audit;
+mod backlog;
 mod breaker;
 mod client;
 mod config;
@@ -116,6 +117,7 @@ pub mod worker;
 pub use access::{ApiKey, Auth, Explanation, NewApiKey, Quota, Right, User};
 pub use acl::{Acl, AclCheck, AclDecision, AclOperation, AclResourceType};
 pub use admin::Admin;
+pub use backlog::{Backlog, BlockingTransaction};
 pub use breaker::{BreakerPolicy, BreakerState};
 pub use client::Client;
 pub use config::{ClientBuilder, DEFAULT_PORT, RetryPolicy, SERVERS_VARIABLE};
@@ -139,6 +141,7 @@ pub use highwater_proto::deletion::Deletion;
 /// Shared with `broker-cli`, which depends only on this crate.
 #[doc(hidden)]
 pub use highwater_proto::escape;
+pub use highwater_proto::isolation::Isolation;
 /// Shared with `broker-cli`, which depends only on this crate.
 #[doc(hidden)]
 pub use highwater_proto::quantity;

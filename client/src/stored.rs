@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchHeader, BatchView, HEADER_BYTES};
+use highwater_proto::batch::{BatchHeader, BatchView, HEADER_BYTES, without_transaction};
 use highwater_proto::v1;
 use tonic::Code;
 
@@ -108,8 +108,8 @@ impl StoredBatch {
         self.0.header().max_timestamp_ms
     }
 
-    /// Whether both batches encode the same records at the same offsets. Ignores the producer and
-    /// the leader epoch, which [`Admin::restore_batches`] replaces.
+    /// Whether both batches encode the same records at the same offsets. Ignores the producer, its
+    /// transaction and the leader epoch, which [`Admin::restore_batches`] replaces.
     pub fn has_same_records(&self, other: &Self) -> bool {
         let essential = |batch: &Self| BatchHeader {
             leader_epoch: -1,
@@ -117,7 +117,7 @@ impl StoredBatch {
             producer_id: -1,
             producer_epoch: -1,
             base_sequence: -1,
-            ..*batch.0.header()
+            ..batch.0.header().with_transactional(false)
         };
         essential(self) == essential(other)
             && self.bytes().get(HEADER_BYTES..) == other.bytes().get(HEADER_BYTES..)
@@ -143,7 +143,7 @@ impl Admin {
         self.fetch_batches_by_id(topic, "", partition, Start::Offset(from), bytes_max).await
     }
 
-    /// Reads stored batches from the partition's leader, and fails with
+    /// Reads committed batches from the partition's leader, and fails with
     /// [`reason::TOPIC_ID_MISMATCH`] if the topic was re-created. An empty id matches any topic.
     pub async fn fetch_batches_by_id(
         &self,
@@ -272,11 +272,15 @@ impl Admin {
         batches: &[StoredBatch],
         to: i64,
     ) -> Result<(), AdminError> {
+        // Brokers without transactions reject the transactional bit instead of clearing it.
+        let plain = |batch: &StoredBatch| {
+            without_transaction(batch.bytes().clone()).unwrap_or_else(|_| batch.bytes().clone())
+        };
         let request = v1::TopicServiceRestoreRequest {
             name: topic.to_owned(),
             partition,
             from,
-            batches: batches.iter().map(|batch| batch.bytes().clone()).collect(),
+            batches: batches.iter().map(plain).collect(),
             to,
         };
         let restored = self.call(RetryMode::IfNotApplied, request, async |channel, request| {

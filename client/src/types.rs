@@ -422,7 +422,8 @@ impl Default for FetchOptions {
 pub struct Fetched {
     /// The records, in order.
     pub events: Vec<Event>,
-    /// The offset at which the next fetch should start.
+    /// The offset at which the next fetch should start. After an empty fetch from
+    /// [`Start::Latest`], it is the offset after the last readable record.
     pub next_offset: i64,
     /// First offset that is not readable yet.
     pub high_watermark: i64,

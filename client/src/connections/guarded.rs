@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use highwater_proto::admin_socket::TARGET_NODE_KEY;
+use highwater_proto::isolation::{self, Isolation};
 use highwater_proto::responder::EXPECTED_CLUSTER_HEADER;
 use highwater_proto::{client_id, transaction};
 use tonic::Code;
@@ -43,6 +44,7 @@ pub(crate) struct GuardedChannel {
     client_id: Option<http::HeaderValue>,
     /// The name of the transaction in which the channel's produce stream publishes.
     transaction: Option<http::HeaderValue>,
+    isolation: Isolation,
     /// The node that the admin socket forwards each call to. `None` on network connections.
     target_node: Option<u64>,
     /// Learns from each call's outcome. `None` on the admin socket, which reaches every node.
@@ -75,6 +77,7 @@ impl GuardedChannel {
             authorization: None,
             client_id: None,
             transaction: None,
+            isolation: Isolation::default(),
             target_node: None,
             routes: None,
             is_closed,
@@ -95,6 +98,11 @@ impl GuardedChannel {
     /// Sets the transaction's name that is sent with each call.
     pub(crate) fn with_transaction(self, name: &str) -> Self {
         Self { transaction: http::HeaderValue::try_from(transaction::encode(name)).ok(), ..self }
+    }
+
+    /// Sets the isolation level of reads.
+    pub(crate) fn with_isolation(self, isolation: Isolation) -> Self {
+        Self { isolation, ..self }
     }
 
     /// Sets the node that the admin socket forwards calls to.
@@ -228,6 +236,10 @@ impl Service<http::Request<Body>> for GuardedChannel {
         }
         if let Some(name) = &self.transaction {
             request.headers_mut().insert(transaction::HEADER, name.clone());
+        }
+        if self.isolation != Isolation::default() {
+            let value = http::HeaderValue::from_static(self.isolation.header_value());
+            request.headers_mut().insert(isolation::HEADER, value);
         }
         if let Some(node) = self.target_node {
             request.headers_mut().insert(TARGET_NODE_KEY, node.into());

@@ -379,7 +379,8 @@ impl Driver {
             format: v1::FetchFormat::Batches.into(),
             credit: Some(v1::Credit { bytes, records: RECORDS_UNBOUNDED }),
         };
-        let stream = Stream::open(&self.client, address.clone(), init, id, self.inbound_tx.clone());
+        let (isolation, inbound) = (self.settings.isolation, self.inbound_tx.clone());
+        let stream = Stream::open(&self.client, address.clone(), init, isolation, id, inbound);
         self.by_address.insert(address.clone(), id);
         let credit = i64::try_from(bytes).unwrap_or(i64::MAX);
         self.streams.insert(
@@ -546,15 +547,19 @@ impl Driver {
                 if let Some(broker) = self.streams.get(&stream) {
                     self.address_backoffs.remove(&broker.address);
                 }
-                let high_watermark = batch.high_watermark;
+                let v1::FetchedBatch { batches, next_offset, high_watermark, .. } = batch;
                 self.update_read_state(number, generation, |read_state| {
                     read_state.high_watermark = Some(high_watermark);
+                    if batches.is_empty()
+                        && next_offset > from
+                        && read_state.add_gap(from, next_offset)
+                    {
+                        _ = self.items.send(Item::Gap(number));
+                    }
                 });
-                if batch.batches.is_empty() {
+                if batches.is_empty() {
                     return;
                 }
-                let next_offset = batch.next_offset;
-                let batches = batch.batches;
                 let partition = number;
                 let chunk = Chunk { partition, generation, from, next_offset, batches, buffered };
                 // The application may have dropped the subscription.

@@ -43,6 +43,9 @@ pub struct Events {
     commands: mpsc::UnboundedSender<Command>,
     read_states: ReadStates,
     current: Option<ChunkDecoder>,
+    /// The seek generation and position of each partition whose position has passed a gap after its
+    /// last event. A group member takes them, and commits past the gaps.
+    skipped: BTreeMap<u32, (u64, i64)>,
     /// An error to return after the events that preceded it.
     pending_error: Option<ConsumeError>,
     /// Whether the driver has died and that has been reported.
@@ -110,6 +113,7 @@ impl Events {
             commands,
             read_states,
             current: None,
+            skipped: BTreeMap::new(),
             pending_error: None,
             has_stopped: false,
         }
@@ -167,6 +171,9 @@ impl Events {
             Ok(Some(record)) => Some(Ok(Event::stored(&self.topic, partition, record))),
             Ok(None) => {
                 let next_offset = current.next_offset;
+                if next_offset > current.position {
+                    self.skipped.insert(partition, (current.generation, next_offset));
+                }
                 self.release_chunk(|read_state| read_state.position = Some(next_offset));
                 None
             }
@@ -227,6 +234,13 @@ impl Events {
                         return Poll::Ready(Some(Ok(())));
                     }
                 }
+                Item::Gap(partition) => {
+                    if let Some(read_state) = read_states.get_mut(&partition)
+                        && let Some(position) = read_state.skip_gap()
+                    {
+                        self.skipped.insert(partition, (read_state.generation, position));
+                    }
+                }
                 Item::Error { partition, generation, is_final, error } => {
                     let read_state = read_states.get_mut(&partition);
                     if let Some(read_state) = read_state.filter(|read_state| {
@@ -265,8 +279,8 @@ impl Events {
         current.map_or(read_state.position, |current| Some(current.position))
     }
 
-    /// Returns a partition's high watermark as last reported by its broker, if it has reported one.
-    /// Subtract [`Events::position`] to get the lag.
+    /// Returns a partition's first offset that is not readable yet, as last reported by its broker.
+    /// Subtract [`Events::position`] to get an upper bound of the lag.
     pub fn high_watermark(&self, partition: u32) -> Option<i64> {
         self.read_states.lock().get(&partition)?.high_watermark
     }
@@ -291,7 +305,7 @@ impl Events {
             return Err(ConsumeError::NoSuchPartition { topic, partition });
         };
         read_state.generation += 1;
-        read_state.has_ended = false;
+        (read_state.has_ended, read_state.trailing_gap) = (false, None);
         read_state.position = match to {
             Start::Offset(offset) => Some(offset),
             Start::Earliest | Start::Latest | Start::Timestamp(_) => None,
@@ -323,6 +337,12 @@ impl Events {
                 None
             }
         }
+    }
+
+    /// Removes a partition whose position has passed a gap, and returns it with its seek generation
+    /// and that position.
+    pub(crate) fn take_skipped(&mut self) -> Option<(u32, (u64, i64))> {
+        self.skipped.pop_first()
     }
 
     /// Returns the seek generation of the current chunk.

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_proto::isolation::Isolation;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tonic::Code;
@@ -51,6 +52,7 @@ pub(crate) struct Settings {
     /// If empty, only leaders are read.
     pub(crate) rack: String,
     pub(crate) topic_wait: Duration,
+    pub(crate) isolation: Isolation,
 }
 
 impl Client {
@@ -73,6 +75,7 @@ impl ConsumerBuilder {
             heartbeat_timeout: Duration::from_secs(15),
             rack: String::new(),
             topic_wait: Duration::ZERO,
+            isolation: Isolation::Committed,
         };
         Self { client, settings }
     }
@@ -133,6 +136,13 @@ impl ConsumerBuilder {
     /// events in the same order, slightly later than the leader.
     pub fn rack(mut self, rack: impl Into<String>) -> Self {
         self.settings.rack = rack.into();
+        self
+    }
+
+    /// Sets whether the events of open and aborted transactions are delivered. Default:
+    /// [`Isolation::Committed`], which omits them.
+    pub fn isolation(mut self, isolation: Isolation) -> Self {
+        self.settings.isolation = isolation;
         self
     }
 

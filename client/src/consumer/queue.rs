@@ -16,6 +16,8 @@ use crate::types::Start;
 #[derive(Debug)]
 pub(crate) enum Item {
     Chunk(Chunk),
+    /// The partition has a new [`ReadState::trailing_gap`].
+    Gap(u32),
     /// An error in a partition. If `is_final` is set, nothing follows until a seek.
     Error {
         partition: u32,
@@ -106,10 +108,29 @@ pub(crate) struct ReadState {
     /// The next offset to yield.
     pub(crate) position: Option<i64>,
     pub(crate) high_watermark: Option<i64>,
+    /// The first offset and the end of the latest gap that arrived without events. Further gaps
+    /// extend it, since they use no credit and could otherwise fill the queue.
+    pub(crate) trailing_gap: Option<(i64, i64)>,
     /// Incremented by each seek.
     pub(crate) generation: u64,
     /// Whether the partition's final error has been delivered.
     pub(crate) has_ended: bool,
+}
+
+impl ReadState {
+    /// Records that `from..to` has no events. Returns whether that starts a new gap.
+    pub(crate) fn add_gap(&mut self, from: i64, to: i64) -> bool {
+        let extended = self.trailing_gap.filter(|(_, end)| *end == from);
+        self.trailing_gap = Some((extended.map_or(from, |(start, _)| start), to));
+        extended.is_none()
+    }
+
+    /// Moves the position past the gap, if it has reached it. Returns the new position.
+    pub(crate) fn skip_gap(&mut self) -> Option<i64> {
+        let (_, end) = self.trailing_gap.take_if(|(start, _)| self.position == Some(*start))?;
+        self.position = Some(end);
+        self.position
+    }
 }
 
 /// The read states, by partition.
@@ -137,6 +158,16 @@ pub(crate) struct Seek {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn consecutive_gaps_merge_and_are_skipped_only_once_reached() {
+        let mut state = ReadState { position: Some(2), ..ReadState::default() };
+        assert!(state.add_gap(5, 6) && !state.add_gap(6, 9));
+        assert_eq!(state.skip_gap(), None, "the events before the gap are still queued");
+        state.position = Some(5);
+        assert_eq!((state.skip_gap(), state.position), (Some(9), Some(9)));
+        assert!(state.add_gap(9, 10), "the application must be woken again");
+    }
 
     #[test]
     fn driver_is_woken_only_when_enough_bytes_are_released() {

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use highwater_proto::isolation::Isolation;
 use highwater_proto::v1;
 use highwater_proto::v1::subscribe_request::Message as Request;
 use highwater_proto::v1::subscribe_response::Message as Response;
@@ -42,6 +43,7 @@ impl Stream {
         client: &Client,
         address: Arc<str>,
         init: v1::SubscribeInit,
+        isolation: Isolation,
         id: u64,
         inbound: mpsc::UnboundedSender<(u64, StreamEvent)>,
     ) -> Self {
@@ -53,8 +55,15 @@ impl Stream {
                 let guard =
                     StreamEndGuard::new(id, inbound, StreamEvent::Lost, "a subscribe stream");
                 async move {
-                    let lost =
-                        forward_responses(&client, &address, outbound, id, &guard.inbound).await;
+                    let lost = forward_responses(
+                        &client,
+                        &address,
+                        isolation,
+                        outbound,
+                        id,
+                        &guard.inbound,
+                    )
+                    .await;
                     guard.finish(lost);
                 }
             }),
@@ -79,16 +88,18 @@ impl Drop for Stream {
 async fn forward_responses(
     client: &Client,
     address: &Arc<str>,
+    isolation: Isolation,
     outbound: mpsc::UnboundedReceiver<v1::SubscribeRequest>,
     id: u64,
     inbound: &mpsc::UnboundedSender<(u64, StreamEvent)>,
 ) -> Refusal {
     let connections = &client.shared.connections;
     let timeout = connections.connect_timeout();
-    let slot = match connections.slot(address, Traffic::Other) {
+    let mut slot = match connections.slot(address, Traffic::Other) {
         Ok(slot) => slot,
         Err(refusal) => return refusal,
     };
+    slot.channel = slot.channel.with_isolation(isolation);
     let open = connections.open(&slot, grpc::SUBSCRIBE, outbound);
     let opened = tokio::time::timeout(timeout, open).await;
     let mut responses: Streaming<v1::SubscribeResponse> = match opened {

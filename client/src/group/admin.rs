@@ -4,16 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use futures::stream::{StreamExt, TryStreamExt};
+use highwater_proto::isolation::Isolation;
 use highwater_proto::v1;
 
 use super::types::{self, GroupDescription, GroupOffset, GroupPartition};
 use crate::admin::{Admin, RetryMode};
+use crate::backlog::{Backlog, BlockingTransaction};
 use crate::connections::group_service;
 use crate::error::{AdminError, reason};
 use crate::types::{FetchOptions, Start};
 
 /// The most partitions whose time lag is fetched concurrently.
 const CONCURRENT_FETCHES_MAX: usize = 16;
+
+/// Values by topic and partition.
+type ByPartition<T> = BTreeMap<(String, u32), T>;
 
 impl Admin {
     /// Describes a consumer group: members, partitions, lag, and for each partition that is not
@@ -23,6 +28,25 @@ impl Admin {
     /// committed offset in it: see [`GroupPartition::known_lag`] and
     /// [`GroupDescription::total_lag`].
     pub async fn describe_group(&self, group: &str) -> Result<GroupDescription, AdminError> {
+        Ok(self.describe_group_and_backlogs(group, false).await?.0)
+    }
+
+    /// Like [`Admin::describe_group`], and also returns the open transactions at which the group has
+    /// to stop, by topic and partition.
+    pub async fn describe_group_with_transactions(
+        &self,
+        group: &str,
+    ) -> Result<(GroupDescription, BTreeMap<(String, u32), BlockingTransaction>), AdminError> {
+        let (group, backlogs) = self.describe_group_and_backlogs(group, true).await?;
+        let blocking = backlogs.into_iter().filter_map(|(key, it)| Some((key, it.held_by?)));
+        Ok((group, blocking.collect()))
+    }
+
+    async fn describe_group_and_backlogs(
+        &self,
+        group: &str,
+        wants_names: bool,
+    ) -> Result<(GroupDescription, ByPartition<Backlog>), AdminError> {
         let request = v1::GroupServiceDescribeRequest { group: group.to_owned() };
         let described = self
             .call(RetryMode::Always, request, async |channel, request| {
@@ -32,7 +56,7 @@ impl Admin {
         let state = described.state().into();
         let topics: BTreeSet<String> =
             described.partitions.iter().map(|partition| partition.topic.clone()).collect();
-        let mut offset_ranges: BTreeMap<(String, u32), Range<i64>> = BTreeMap::new();
+        let mut offset_ranges: ByPartition<Range<i64>> = BTreeMap::new();
         for topic in topics {
             let found = match self.get_topic(&topic).await {
                 Ok(found) => found,
@@ -48,6 +72,7 @@ impl Admin {
                 );
             }
         }
+        let backlogs = self.unread(&described.partitions, &offset_ranges, wants_names).await?;
         let disconnected: BTreeSet<&str> = described
             .members
             .iter()
@@ -58,9 +83,9 @@ impl Admin {
             .partitions
             .iter()
             .map(|partition| {
-                let offset_range =
-                    offset_ranges.get(&(partition.topic.clone(), partition.partition)).cloned();
-                types::partition(partition.clone(), offset_range, |member| {
+                let key = (partition.topic.clone(), partition.partition);
+                let (offsets, backlog) = (offset_ranges.get(&key).cloned(), backlogs.get(&key));
+                types::partition(partition.clone(), offsets, backlog, |member| {
                     disconnected.contains(member)
                 })
             })
@@ -70,14 +95,49 @@ impl Admin {
             .buffered(CONCURRENT_FETCHES_MAX)
             .try_collect()
             .await?;
-        Ok(GroupDescription {
+        let group = GroupDescription {
             group: described.group,
             state,
             epoch: described.epoch,
             coordinator: described.coordinator_node_id,
             members: described.members.into_iter().map(Into::into).collect(),
             partitions,
-        })
+        };
+        Ok((group, backlogs))
+    }
+
+    /// Measures the partitions in which a group is below the high watermark.
+    async fn unread(
+        &self,
+        partitions: &[v1::GroupPartition],
+        offset_ranges: &ByPartition<Range<i64>>,
+        wants_names: bool,
+    ) -> Result<ByPartition<Backlog>, AdminError> {
+        let mut by_topic: BTreeMap<String, Vec<(u32, Range<i64>)>> = BTreeMap::new();
+        for it in partitions {
+            let Some(offsets) = offset_ranges.get(&(it.topic.clone(), it.partition)) else {
+                continue;
+            };
+            let unread = it.committed_offset.unwrap_or(0).max(offsets.start)..offsets.end;
+            if !unread.is_empty() {
+                by_topic.entry(it.topic.clone()).or_default().push((it.partition, unread));
+            }
+        }
+        let mut backlogs = BTreeMap::new();
+        for (topic, ranges) in by_topic {
+            let measured =
+                match self.measure(&topic, &ranges, Isolation::Committed, wants_names).await {
+                    Err(error) if error.reason() == reason::UNKNOWN_TOPIC => continue,
+                    measured => measured?,
+                };
+            for ((partition, unread), backlog) in ranges.into_iter().zip(measured) {
+                let Some(mut backlog) = backlog else { continue };
+                // A group that is already past the transaction reads uncommitted records.
+                backlog.held_by.take_if(|it| it.stable_offset < unread.start);
+                backlogs.insert((topic.clone(), partition), backlog);
+            }
+        }
+        Ok(backlogs)
     }
 
     /// Fills in `lag_ms` from the timestamp of the first unconsumed record.

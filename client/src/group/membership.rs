@@ -413,6 +413,19 @@ impl Membership {
         Some(delivery)
     }
 
+    /// Records that a partition has no further events before `position`. Committing it keeps the
+    /// group's offset valid when retention deletes the markers in between.
+    pub(super) fn skip_to(&self, partition: u32, generation: u64, position: i64) {
+        let mut state = self.state.lock();
+        let Some(ownership) = state.owned.get_mut(&partition) else { return };
+        if ownership.is_open && ownership.generation == generation {
+            ownership.tracker.skip_to(position);
+            let must_notify = self.is_first_change();
+            drop(state);
+            self.notify_session(must_notify);
+        }
+    }
+
     /// Returns whether the run's next event may be delivered without taking the lock.
     pub(super) fn can_extend_run(&self) -> bool {
         !self.run.is_interrupted.load(SeqCst)

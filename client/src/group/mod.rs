@@ -19,6 +19,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::Stream;
+use highwater_proto::isolation::Isolation;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::Code;
 
@@ -89,6 +90,12 @@ impl GroupConsumerBuilder {
     /// Sets roughly how many bytes are buffered; see [`ConsumerBuilder::credit_bytes`].
     pub fn credit_bytes(mut self, bytes: usize) -> Self {
         self.consumer = self.consumer.credit_bytes(bytes);
+        self
+    }
+
+    /// Sets the isolation level; see [`ConsumerBuilder::isolation`].
+    pub fn isolation(mut self, isolation: Isolation) -> Self {
+        self.consumer = self.consumer.isolation(isolation);
         self
     }
 
@@ -375,14 +382,26 @@ impl GroupEvents {
                 }
                 Poll::Ready(None) if self.events.has_stopped() => return Poll::Ready(None),
                 // The member has no partitions now, but may be assigned some.
-                Poll::Ready(None) | Poll::Pending => return Poll::Pending,
+                Poll::Ready(None) | Poll::Pending => {
+                    self.skip_gaps();
+                    return Poll::Pending;
+                }
             };
             // Discard events of a partition that this member no longer owns.
             let Some(range) = range else { continue };
             if let Some(delivery) = self.membership.deliver(range, begins_run) {
                 self.run = begins_run.then_some(range.generation);
+                self.skip_gaps();
                 return Poll::Ready(Some(Ok((item, delivery))));
             }
+        }
+    }
+
+    /// Lets commits pass the gaps that the subscription has skipped. Every event taken from the
+    /// subscription must be tracked by now.
+    fn skip_gaps(&mut self) {
+        while let Some((partition, (generation, position))) = self.events.take_skipped() {
+            self.membership.skip_to(partition, generation, position);
         }
     }
 

@@ -55,6 +55,11 @@ impl Tracker {
         }
     }
 
+    /// Records that there are no further events before `position`.
+    pub(super) fn skip_to(&mut self, position: i64) {
+        self.position = self.position.max(Some(position));
+    }
+
     /// Marks the entry that starts at `first` as done, even if it was dropped earlier.
     pub(super) fn done(&mut self, first: i64) {
         self.set(first, EntryState::Done);
@@ -148,6 +153,16 @@ mod tests {
         tracker.dropped(1);
         tracker.done(0);
         assert_eq!(tracker.committable(), Some(2));
+    }
+
+    #[test]
+    fn trailing_gap_is_committed_once_the_events_before_it_are_done() {
+        let mut tracker = Tracker::default();
+        tracker.delivered(3, 4, 2);
+        tracker.skip_to(9);
+        assert_eq!(tracker.committable(), Some(3));
+        tracker.done(3);
+        assert_eq!(tracker.committable(), Some(9));
     }
 
     #[test]

@@ -4,6 +4,8 @@ use std::ops::Range;
 
 use highwater_proto::{stall, v1};
 
+use crate::backlog::Backlog;
+
 /// The state of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -146,6 +148,8 @@ pub enum PartitionFlow {
     /// The partition has a member, but events have waited for more than 35 seconds without a
     /// commit. The member's handler may hang.
     Stuck,
+    /// The group has consumed everything before an open transaction, and waits for it to end.
+    HeldBack,
 }
 
 impl std::fmt::Display for PartitionFlow {
@@ -162,6 +166,7 @@ impl std::fmt::Display for PartitionFlow {
             Self::RetentionPassed => "retention passed",
             Self::NoCommittedOffset => "no committed offset",
             Self::Stuck => "stuck",
+            Self::HeldBack => "held back",
         })
     }
 }
@@ -187,8 +192,8 @@ pub struct GroupPartition {
     pub log_start_offset: i64,
     /// First offset that is not readable yet.
     pub high_watermark: i64,
-    /// The number of offsets from the committed offset, or else the log start offset, to the high
-    /// watermark. Without a committed offset this is only an upper bound; prefer
+    /// The number of committed records from the committed offset, or else the log start offset, on.
+    /// Without a committed offset this is only an upper bound; prefer
     /// [`GroupPartition::known_lag`].
     pub lag: i64,
     /// The age of the first unconsumed record in milliseconds; `None` if there is none, it cannot
@@ -241,18 +246,23 @@ impl From<v1::CommittedOffset> for GroupOffset {
     }
 }
 
-/// Combines the coordinator's view of a partition with its leader's offsets. `is_disconnected`
-/// returns whether a member is disconnected.
+/// Combines the coordinator's view of a partition with its leader's offsets and count of unread
+/// records. `is_disconnected` returns whether a member is disconnected.
 pub(super) fn partition(
     described: v1::GroupPartition,
     offsets: Option<Range<i64>>,
+    backlog: Option<&Backlog>,
     is_disconnected: impl Fn(&str) -> bool,
 ) -> GroupPartition {
     use v1::MemberActivity as Activity;
     let is_known = offsets.is_some();
     let Range { start: log_start_offset, end: high_watermark } = offsets.unwrap_or_default();
     let from = described.committed_offset.unwrap_or(log_start_offset);
-    let lag = (high_watermark - from.max(log_start_offset)).max(0);
+    let lag = match backlog {
+        Some(backlog) => i64::try_from(backlog.records).unwrap_or(i64::MAX),
+        None => (high_watermark - from.max(log_start_offset)).max(0),
+    };
+    let is_held_back = backlog.is_some_and(|backlog| backlog.held_by.is_some());
     let is_before_log_start =
         described.committed_offset.is_some_and(|offset| offset < log_start_offset);
     let flow = match described.activity() {
@@ -263,6 +273,7 @@ pub(super) fn partition(
         _ if is_disconnected(&described.member_id) => PartitionFlow::MemberAway,
         _ if described.is_moving => PartitionFlow::Moving,
         Activity::Paused => PartitionFlow::Paused,
+        _ if lag == 0 && is_held_back => PartitionFlow::HeldBack,
         _ if lag == 0 => PartitionFlow::CaughtUp,
         Activity::NoLeader => PartitionFlow::LeaderMissing,
         Activity::OutOfCredit => PartitionFlow::OutOfCredit,
@@ -296,7 +307,7 @@ mod tests {
                 committed_at_ms: 1_000,
                 ..Default::default()
             };
-            let mut partition = partition(described, Some(5..9), |_| false);
+            let mut partition = partition(described, Some(5..9), None, |_| false);
             partition.set_time_lag(now_ms, now_ms);
             partition.flow
         };
@@ -316,7 +327,7 @@ mod tests {
                     activity: activity.into(),
                     ..Default::default()
                 };
-                let partition = partition(described, log.cloned(), |member| member == "away");
+                let partition = partition(described, log.cloned(), None, |member| member == "away");
                 (partition.flow, partition.known_lag())
             };
         assert_eq!(

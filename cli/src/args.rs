@@ -459,6 +459,9 @@ pub(crate) struct Consume {
     /// Keep reading and wait for new records.
     #[arg(long)]
     pub(crate) follow: bool,
+    /// Also print the records of open and aborted transactions.
+    #[arg(long)]
+    pub(crate) uncommitted: bool,
     /// Accepted for compatibility with kafka-console-consumer; this is already the default.
     #[arg(long, hide = true)]
     pub(crate) from_beginning: bool,

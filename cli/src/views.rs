@@ -4,6 +4,7 @@
 //! Snapshot tests check them. The views are separate from the client's types, which may change.
 
 mod access;
+mod blocking;
 mod group;
 mod service;
 
@@ -21,6 +22,7 @@ use serde::Serialize;
 pub(crate) use access::{
     AuthView, ClientQuotaView, ExplanationView, KeyView, NewKeyView, QuotaView, UserView,
 };
+pub(crate) use blocking::BlockingView;
 pub(crate) use group::{GroupListView, GroupView, LagView, OffsetChangeView, ResetView};
 pub(crate) use service::{ChangeView, InstanceView, ResponseView, ServiceView};
 
@@ -119,11 +121,15 @@ pub(crate) struct PartitionView {
     pub(crate) epoch: u64,
     pub(crate) replicas: Vec<u64>,
     pub(crate) in_sync: Vec<u64>,
-    /// Null if no leader responded, as are `high_watermark` and `size_bytes`.
+    /// Null if no leader responded, as are the other offsets and `size_bytes`.
     pub(crate) log_start_offset: Option<i64>,
     pub(crate) high_watermark: Option<i64>,
+    /// Where committed reads stop: the high watermark, unless a transaction is open.
+    pub(crate) stable_offset: Option<i64>,
     pub(crate) size_bytes: Option<u64>,
     pub(crate) state: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) held_by: Option<BlockingView>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) quarantined: Vec<QuarantinedView>,
 }
@@ -154,6 +160,8 @@ impl From<PartitionDescription> for PartitionView {
             in_sync: partition.in_sync,
             log_start_offset: offsets.as_ref().map(|offsets| offsets.start),
             high_watermark: offsets.as_ref().map(|offsets| offsets.end),
+            stable_offset: offsets.as_ref().map(|offsets| offsets.end),
+            held_by: None,
             size_bytes: offsets.map(|_| partition.size_bytes),
             state: partition.state.to_string(),
             quarantined: partition.quarantined.into_iter().map(Into::into).collect(),

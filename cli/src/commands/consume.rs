@@ -2,13 +2,16 @@
 //!
 //! Reconnecting is left to the client library.
 
+mod range;
+
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
+use std::task::Poll;
 
-use futures::future::try_join_all;
 use futures::{FutureExt, StreamExt};
-use highwater_client::{Admin, Event, Events, FetchOptions, Start, escape, reason};
+use highwater_client::{ConsumeError, Event, Events, Isolation, escape, reason};
 
+use self::range::{ReadRange, Source};
 use super::{Session, diagnosis};
 use crate::args::{Consume, PositionOrFormat};
 use crate::failure::{Exit, Failure};
@@ -51,7 +54,8 @@ pub(crate) async fn run(session: &Session, consume: Consume) -> Result<(), Failu
         let message = format!("'{}' has no partition {missing}: it has {count}", consume.topic);
         return Err(Failure::new(Exit::NotFound, message));
     }
-    let resolved = resolve_range(&admin, &consume.topic, &partitions, position, consume.follow);
+    let source = Source { admin: &admin, topic: &consume.topic, isolation: isolation(&consume) };
+    let resolved = source.resolve_range(&partitions, position, consume.follow);
     let resolved = session.with_timeout("reading the partitions' offsets", resolved).await;
     let ReadRange { starts, ends } = match resolved {
         Ok(range) => range,
@@ -67,7 +71,7 @@ pub(crate) async fn run(session: &Session, consume: Consume) -> Result<(), Failu
         return Ok(());
     }
     let mut builder = client.consumer(&consume.topic).stall_timeout(session.timeout);
-    builder = builder.rack(&consume.rack);
+    builder = builder.rack(&consume.rack).isolation(source.isolation);
     builder = match position {
         Position::BeforeEnd(_) => starts
             .into_iter()
@@ -87,6 +91,10 @@ pub(crate) async fn run(session: &Session, consume: Consume) -> Result<(), Failu
     }
 }
 
+fn isolation(consume: &Consume) -> Isolation {
+    if consume.uncommitted { Isolation::Uncommitted } else { Isolation::Committed }
+}
+
 /// Consumes as a group member until interrupted or `-n` records have been printed.
 async fn consume_in_group(
     session: &Session,
@@ -97,6 +105,7 @@ async fn consume_in_group(
 ) -> Result<(), Failure> {
     let client = session.connect().await?;
     let builder = client.consumer(&consume.topic).stall_timeout(session.timeout).group(group);
+    let builder = builder.isolation(isolation(consume));
     let subscribing = builder.start(position.start()?).rack(&consume.rack).subscribe();
     let mut events = session.with_timeout("joining the group", subscribing).await?;
     let mut out = BufWriter::with_capacity(1 << 16, io::stdout());
@@ -171,49 +180,6 @@ fn style(format: Option<Format>, template: Option<&str>) -> Result<Style, Failur
 /// The hint for an offset outside a partition's range.
 const OUT_OF_RANGE_HINT: &str = "choose an offset within the range, select one partition with -p, or use '-o start' or '-o end'";
 
-/// The start of each partition and, without `--follow`, its end.
-#[derive(Debug, Default)]
-struct ReadRange {
-    /// The start position of each partition.
-    starts: BTreeMap<u32, Start>,
-    /// The high watermark of each partition that has records to read.
-    ends: BTreeMap<u32, i64>,
-}
-
-async fn resolve_range(
-    admin: &Admin,
-    topic: &str,
-    partitions: &[u32],
-    position: Position,
-    follow: bool,
-) -> Result<ReadRange, Failure> {
-    let lookups = partitions.iter().map(|&partition| async move {
-        let options = |start| FetchOptions { start, records_max: 1, ..FetchOptions::default() };
-        let start = match position {
-            Position::BeforeEnd(count) => {
-                let last = admin.fetch(topic, partition, options(Start::Latest)).await?;
-                Start::Offset((last.next_offset - count).max(last.log_start_offset))
-            }
-            position => position.start()?,
-        };
-        if follow {
-            return Ok((partition, start, None));
-        }
-        // Request the end explicitly. The high watermark in an ordinary fetch response may come
-        // from a deposed leader.
-        let end = admin.fetch(topic, partition, options(Start::Latest)).await?.next_offset;
-        let fetched = admin.fetch(topic, partition, options(start)).await?;
-        let has_records = fetched.events.first().is_some_and(|event| event.offset < end);
-        Ok::<_, Failure>((partition, start, has_records.then_some(end)))
-    });
-    let mut range = ReadRange::default();
-    for (partition, start, end) in try_join_all(lookups).await? {
-        range.starts.insert(partition, start);
-        range.ends.extend(end.map(|end| (partition, end)));
-    }
-    Ok(range)
-}
-
 /// Decides when to stop reading.
 #[derive(Debug)]
 struct StopCondition {
@@ -226,6 +192,19 @@ struct StopCondition {
 impl StopCondition {
     fn is_reached(&self) -> bool {
         self.remaining == Some(0) || self.ends.as_ref().is_some_and(BTreeMap::is_empty)
+    }
+
+    /// Waits for the next record. Returns `None` once every partition is at its end, which may be
+    /// after a gap instead of a record.
+    async fn next(&mut self, events: &mut Events) -> Option<Result<Event, ConsumeError>> {
+        std::future::poll_fn(|context| {
+            let polled = events.poll_next_unpin(context);
+            if let (Poll::Pending, Some(ends)) = (&polled, &mut self.ends) {
+                ends.retain(|partition, end| events.position(*partition) < Some(*end));
+            }
+            if self.is_reached() { Poll::Ready(None) } else { polled }
+        })
+        .await
     }
 
     /// Returns whether to print this record, and updates the remaining ends and count.
@@ -261,7 +240,7 @@ async fn print(
             Some(event) => event,
             None => {
                 quiet_on_broken_pipe(out.flush())?;
-                events.next().await
+                stop.next(&mut events).await
             }
         };
         let event = match event {

@@ -32,8 +32,9 @@ pub(crate) async fn run(session: &Session, subcommand: Group) -> Result<(), Fail
         Group::Describe { name, out } => {
             let admin = session.connect().await?.admin();
             let context = format!("describing group '{name}'");
-            let group = session.with_timeout(&context, admin.describe_group(&name)).await?;
-            output::show(session.format(out), &GroupView::from(group), describe)
+            let described = admin.describe_group_with_transactions(&name);
+            let (group, blocking) = session.with_timeout(&context, described).await?;
+            output::show(session.format(out), &GroupView::from(group).held_by(blocking), describe)
         }
         Group::Lag { name, out } => {
             let admin = session.connect().await?.admin();
@@ -239,10 +240,15 @@ fn describe(group: &GroupView) -> String {
             ]
         }),
     );
+    let held_back = group.partitions.iter().filter_map(|it| {
+        Some(format!("partition {} of '{}' {}\n", it.partition, it.topic, it.held_by.as_ref()?))
+    });
+    let held_back: String = held_back.collect();
+    let separator = if held_back.is_empty() { "" } else { "\n" };
     let (name, state) = (&group.group, &group.state);
     let (epoch, coordinator) = (group.epoch, group.coordinator);
     format!(
-        "group {name}, {state}, epoch {epoch}, coordinated by node {coordinator}\n\n{members}\n{partitions}"
+        "group {name}, {state}, epoch {epoch}, coordinated by node {coordinator}\n\n{members}\n{partitions}{separator}{held_back}"
     )
 }
 

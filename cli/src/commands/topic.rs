@@ -52,7 +52,9 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
             let admin = session.connect().await?.admin();
             let context = format!("describing '{name}'");
             let topic = session.with_timeout(&context, admin.get_topic(&name)).await?;
-            output::show(session.format(out), &TopicView::from(topic), describe)
+            let mut topic = TopicView::from(topic);
+            session.with_timeout(&context, add_stable_offsets(&admin, &mut topic)).await?;
+            output::show(session.format(out), &topic, describe)
         }
         Topic::Alter { name, config, unset, partitions, replication_factor, out } => {
             let admin = session.connect().await?.admin();
@@ -89,10 +91,12 @@ pub(crate) async fn run(session: &Session, subcommand: Topic) -> Result<(), Fail
                 None => session.with_timeout(&context, admin.get_topic(&name)).await?,
             };
             notice(&format!("changed topic {name}"));
-            let topic = match partitions {
+            let mut topic = match partitions {
                 Some(_) => starting::wait(session, topic, session.format(out)).await,
                 None => TopicView::from(topic),
             };
+            // The change is done, so a failed lookup must not fail the command.
+            _ = session.with_timeout(&context, add_stable_offsets(&admin, &mut topic)).await;
             report_adjusted_settings(config, &topic);
             output::show(session.format(out), &topic, summarize)
         }
@@ -295,9 +299,39 @@ fn settings(topic: &TopicView) -> String {
     )
 }
 
+/// Looks up the open transactions. A stable offset is unknown if its leader does not respond.
+async fn add_stable_offsets(admin: &Admin, topic: &mut TopicView) -> Result<(), Failure> {
+    let mut filled: Vec<_> =
+        topic.partitions.iter_mut().filter(|it| it.high_watermark > it.log_start_offset).collect();
+    filled.iter_mut().for_each(|it| it.stable_offset = None);
+    let ranges: Vec<_> = filled.iter().map(|it| (it.partition, 0..0)).collect();
+    let backlogs = admin.backlogs_with_names(&topic.name, &ranges).await?;
+    for (partition, backlog) in filled.into_iter().zip(backlogs) {
+        let Some(backlog) = backlog else { continue };
+        // A transaction may have begun since the high watermark was read.
+        let held_by =
+            backlog.held_by.filter(|it| Some(it.stable_offset) < partition.high_watermark);
+        partition.stable_offset =
+            held_by.as_ref().map(|it| it.stable_offset).or(partition.high_watermark);
+        partition.held_by = held_by.map(Into::into);
+    }
+    Ok(())
+}
+
 fn describe(topic: &TopicView) -> String {
     let partitions = table(
-        &["partition", "leader", "epoch", "replicas", "in sync", "from", "to", "size", "state"],
+        &[
+            "partition",
+            "leader",
+            "epoch",
+            "replicas",
+            "in sync",
+            "from",
+            "to",
+            "stable",
+            "size",
+            "state",
+        ],
         topic.partitions.iter().map(|partition| {
             [
                 partition.partition.to_string(),
@@ -307,11 +341,19 @@ fn describe(topic: &TopicView) -> String {
                 list(&partition.in_sync),
                 or_unknown(partition.log_start_offset),
                 or_unknown(partition.high_watermark),
+                or_unknown(partition.stable_offset),
                 or_unknown(partition.size_bytes.map(human_bytes)),
                 partition.state.clone(),
             ]
         }),
     );
+    let held_back = topic.partitions.iter();
+    let held_back = held_back
+        .filter_map(|it| Some(format!("partition {} {}\n", it.partition, it.held_by.as_ref()?)));
+    let partitions = match held_back.collect::<String>() {
+        held_back if held_back.is_empty() => partitions,
+        held_back => format!("{partitions}\n{held_back}"),
+    };
     let config = settings(topic);
     let quarantined = topic.partitions.iter().flat_map(|partition| {
         partition.quarantined.iter().map(move |replica| {
@@ -365,6 +407,8 @@ mod tests {
             in_sync: vec![1],
             log_start_offset: Some(0),
             high_watermark: Some(0),
+            stable_offset: Some(0),
+            held_by: None,
             size_bytes: Some(0),
             state: if partition == 7 { "leaderless" } else { "healthy" }.to_owned(),
             quarantined: vec![],

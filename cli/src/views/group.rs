@@ -1,7 +1,13 @@
 //! The JSON views of `group`.
 
-use highwater_client::{GroupDescription, GroupListing, GroupMember, GroupPartition};
+use std::collections::BTreeMap;
+
+use highwater_client::{
+    BlockingTransaction, GroupDescription, GroupListing, GroupMember, GroupPartition,
+};
 use serde::Serialize;
+
+use super::BlockingView;
 
 /// One line of `group list`.
 #[derive(Debug, Serialize)]
@@ -54,6 +60,8 @@ pub(crate) struct GroupPartitionView {
     pub(crate) lag: Option<i64>,
     pub(crate) lag_ms: Option<i64>,
     pub(crate) status: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) held_by: Option<BlockingView>,
 }
 
 impl From<GroupMember> for GroupMemberView {
@@ -83,6 +91,7 @@ impl From<GroupPartition> for GroupPartitionView {
             lag,
             lag_ms: partition.lag_ms,
             status: partition.flow.to_string(),
+            held_by: None,
         }
     }
 }
@@ -97,6 +106,19 @@ impl From<GroupDescription> for GroupView {
             members: group.members.into_iter().map(Into::into).collect(),
             partitions: group.partitions.into_iter().map(Into::into).collect(),
         }
+    }
+}
+
+impl GroupView {
+    /// Adds the transactions at which the group has to stop, given by topic and partition.
+    pub(crate) fn held_by(
+        mut self,
+        mut blocking: BTreeMap<(String, u32), BlockingTransaction>,
+    ) -> Self {
+        for it in &mut self.partitions {
+            it.held_by = blocking.remove(&(it.topic.clone(), it.partition)).map(Into::into);
+        }
+        self
     }
 }
 

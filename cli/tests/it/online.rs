@@ -35,6 +35,7 @@ fn topic_is_created_described_altered_and_deleted() {
             "partition",
             "replicas",
             "size_bytes",
+            "stable_offset",
             "state"
         ]
     );

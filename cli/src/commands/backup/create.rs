@@ -1,8 +1,9 @@
 //! `backup create`: saves committed offsets, then partition bounds, then records.
 //!
 //! In that order, no saved offset points past the saved records, and the bounds cover everything
-//! that was committed when the command began.
+//! that was committed when the command began, up to the first open transaction of each partition.
 
+mod held_back;
 mod partition;
 mod source;
 
@@ -14,6 +15,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use highwater_client::{Admin, CommittedOffset, TopicListing, reason};
 use serde::Serialize;
 
+use self::held_back::HeldBack;
 use self::partition::CopyResult;
 use self::source::{Bounds, Source};
 use super::inspect::RunSummary;
@@ -34,6 +36,8 @@ struct CreateReport {
     run: RunSummary,
     new_records: u64,
     new_bytes: u64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    held_back: Vec<HeldBack>,
 }
 
 pub(super) async fn run(
@@ -65,6 +69,7 @@ pub(super) async fn run(
         .map(|(topic, partition)| Source { session, admin: &admin, topic, partition })
         .collect();
     let bounds = all_bounds(&sources).await?;
+    let held_back = held_back::find(&admin, &sources, &bounds).await;
 
     let copy = async |(source, bounds): (&Source<'_>, Option<Bounds>)| {
         let previous = previous.get(&source.topic.id);
@@ -100,7 +105,11 @@ pub(super) async fn run(
     add_offsets(&mut run, groups);
     backup_dir.commit(staging, &run)?;
 
-    let created = CreateReport { run: RunSummary::from_run(&run), new_records, new_bytes };
+    for partition in &held_back {
+        warn(format!("{partition}; later records are left for the next run"));
+    }
+    let created =
+        CreateReport { run: RunSummary::from_run(&run), new_records, new_bytes, held_back };
     let summary = format!("run {}: {new_records} new; {}", run.number, created.run.contents());
     report(session, out, &created, &summary)?;
     if run.missing.is_empty() {
@@ -194,18 +203,14 @@ async fn committed_offsets(
 /// Adds the offsets that belong to the run's partitions.
 fn add_offsets(run: &mut Run, groups: Vec<(String, Vec<CommittedOffset>)>) {
     for (group, offsets) in groups {
-        let is_saved = |offset: &CommittedOffset| {
-            run.topics.get(&offset.topic).is_some_and(|topic| {
-                topic.id == offset.topic_id && (offset.partition as usize) < topic.partitions.len()
-            })
+        let save = |CommittedOffset { topic, topic_id, partition, offset, metadata, .. }| {
+            let saved = run.topics.get(&topic).filter(|saved| saved.id == topic_id)?;
+            // A group that reads uncommitted records may be past the end of the copy. After a
+            // restore, it would skip new records.
+            let offset = offset.min(saved.partitions.get(partition as usize)?.next_offset);
+            Some(SavedOffset { topic, partition, offset, metadata })
         };
-        let save = |CommittedOffset { topic, partition, offset, metadata, .. }| SavedOffset {
-            topic,
-            partition,
-            offset,
-            metadata,
-        };
-        let offsets: Vec<_> = offsets.into_iter().filter(is_saved).map(save).collect();
+        let offsets: Vec<_> = offsets.into_iter().filter_map(save).collect();
         if !offsets.is_empty() {
             run.groups.insert(group, offsets);
         }

@@ -2,7 +2,9 @@
 
 use std::fmt;
 
-use highwater_client::{Admin, FetchedBatches, Start, StoredBatch, TopicListing, reason};
+use highwater_client::{
+    Admin, FetchedBatches, Isolation, Start, StoredBatch, TopicListing, reason,
+};
 
 use crate::backup::manifest::is_compacted;
 use crate::commands::Session;
@@ -67,6 +69,18 @@ impl Source<'_> {
         }
     }
 
+    /// Whether compaction may have caused a gap in a response that began at `position`. Otherwise
+    /// markers, aborted records or a restore did.
+    async fn may_be_compacted(&self, position: i64, leader_epoch: u64) -> Result<bool, Failure> {
+        if self.is_compacted() {
+            return Ok(true);
+        }
+        let range = [(self.partition, position..position)];
+        let backlogs = self.admin.backlogs(&self.topic.name, &range, Isolation::Committed);
+        let mut backlogs = self.session.with_timeout(&format!("reading {self}"), backlogs).await?;
+        Ok(backlogs.pop().flatten().and_then(|it| it.uncompacted_in_epoch) != Some(leader_epoch))
+    }
+
     async fn fetch(&self, from: Start, bytes_max: u32) -> Result<FetchedBatches, Failure> {
         let TopicListing { name, id, .. } = self.topic;
         let fetch = self.admin.fetch_batches_by_id(name, id, self.partition, from, bytes_max);
@@ -85,10 +99,11 @@ pub(super) struct Reader<'a> {
     /// The initial bounds, then one entry for each leader epoch in which the end was extended.
     bounds: Vec<Bounds>,
     /// The offset that the copy must reach. Compaction drops a record once a newer one has the same
-    /// key, and the newer one may lie past the initial end. So each gap extends this to the high
-    /// watermark.
+    /// key, and the newer one may lie past the initial end. So each gap that it may have left
+    /// extends this to the current end.
     pub(super) end: i64,
-    /// Whether the last response skipped offsets. Any topic may have been compacted earlier.
+    /// Whether the last response may lack records because of compaction, which any topic may have
+    /// had earlier.
     pub(super) found_gap: bool,
     /// Whether the responses came from more than one leader.
     pub(super) leader_changed: bool,
@@ -124,7 +139,8 @@ impl<'a> Reader<'a> {
         }
         let epoch = fetched.leader_epoch;
         self.leader_changed |= self.last_epoch.replace(epoch).is_some_and(|last| last != epoch);
-        self.found_gap = has_gap(*position, &fetched);
+        self.found_gap =
+            has_gap(*position, &fetched) && self.source.may_be_compacted(*position, epoch).await?;
         if self.found_gap {
             self.end = self.end.max(fetched.high_watermark);
             self.bounds.pop_if(|last| last.epoch == epoch);

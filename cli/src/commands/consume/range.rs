@@ -1,0 +1,84 @@
+//! Finds where `consume` starts and stops in each partition.
+
+use std::collections::BTreeMap;
+
+use futures::future::try_join_all;
+use highwater_client::{Admin, FetchOptions, Fetched, Isolation, Start};
+
+use crate::failure::Failure;
+use crate::position::Position;
+
+/// The start of each partition and, without `--follow`, its end.
+#[derive(Debug, Default)]
+pub(super) struct ReadRange {
+    /// The start position of each partition.
+    pub(super) starts: BTreeMap<u32, Start>,
+    /// The offset after the last record of each partition that has records to read.
+    pub(super) ends: BTreeMap<u32, i64>,
+}
+
+/// A topic as one isolation level shows it.
+pub(super) struct Source<'a> {
+    pub(super) admin: &'a Admin,
+    pub(super) topic: &'a str,
+    pub(super) isolation: Isolation,
+}
+
+impl Source<'_> {
+    pub(super) async fn resolve_range(
+        &self,
+        partitions: &[u32],
+        position: Position,
+        follow: bool,
+    ) -> Result<ReadRange, Failure> {
+        let lookups = partitions.iter().map(|&partition| async move {
+            let start = match position {
+                Position::BeforeEnd(count) => {
+                    Start::Offset(self.before_end(partition, count).await?)
+                }
+                position => position.start()?,
+            };
+            if follow {
+                return Ok((partition, start, None));
+            }
+            // Request the end explicitly. The high watermark in an ordinary fetch response may come
+            // from a deposed leader.
+            let end = self.fetch_one(partition, Start::Latest).await?.next_offset;
+            let fetched = self.fetch_one(partition, start).await?;
+            let has_records = fetched.events.first().is_some_and(|event| event.offset < end);
+            Ok::<_, Failure>((partition, start, has_records.then_some(end)))
+        });
+        let mut range = ReadRange::default();
+        for (partition, start, end) in try_join_all(lookups).await? {
+            range.starts.insert(partition, start);
+            range.ends.extend(end.map(|end| (partition, end)));
+        }
+        Ok(range)
+    }
+
+    /// Returns the offset at which the last `count` records begin. Not every offset has a record, so
+    /// this steps back by the number that is still missing.
+    async fn before_end(&self, partition: u32, mut count: i64) -> Result<i64, Failure> {
+        let Fetched { next_offset: mut end, log_start_offset, .. } =
+            self.fetch_one(partition, Start::Latest).await?;
+        loop {
+            let start = (end - count).max(log_start_offset);
+            if start == log_start_offset {
+                return Ok(start);
+            }
+            let ranges = [(partition, start..end), (partition, log_start_offset..start)];
+            let backlogs = self.admin.backlogs(self.topic, &ranges, self.isolation).await?;
+            let [Some(found), Some(earlier)] = &backlogs[..] else { return Ok(start) };
+            count = count.saturating_sub_unsigned(found.records);
+            if count <= 0 {
+                return Ok(start);
+            }
+            end = earlier.end_offset;
+        }
+    }
+
+    async fn fetch_one(&self, partition: u32, start: Start) -> Result<Fetched, Failure> {
+        let options = FetchOptions { start, records_max: 1, ..FetchOptions::default() };
+        Ok(self.admin.fetch_with_isolation(self.topic, partition, options, self.isolation).await?)
+    }
+}

@@ -7,6 +7,7 @@ mod admin_socket;
 mod bad_input;
 mod certs;
 mod cluster;
+mod committed_reads;
 mod consume;
 mod data_access;
 mod endpoints;

@@ -8,6 +8,7 @@ mod bootstrap_addresses;
 #[path = "../../../broker/tests/it/certs.rs"]
 mod certs;
 mod cluster;
+mod committed_reads;
 mod deletion;
 mod escapes;
 mod files;

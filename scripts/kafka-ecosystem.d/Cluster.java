@@ -14,6 +14,7 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.GroupState;
+import org.apache.kafka.common.IsolationLevel;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.TopicPartitionInfo;
 import org.apache.kafka.common.config.ConfigResource;
@@ -62,20 +63,28 @@ final class Cluster {
         });
     }
 
-    /** Returns a consumer at the start of these topics. It has no group, so it cannot rebalance. */
+    /** Returns a committed reader at the start of these topics. It has no group, so it cannot rebalance. */
     KafkaConsumer<String, String> reader(Collection<String> topics) throws Exception {
+        return reader(topics, IsolationLevel.READ_COMMITTED);
+    }
+
+    private KafkaConsumer<String, String> reader(Collection<String> topics, IsolationLevel isolation) throws Exception {
         var consumer = new KafkaConsumer<>(
-            Map.<String, Object>of("bootstrap.servers", servers, "auto.offset.reset", "earliest"),
+            Map.<String, Object>of("bootstrap.servers", servers, "auto.offset.reset", "earliest", "isolation.level", isolation.toString()),
             new StringDeserializer(), new StringDeserializer());
         consumer.assign(partitions(topics));
         return consumer;
     }
 
-    /** Returns every record that a topic has now. */
+    /** Returns every committed record that a topic has now. It waits for open transactions to end. */
     List<ConsumerRecord<String, String>> read(String topic) throws Exception {
+        return read(topic, IsolationLevel.READ_COMMITTED);
+    }
+
+    List<ConsumerRecord<String, String>> read(String topic, IsolationLevel isolation) throws Exception {
         var records = new ArrayList<ConsumerRecord<String, String>>();
         var ends = endOffsets(List.of(topic));
-        try (var consumer = reader(List.of(topic))) {
+        try (var consumer = reader(List.of(topic), isolation)) {
             Wait.require(topic + " is read to its end", () -> {
                 for (var batch = consumer.poll(POLL); !batch.isEmpty(); batch = consumer.poll(POLL)) {
                     batch.forEach(records::add);

@@ -45,6 +45,11 @@ final class Deliveries {
         return sent;
     }
 
+    /** Returns whether each of the first {@code events} events has arrived. */
+    synchronized boolean hasFirst(long events) {
+        return arrived.nextClearBit(0) >= events;
+    }
+
     synchronized long missing() {
         return sent - arrived.get(0, sent).cardinality();
     }

@@ -1,138 +1,44 @@
-import java.io.BufferedReader;
-import java.io.InputStreamReader;
-import java.lang.management.ManagementFactory;
 import java.nio.file.Path;
-import java.time.Duration;
-import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Callable;
 
 /**
- * Keeps one program under load through a rolling restart, and judges the result.
+ * Runs one check of scripts/kafka-ecosystem.
  *
- * <p>Arguments: the program, the bootstrap servers, the first spare port, a work folder. The driver
- * prints {@code restart} when the program is steady, and reads one line when all nodes are back.
- * Its other lines are the report. It exits with 0 if the program passed.
+ * <p>Arguments: the check, the bootstrap servers, the first spare port, a work folder. The lines that
+ * the driver prints are the requests of {@link Nodes}, and the report. It exits with 0 if the check
+ * passed.
  */
 final class Driver {
-    private static final Duration PAUSE_MAX = Duration.ofSeconds(5);
-    /** How long a program must keep up without a rebalance before the restarts begin. */
-    private static final Duration STEADY = Duration.ofSeconds(10);
-    /** Longer than a consumer's session of 45 s, so that a late eviction is noticed. */
-    private static final Duration AFTER_RESTARTS = Duration.ofSeconds(50);
-
-    private final Scenario scenario;
-    private final Deliveries deliveries = new Deliveries();
-    private volatile boolean sending = true;
-    private volatile double loadAverageMax;
-
-    private Driver(Scenario scenario) {
-        this.scenario = scenario;
-    }
-
     public static void main(String[] args) {
         // Client threads would otherwise keep a failed driver alive.
         Thread.setDefaultUncaughtExceptionHandler((thread, error) -> {
             error.printStackTrace();
             System.exit(1);
         });
-        var cluster = new Cluster(args[1]);
-        int sparePort = Integer.parseInt(args[2]);
-        var folder = Path.of(args[3]);
         background(() -> {
-            Scenario scenario = switch (args[0]) {
-                case "streams" -> new StreamsScenario(cluster, folder);
-                case "connect" -> new ConnectScenario(cluster, sparePort, folder);
-                case "mirror" -> new MirrorScenario(new Cluster("127.0.0.1:" + sparePort), cluster, folder);
-                default -> throw new IllegalArgumentException("unknown program " + args[0]);
-            };
-            var faults = new Driver(scenario).run();
+            var faults = run(args[0], new Cluster(args[1]), Integer.parseInt(args[2]), Path.of(args[3]));
             faults.forEach(fault -> System.out.println("FAILED: " + fault));
             System.exit(faults.isEmpty() ? 0 : 1);
             return null;
         });
     }
 
-    private List<String> run() throws Exception {
-        var programs = scenario.start();
-        var sender = background(this::send);
-        background(this::receive);
-        awaitSteady(programs);
-
-        for (var program : programs) program.beginObservation();
-        deliveries.beginObservation();
-        loadAverageMax = 0;
-        System.out.println("restart");
-        if (new BufferedReader(new InputStreamReader(System.in)).readLine() == null) {
-            return List.of("the rolling restart did not finish");
-        }
-        Thread.sleep(AFTER_RESTARTS.toMillis());
-        sending = false;
-        sender.join();
-
-        var faults = new ArrayList<String>();
-        if (!Wait.until(() -> deliveries.missing() == 0)) {
-            faults.add(deliveries.missing() + " events did not reach the output");
-        } else if (!Wait.until(() -> scenario.hasCommitted(deliveries.sent()))) {
-            faults.add("the committed offsets did not reach the end of the input");
-        }
-        faults.addAll(scenario.faults());
-        faults.addAll(report(programs));
-        return faults;
+    private static List<String> run(String check, Cluster cluster, int sparePort, Path folder) throws Exception {
+        return switch (check) {
+            case "streams" -> new RollingRestart(new StreamsScenario(cluster, folder, false)).run();
+            case "connect" -> new RollingRestart(new ConnectScenario(cluster, sparePort, folder)).run();
+            case "mirror" -> new RollingRestart(new MirrorScenario(new Cluster("127.0.0.1:" + sparePort), cluster, folder)).run();
+            case "streams-eos" -> new Crashes(cluster, new StreamsScenario(cluster, folder, true)).run();
+            case "connect-eos" -> new Crashes(cluster, new ExactlyOnceSourceScenario(cluster, sparePort, folder)).run();
+            case "flink" -> new Crashes(cluster, new FlinkScenario(cluster, folder, FlinkScenario.Naming.INCREMENTING)).run();
+            case "flink-pooling" -> new Crashes(cluster, new FlinkScenario(cluster, folder, FlinkScenario.Naming.POOLING)).run();
+            case "transactions-tool" -> new TransactionsTool(cluster, folder).run();
+            default -> throw new IllegalArgumentException("unknown check " + check);
+        };
     }
 
-    private Void send() throws Exception {
-        while (sending) scenario.send(deliveries.awaitNextEvent());
-        return null;
-    }
-
-    private Void receive() throws Exception {
-        var system = ManagementFactory.getOperatingSystemMXBean();
-        while (true) {
-            scenario.poll(deliveries::arrived);
-            loadAverageMax = Math.max(loadAverageMax, system.getSystemLoadAverage());
-        }
-    }
-
-    private void awaitSteady(List<Program> programs) throws Exception {
-        Wait.require("the program keeps up without rebalancing", () -> {
-            for (var program : programs) program.beginObservation();
-            Thread.sleep(STEADY.toMillis());
-            for (var program : programs) {
-                if (!program.joins().isEmpty()) return false;
-            }
-            return deliveries.backlog().compareTo(PAUSE_MAX.dividedBy(2)) < 0;
-        });
-    }
-
-    /** Prints the figures, and returns the faults that they show. */
-    private List<String> report(List<Program> programs) throws Exception {
-        var joins = new ArrayList<String>();
-        var failedCommits = new ArrayList<String>();
-        int supersededCommits = 0;
-        var faults = new ArrayList<String>();
-        for (var program : programs) {
-            joins.addAll(program.joins());
-            failedCommits.addAll(program.failedCommits());
-            supersededCommits += program.supersededCommits().size();
-            if (!program.isAlive()) faults.add(program + " exited");
-        }
-        var pause = deliveries.longestDelay();
-        System.out.printf("%d events, %d missing, %d duplicated%n",
-            deliveries.sent(), deliveries.missing(), deliveries.duplicated());
-        System.out.printf("%d rejoins, %d failed commits, %d asynchronous commits superseded%n",
-            joins.size(), failedCommits.size(), supersededCommits);
-        System.out.printf("longest pause %.1f s, at a load average of up to %.1f%n",
-            pause.toMillis() / 1000.0, loadAverageMax);
-
-        if (deliveries.duplicated() > 0) faults.add("events were processed more than once");
-        if (!joins.isEmpty()) faults.add("a group rebalanced: " + joins.get(0));
-        if (!failedCommits.isEmpty()) faults.add("a commit failed: " + failedCommits.get(0));
-        if (pause.compareTo(PAUSE_MAX) > 0) faults.add("an event took more than " + PAUSE_MAX.toSeconds() + " s");
-        return faults;
-    }
-
-    private static Thread background(Callable<Void> task) {
+    static Thread background(Callable<Void> task) {
         var thread = new Thread(() -> {
             try {
                 task.call();

@@ -1,4 +1,5 @@
 import java.io.IOException;
+import java.lang.ProcessBuilder.Redirect;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
@@ -28,15 +29,21 @@ final class Program {
 
     private final String name;
     private final Path log;
-    private final Process process;
+    private final ProcessBuilder command;
+    private volatile Process process;
     private int linesBeforeObservation;
 
-    /** Starts {@code mainClass} with a properties file of these settings as its argument. */
+    /** Starts a class of the driver's own class path. */
     Program(Path folder, String name, String mainClass, String settings) throws IOException {
+        this(folder, name, System.getProperty("java.class.path"), mainClass, settings);
+    }
+
+    /** Starts {@code mainClass} with a properties file of these settings as its argument. */
+    Program(Path folder, String name, String classPath, String mainClass, String settings) throws IOException {
         this.name = name;
         log = folder.resolve(name + ".log");
         var properties = Files.writeString(folder.resolve(name + ".properties"), settings);
-        process = new ProcessBuilder(
+        command = new ProcessBuilder(
                 "java", "-Xmx384m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
                 // RocksDB unpacks its library there, and a killed JVM does not remove it.
                 "-Djava.io.tmpdir=" + folder,
@@ -44,17 +51,27 @@ final class Program {
                 "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS",
                 "-Dorg.slf4j.simpleLogger.showThreadName=false",
                 "-Dorg.slf4j.simpleLogger.showShortLogName=true",
-                "-cp", System.getProperty("java.class.path"), mainClass, properties.toString())
+                "-cp", classPath, mainClass, properties.toString())
             .redirectErrorStream(true)
-            .redirectOutput(log.toFile())
-            .start();
-        Runtime.getRuntime().addShutdownHook(new Thread(() -> process.destroyForcibly().onExit().join()));
+            .redirectOutput(Redirect.appendTo(log.toFile()));
+        start();
+        Runtime.getRuntime().addShutdownHook(new Thread(this::kill));
+    }
+
+    /** Starts the process, or starts it again after {@link #kill}. */
+    void start() throws IOException {
+        process = command.start();
+    }
+
+    /** Sends SIGKILL, and waits until the process has exited. */
+    void kill() {
+        process.destroyForcibly().onExit().join();
     }
 
     /** Waits for the first join. This also proves that a later one would be recognized. */
     void awaitJoin() throws Exception {
         Wait.require(name + " joins its group", () -> {
-            if (!isAlive()) throw new IllegalStateException(name + " exited; see " + log);
+            requireAlive();
             return !joins().isEmpty();
         });
     }
@@ -78,6 +95,10 @@ final class Program {
 
     boolean isAlive() {
         return process.isAlive();
+    }
+
+    void requireAlive() {
+        if (!isAlive()) throw new IllegalStateException(name + " exited; see " + log);
     }
 
     /** Returns the matching lines that were logged since the observation began. */

@@ -1,33 +1,24 @@
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.Map;
-import java.util.function.LongConsumer;
-import org.apache.kafka.clients.consumer.KafkaConsumer;
 
-/**
- * Two instances of {@link WordCount}. The events cycle through the words, so a word and its count
- * identify one event, and an event that is counted twice yields an output that no event explains.
- */
-final class StreamsScenario implements Scenario {
-    private static final String APPLICATION = "word-count";
+/** Two instances of {@link WordCount}, with either of Kafka Streams' processing guarantees. */
+final class StreamsScenario extends CountScenario {
     private static final String REPARTITION = APPLICATION + "-" + WordCount.GROUPING + "-repartition";
-    private static final int WORDS = 50;
-    private static final int PARTITIONS = 6;
 
-    private final Cluster cluster;
     private final Path folder;
-    private KafkaConsumer<String, String> counts;
+    private final boolean exactlyOnce;
 
-    StreamsScenario(Cluster cluster, Path folder) {
-        this.cluster = cluster;
+    StreamsScenario(Cluster cluster, Path folder, boolean exactlyOnce) {
+        super(cluster);
         this.folder = folder;
+        this.exactlyOnce = exactlyOnce;
     }
 
     @Override
-    public List<Program> start() throws Exception {
-        cluster.createTopic(WordCount.INPUT, PARTITIONS, 3, Map.of());
-        cluster.createTopic(WordCount.OUTPUT, PARTITIONS, 3, Map.of());
+    List<Program> startCounting() throws Exception {
+        // Either setting makes it commit during every phase of a restart.
+        var commits = exactlyOnce ? "processing.guarantee=exactly_once_v2" : "commit.interval.ms=1000";
         var instances = new ArrayList<Program>();
         for (var name : List.of("instance-1", "instance-2")) {
             instances.add(new Program(folder, name, WordCount.class.getName(), """
@@ -36,35 +27,23 @@ final class StreamsScenario implements Scenario {
                 state.dir=%s
                 # Emit every count, so that a pause is visible.
                 statestore.cache.max.bytes=0
-                # Commit during every phase of a restart.
-                commit.interval.ms=1000
-                """.formatted(APPLICATION, cluster.servers, folder.resolve(name))));
+                %s
+                """.formatted(APPLICATION, cluster.servers, folder.resolve(name), commits)));
         }
         for (var instance : instances) instance.awaitJoin();
         Wait.require("both instances have tasks", () -> cluster.isBalanced(APPLICATION, instances.size()));
-        counts = cluster.reader(List.of(WordCount.OUTPUT));
         return instances;
     }
 
     @Override
-    public void send(long event) {
-        cluster.send(WordCount.INPUT, "event-" + event, Long.toString(event % WORDS));
-    }
-
-    @Override
-    public void poll(LongConsumer output) {
-        for (var count : counts.poll(Cluster.POLL)) {
-            output.accept((Long.parseLong(count.value()) - 1) * WORDS + Long.parseLong(count.key()));
-        }
-    }
-
-    @Override
     public boolean hasCommitted(long events) throws Exception {
-        return cluster.hasNoLag(APPLICATION, List.of(WordCount.INPUT, REPARTITION));
+        // With transactions the repartition topic ends with a marker, which Streams need not commit.
+        return super.hasCommitted(events) && (exactlyOnce || cluster.hasNoLag(APPLICATION, List.of(REPARTITION)));
     }
 
     @Override
     public List<String> faults() throws Exception {
-        return cluster.isBalanced(APPLICATION, 2) ? List.of() : List.of("an instance has no tasks");
+        // After a crash, Streams may leave all tasks with the instance that has their state.
+        return exactlyOnce || cluster.isBalanced(APPLICATION, 2) ? List.of() : List.of("an instance has no tasks");
     }
 }

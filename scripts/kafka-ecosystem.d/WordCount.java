@@ -8,19 +8,17 @@ import org.apache.kafka.streams.kstream.Produced;
 
 /** A Streams application that counts values, with a repartition topic and a RocksDB store. */
 public final class WordCount {
-    static final String INPUT = "words";
-    static final String OUTPUT = "counts";
     static final String GROUPING = "by-word";
 
     public static void main(String[] args) throws Exception {
         var text = Serdes.String();
         var builder = new StreamsBuilder();
-        builder.stream(INPUT, Consumed.with(text, text))
+        builder.stream(CountScenario.INPUT, Consumed.with(text, text))
             .groupBy((key, word) -> word, Grouped.with(GROUPING, text, text))
             .count()
             .toStream()
             .mapValues(count -> count.toString())
-            .to(OUTPUT, Produced.with(text, text));
+            .to(CountScenario.OUTPUT, Produced.with(text, text));
         new KafkaStreams(builder.build(), Utils.loadProps(args[0])).start();
     }
 }

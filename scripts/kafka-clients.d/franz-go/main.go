@@ -32,6 +32,10 @@ func size(seen *sync.Map) int {
 }
 
 func main() {
+	if os.Args[1] == "transactions" {
+		transactions(strings.Split(os.Args[2], ","), os.Args[3])
+		return
+	}
 	brokers, topic := strings.Split(os.Args[1], ","), os.Args[2]
 	count, _ := strconv.Atoi(os.Args[3])
 	var seen sync.Map

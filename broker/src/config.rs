@@ -11,6 +11,7 @@ mod sources;
 #[cfg(test)]
 mod tests;
 mod traces;
+mod transactions;
 mod warnings;
 mod web;
 
@@ -30,6 +31,7 @@ use crate::error::read_advice;
 use addresses::{check_reachable, is_unspecified};
 pub(crate) use addresses::{is_loopback, split_address};
 pub use sources::{Command, ConfigCommand, Flags, Invocation};
+pub use transactions::TransactionsSection;
 pub(crate) use web::{ANY_ORIGIN, WEB_LISTENER};
 pub use web::{WebOptions, WebSection};
 
@@ -402,6 +404,8 @@ pub struct Config {
     pub topics: TopicsSection,
     /// Consumer groups.
     pub groups: GroupsSection,
+    /// Transactions.
+    pub transactions: TransactionsSection,
     /// Limits.
     pub limits: LimitsSection,
     /// `storage.*`: reserved disk space, scrubbing and compaction memory.

@@ -152,7 +152,7 @@ pub enum BrokerError {
     /// The caller is no longer a member of the group.
     #[error("removed from the consumer group: {why}")]
     MemberFenced {
-        /// The machine-readable cause: SILENT, STUCK or REPLACED.
+        /// The machine-readable cause: SILENT, STUCK, REPLACED or REASSIGNED.
         cause: &'static str,
         /// The human-readable cause.
         why: &'static str,
@@ -268,6 +268,12 @@ impl BrokerError {
     /// The error for a member that another process or stream has replaced.
     pub(crate) fn member_replaced() -> Self {
         Self::MemberFenced { cause: "REPLACED", why: "another stream replaced this member" }
+    }
+
+    /// The error for a transaction whose offsets are from a partition's former owner.
+    pub(crate) fn partition_reassigned() -> Self {
+        let why = "it no longer owns a partition whose offset it sent in a transaction";
+        Self::MemberFenced { cause: "REASSIGNED", why }
     }
 
     /// The machine-readable reason, part of the wire contract.

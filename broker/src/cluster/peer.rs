@@ -129,6 +129,15 @@ pub trait PeerCalls: Send + Sync + 'static {
         address: &str,
         request: v1::CommitOffsetsRequest,
     ) -> Result<v1::CommitOffsetsResponse, PeerError>;
+    /// NodeService.ForwardTransactionOffsets. By default it fails, as it does on an older node.
+    async fn forward_transaction_offsets(
+        &self,
+        address: &str,
+        _request: internal::ForwardTransactionOffsetsRequest,
+    ) -> Result<internal::ForwardTransactionOffsetsResponse, PeerError> {
+        let why = "ForwardTransactionOffsets is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
     /// NodeService.ForwardFetchOffsets.
     async fn forward_fetch_offsets(
         &self,
@@ -222,6 +231,24 @@ pub trait PeerCalls: Send + Sync + 'static {
         _request: internal::GetStatisticsRequest,
     ) -> Result<internal::GetStatisticsResponse, PeerError> {
         let why = "GetStatistics is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
+    /// NodeService.CallTransactionCoordinator. By default it fails, as it does on an older node.
+    async fn call_transaction_coordinator(
+        &self,
+        address: &str,
+        _request: internal::CallTransactionCoordinatorRequest,
+    ) -> Result<internal::CallTransactionCoordinatorResponse, PeerError> {
+        let why = "CallTransactionCoordinator is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
+    /// NodeService.WriteMarkers. By default it fails, as it does on an older node.
+    async fn write_markers(
+        &self,
+        address: &str,
+        _request: internal::WriteMarkersRequest,
+    ) -> Result<internal::WriteMarkersResponse, PeerError> {
+        let why = "WriteMarkers is not implemented".to_owned();
         Err(PeerError::Unreachable { address: address.to_owned(), why })
     }
     /// NodeService.ForwardDeleteGroup. By default it fails, as it does on an older node.

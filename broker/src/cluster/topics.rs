@@ -116,7 +116,7 @@ impl Topics {
     }
 
     /// Looks up a Raft group's topic, partition number and partition.
-    pub(super) fn locate(&self, group: GroupId) -> Option<(&TopicView, u32, &PartitionView)> {
+    pub(crate) fn locate(&self, group: GroupId) -> Option<(&TopicView, u32, &PartitionView)> {
         let (name, number) = self.by_group.get(&group)?;
         let topic = self.get(name)?;
         Some((topic, *number, topic.partitions.get(*number as usize)?))

@@ -15,7 +15,7 @@ use super::{
     AuthSection, ClusterSection, Config, GroupsSection, InternalTlsSection, KAFKA_ADDRESS,
     KafkaSection, LimitsSection, ListenSection, LogFormat, LogSection, MetricsSection,
     NamedListener, NodeSection, OidcOptions, OidcSection, RaftSection, StorageSection, TlsSection,
-    TopicsSection, TracesSection, WebOptions, WebSection, traces, web,
+    TopicsSection, TracesSection, TransactionsSection, WebOptions, WebSection, traces, web,
 };
 use crate::cluster::ConfirmationPolicy;
 use crate::metrics::SERIES_MAX;
@@ -347,6 +347,13 @@ pub(super) const KEYS: &[Key] = &[
     number!("groups.progress_timeout_ms", groups.progress_timeout_ms, 1_000..=86_400_000),
     number!("groups.groups", groups.groups, 1..=1_000_000),
     number!("groups.members", groups.members, 1..=10_000),
+    number!("transactions.partitions", transactions.partitions, 1..=1_000),
+    number!("transactions.timeout_ms_max", transactions.timeout_ms_max, 1_000..=2_147_483_647),
+    number!(
+        "transactions.names_retention_ms",
+        transactions.names_retention_ms,
+        1_000..=3_153_600_000_000
+    ),
     number!("storage.reserve_bytes", storage.reserve_bytes, 0..=1_099_511_627_776),
     number!("storage.scrub_bytes_per_s", storage.scrub_bytes_per_s, 0..=u64::MAX),
     number!("storage.spare_bytes", storage.spare_bytes, 0..=1_099_511_627_776),
@@ -487,6 +494,7 @@ pub(super) fn defaults() -> Config {
             groups: 10_000,
             members: 1_000,
         },
+        transactions: TransactionsSection::default(),
         storage: StorageSection {
             reserve_bytes: 16 << 20,
             scrub_bytes_per_s: 4 << 20,

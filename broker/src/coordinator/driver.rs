@@ -2,26 +2,30 @@
 //!
 //! A single task loads the partition and then loops. Each iteration processes a batch of commands,
 //! writes the resulting records, and responds once they are committed, while further commands queue
-//! up. Any write failure stops the task and discards its state. The next coordinator reloads the
-//! log.
+//! up. A write that fails, or whose outcome is unknown, stops the task and discards its state. The
+//! next coordinator reloads the log.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchBuilder, BatchError, BatchView, Compression};
+use highwater_proto::batch::{BatchHeader, BatchView, MarkerBatch};
 use tokio::sync::mpsc;
 
-use super::{EncodedRecord, Now, Output, StateMachine, StoredRecord};
+use super::write::encode_batches;
+use super::{
+    EncodedRecord, Now, Output, QueuedWrite, StateMachine, StoredRecord, TransactionalWrite,
+    WriteOutcome,
+};
 use crate::cluster::Node;
 use crate::env::Clock;
 use crate::error::BrokerError;
-use crate::replica::{PartitionHandle, Source};
+use crate::replica::{
+    AppendTicket, Outcome, PartitionHandle, ProducerEpoch, Source, Verification, Visibility,
+};
 
 /// Maximum number of commands per iteration.
 const COMMANDS_PER_ITERATION_MAX: usize = 256;
-/// Approximate size of one record batch.
-const BATCH_BYTES: usize = 512 << 10;
 /// Size of each read while loading.
 const LOAD_BYTES: u64 = 1 << 20;
 /// Interval between checks for lost leadership and changed topics.
@@ -96,18 +100,23 @@ impl<M: StateMachine> Driver<M> {
 
     /// Loads everything committed before this leader epoch, up to a record that it writes first.
     async fn load(&mut self) -> Result<(), BrokerError> {
-        let end = self.write(vec![M::leadership_record()]).await?;
+        let started = self.now();
+        let mut end = 0;
+        for append in self.append_records([M::leadership_record()], started, None)? {
+            end = append.await?.base_offset + 1;
+        }
+        self.leadership_confirmed_at = started.monotonic;
+        // The machine needs the records of open transactions too, and the markers.
+        let visibility = Visibility::KafkaUncommitted;
         let mut from = self.handle.log_start_offset();
         while from < end {
-            self.handle.wait_readable(from, Source::Leader).await?;
-            let stored = self.handle.read(from, LOAD_BYTES, Source::Leader)?;
+            self.handle.wait_visible(from, Source::Leader, visibility).await?;
+            let stored = self.handle.read_visible(from, LOAD_BYTES, Source::Leader, visibility)?;
             if stored.entries.is_empty() && stored.next_offset <= from {
                 break;
             }
             for entry in stored.entries {
-                self.restore(entry.payload).map_err(|error| {
-                    BrokerError::Internal(format!("cannot decode a stored batch: {error}"))
-                })?;
+                self.restore(entry.payload)?;
             }
             from = stored.next_offset;
             // Let other tasks run.
@@ -119,10 +128,21 @@ impl<M: StateMachine> Driver<M> {
         Ok(())
     }
 
-    fn restore(&mut self, batch: Bytes) -> Result<(), BatchError> {
+    fn restore(&mut self, batch: Bytes) -> Result<(), BrokerError> {
+        let header = BatchHeader::read(&batch)?;
+        if header.is_control() {
+            let MarkerBatch { producer_id, is_commit, .. } = MarkerBatch::parse(&batch)?;
+            self.machine.restore_marker(producer_id, Outcome::from_is_commit(is_commit));
+            return Ok(());
+        }
+        let producer = ProducerEpoch { id: header.producer_id, epoch: header.producer_epoch };
         for record in BatchView::parse(batch)?.records()? {
             let record = record?;
-            self.machine.restore(StoredRecord { key: record.key, value: record.value });
+            let record = StoredRecord { key: record.key, value: record.value };
+            match header.is_transactional() {
+                true => self.machine.restore_transactional(producer, record),
+                false => self.machine.restore(record)?,
+            }
         }
         Ok(())
     }
@@ -139,13 +159,38 @@ impl<M: StateMachine> Driver<M> {
         Ok(())
     }
 
-    /// Commits this iteration's records, then runs its actions.
+    /// Commits this iteration's records and writes, then reports their outcomes and runs its actions.
     async fn flush(&mut self) -> Result<(), BrokerError> {
-        let Output { records, actions } = self.machine.take_output();
-        if !records.is_empty() {
-            self.write(records).await?;
-        } else if !actions.is_empty() {
+        let Output { records, writes, actions } = self.machine.take_output();
+        let started = self.now();
+        let (mut appends, mut in_flight) = (Vec::new(), Vec::new());
+        let (mut records, mut position) = (records.into_iter(), 0);
+        for QueuedWrite { records_before, write, on_outcome } in writes {
+            let preceding = records.by_ref().take(records_before - position);
+            appends.extend(self.append_records(preceding, started, None)?);
+            position = records_before;
+            in_flight.push((self.append_transactional(write, started)?, on_outcome));
+        }
+        appends.extend(self.append_records(records, started, None)?);
+
+        let mut has_committed = !appends.is_empty();
+        for append in appends {
+            append.await?;
+        }
+        let mut outcomes = Vec::with_capacity(in_flight.len());
+        for (appends, on_outcome) in in_flight {
+            let outcome = outcome_of(appends).await?;
+            has_committed |= matches!(outcome, WriteOutcome::Committed);
+            outcomes.push((outcome, on_outcome));
+        }
+        if has_committed {
+            self.leadership_confirmed_at = started.monotonic;
+        } else if !outcomes.is_empty() || !actions.is_empty() {
             self.renew_lease().await?;
+        }
+
+        for (outcome, on_outcome) in outcomes {
+            on_outcome(&mut self.machine, outcome);
         }
         for action in actions {
             action(&mut self.machine);
@@ -153,34 +198,39 @@ impl<M: StateMachine> Driver<M> {
         Ok(())
     }
 
-    /// Writes records, waits until they are committed, and returns the offset after the last one.
-    async fn write(&mut self, records: Vec<EncodedRecord>) -> Result<u64, BrokerError> {
-        let invalid = BrokerError::InvalidBatch;
-        let started = self.now();
-        let mut appends = Vec::new();
-        let mut records = records.into_iter().peekable();
-        while records.peek().is_some() {
-            let mut builder = BatchBuilder::new(Compression::None);
-            let mut bytes = 0;
-            while bytes < BATCH_BYTES
-                && let Some((key, value)) = records.next()
-            {
-                bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
-                builder
-                    .push(started.wall_ms, Some(&key), value.as_deref(), &[])
-                    .map_err(invalid)?;
+    /// Queues records for this leader epoch only, because another leader may have written since.
+    fn append_records(
+        &self,
+        records: impl IntoIterator<Item = EncodedRecord>,
+        now: Now,
+        transaction: Option<(ProducerEpoch, Verification)>,
+    ) -> Result<Vec<AppendTicket>, BrokerError> {
+        let (producer, verification) = transaction.unzip();
+        let batches =
+            encode_batches(records, now.wall_ms, producer).map_err(BrokerError::InvalidBatch)?;
+        let append = |(batch, header)| {
+            self.handle.append_in_epoch(batch, &header, self.leader_epoch, verification)
+        };
+        batches.into_iter().map(append).collect()
+    }
+
+    fn append_transactional(
+        &self,
+        write: TransactionalWrite,
+        now: Now,
+    ) -> Result<Vec<AppendTicket>, BrokerError> {
+        let marker = match write {
+            TransactionalWrite::Records { producer, verification, records } => {
+                return self.append_records(records, now, Some((producer, verification)));
             }
-            let batch = builder.build().map_err(invalid)?;
-            let header = *BatchView::parse(batch.clone()).map_err(invalid)?.header();
-            appends.push((self.handle.append_in_epoch(batch, &header, self.leader_epoch)?, header));
-        }
-        let mut end = 0;
-        for (append, header) in appends {
-            let appended = append.await?;
-            end = appended.base_offset + u64::from(header.offset_span());
-        }
-        self.leadership_confirmed_at = started.monotonic;
-        Ok(end)
+            TransactionalWrite::Marker(marker) => {
+                self.handle.append_marker_in_epoch(marker, self.leader_epoch)
+            }
+            TransactionalWrite::AbortOrphan(open) => {
+                self.handle.abort_orphan_in_epoch(open, self.leader_epoch)
+            }
+        };
+        Ok(vec![marker?])
     }
 
     /// Confirms leadership if half of the lease has passed, since this node may have been deposed.
@@ -196,5 +246,26 @@ impl<M: StateMachine> Driver<M> {
         }
         self.leadership_confirmed_at = started;
         Ok(())
+    }
+}
+
+/// Waits for the appends of one transactional write. Fails unless the partition took all of them or
+/// none.
+async fn outcome_of(appends: Vec<AppendTicket>) -> Result<WriteOutcome, BrokerError> {
+    let (mut has_appended, mut rejection) = (false, None);
+    for append in appends {
+        match append.await {
+            Ok(appended) => has_appended |= !appended.duplicate,
+            Err(error @ (BrokerError::Transaction { .. } | BrokerError::ProducerFenced { .. })) => {
+                rejection = Some(error);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    match (has_appended, rejection) {
+        (true, None) => Ok(WriteOutcome::Committed),
+        (false, None) => Ok(WriteOutcome::Duplicate),
+        (false, Some(error)) => Ok(WriteOutcome::Rejected(error)),
+        (true, Some(error)) => Err(error),
     }
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{ResponseSender, WeakQueue};
+use super::{QueuedWrite, ResponseSender, WeakQueue};
 use crate::cluster::SharedView;
 use crate::error::BrokerError;
-use crate::replica::PartitionHandle;
+use crate::replica::{Outcome, PartitionHandle, ProducerEpoch};
 
 /// A record to write: its key, and its value or `None` for a tombstone.
 pub(crate) type EncodedRecord = (Bytes, Option<Bytes>);
@@ -30,7 +30,6 @@ pub(crate) struct Now {
 
 /// What a new state machine knows about the coordinator that runs it.
 pub(crate) struct Startup<C> {
-    pub(crate) partition: u32,
     /// The machine's state is valid only in this leader epoch.
     pub(crate) leader_epoch: u64,
     pub(crate) handle: PartitionHandle,
@@ -55,8 +54,15 @@ pub(crate) trait StateMachine: Send + Sized + 'static {
     /// writes. It is passed to `restore` too.
     fn leadership_record() -> EncodedRecord;
 
-    /// Applies one stored record. Records arrive in log order.
-    fn restore(&mut self, record: StoredRecord);
+    /// Applies one stored record. Records arrive in log order. An error stops the coordinator.
+    fn restore(&mut self, record: StoredRecord) -> Result<(), BrokerError>;
+
+    /// Applies a record of a transaction, whose outcome follows. Only a machine that makes
+    /// transactional writes has any.
+    fn restore_transactional(&mut self, _producer: ProducerEpoch, _record: StoredRecord) {}
+
+    /// Applies the marker that ends a producer's transaction.
+    fn restore_marker(&mut self, _producer_id: i64, _outcome: Outcome) {}
 
     /// Returns the highest metadata index that the restored records depend on. The machine starts
     /// once this node has applied it; newer topics would otherwise appear deleted.
@@ -85,12 +91,14 @@ type Action<M> = Box<dyn FnOnce(&mut M) + Send>;
 /// The output of one iteration: records to commit, then actions to run in order.
 pub(crate) struct Output<M> {
     pub(crate) records: Vec<EncodedRecord>,
+    /// In log order.
+    pub(crate) writes: Vec<QueuedWrite<M>>,
     pub(super) actions: Vec<Action<M>>,
 }
 
 impl<M> Default for Output<M> {
     fn default() -> Self {
-        Self { records: Vec::new(), actions: Vec::new() }
+        Self { records: Vec::new(), writes: Vec::new(), actions: Vec::new() }
     }
 }
 

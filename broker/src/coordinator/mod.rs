@@ -7,7 +7,9 @@ mod driver;
 mod machine;
 mod queue;
 mod set;
+mod write;
 
 pub(crate) use machine::{EncodedRecord, Now, Output, Startup, StateMachine, StoredRecord};
 pub(crate) use queue::{ResponseSender, WeakQueue, call};
 pub(crate) use set::{Coordinators, InternalTopic};
+pub(crate) use write::{QueuedWrite, TransactionalWrite, WriteOutcome};

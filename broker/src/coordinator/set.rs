@@ -16,6 +16,7 @@ use super::{ResponseSender, Startup, StateMachine, WeakQueue, call};
 use crate::cluster::{Node, NodeId};
 use crate::env::{Clock, Tasks};
 use crate::error::BrokerError;
+use crate::replica::PartitionHandle;
 
 /// Capacity of a coordinator's command queue. Senders wait when it is full.
 const COMMANDS_MAX: usize = 1_024;
@@ -143,16 +144,20 @@ impl<M: StateMachine> Coordinators<M> {
         all.filter(|found| !is_remote(found)).collect()
     }
 
+    /// Returns a partition's replica if this node leads it, or `NotCoordinator` with a hint.
+    pub(crate) fn leader_replica(&self, partition: u32) -> Result<PartitionHandle, BrokerError> {
+        match self.node.route(self.topic.name, "", partition) {
+            Ok((_, handle)) => Ok(handle),
+            Err(BrokerError::NotLeader { leader }) => Err(BrokerError::NotCoordinator { leader }),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Returns the command queue of one partition's coordinator, starting one if none runs in the
     /// current leader epoch.
     pub(crate) fn queue(&self, partition: u32) -> Result<mpsc::Sender<M::Command>, BrokerError> {
         let topic = self.topic.name;
-        let (_, handle) = match self.node.route(topic, "", partition) {
-            Err(BrokerError::NotLeader { leader }) => {
-                return Err(BrokerError::NotCoordinator { leader });
-            }
-            routed => routed?,
-        };
+        let handle = self.leader_replica(partition)?;
         if self.node.is_stopping() {
             return Err(BrokerError::NotCoordinator { leader: None });
         }
@@ -166,7 +171,6 @@ impl<M: StateMachine> Coordinators<M> {
         }
         let (queue, commands) = mpsc::channel(COMMANDS_MAX);
         let machine = (self.new_machine)(Startup {
-            partition,
             leader_epoch,
             handle: handle.clone(),
             queue: WeakQueue(queue.downgrade()),

@@ -1,7 +1,7 @@
 //! The commands and responses of a coordinator, shared by all client protocols. `shard` executes
 //! them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use tokio::sync::mpsc;
@@ -12,9 +12,11 @@ use super::engine::{
     Assignor, JoinSpec, MemberProtocol, OwnedPartition, RemovalReason, TopicPartition,
 };
 use super::offsets::{CommittedOffset, NewOffset};
+use super::pending::TransactionId;
 use super::state::GroupState;
 pub(super) use crate::coordinator::ResponseSender;
 use crate::error::BrokerError;
+use crate::replica::{Marker, OpenTransaction, Verification};
 
 /// A message from the coordinator to a member.
 #[derive(Debug)]
@@ -45,6 +47,31 @@ pub(crate) struct MemberOffset {
     pub(crate) offset: i64,
     pub(crate) metadata: String,
     pub(crate) leader_epoch: Option<i32>,
+}
+
+impl MemberOffset {
+    pub(super) fn into_new(self, topic_id: String) -> NewOffset {
+        let Self { owned: OwnedPartition { topic, partition, .. }, offset, metadata, leader_epoch } =
+            self;
+        NewOffset { topic, topic_id, partition, offset, metadata, leader_epoch }
+    }
+}
+
+/// A transaction in which, as its coordinator has confirmed, a group's offsets take part.
+#[derive(Debug)]
+pub(crate) struct VerifiedTransaction {
+    pub(crate) transaction: TransactionId,
+    pub(crate) verification: Verification,
+}
+
+/// A group's committed offsets.
+#[derive(Debug, Default)]
+pub(crate) struct FetchedOffsets {
+    pub(crate) committed: Vec<(TopicPartition, CommittedOffset)>,
+    /// The partitions with offsets in open transactions.
+    pub(crate) pending: BTreeSet<TopicPartition>,
+    /// Those of them whose offsets are from a native member that no longer owns them.
+    pub(crate) abandoned: BTreeSet<TopicPartition>,
 }
 
 /// A member's self-reported activity on a partition, opaque to the coordinator.
@@ -199,7 +226,7 @@ pub(super) enum Command {
     },
     Fetch {
         group: String,
-        reply_to: ResponseSender<Vec<(TopicPartition, CommittedOffset)>>,
+        reply_to: ResponseSender<FetchedOffsets>,
     },
     Describe {
         group: String,
@@ -239,6 +266,31 @@ pub(super) enum Command {
         offsets: Vec<NewOffset>,
         reply_to: ResponseSender<KafkaCommitResult>,
     },
+    /// Kafka's `TxnOffsetCommit`.
+    KafkaTransactionalCommit {
+        group: String,
+        verified: VerifiedTransaction,
+        member: MemberName,
+        generation: i32,
+        offsets: Vec<NewOffset>,
+        reply_to: ResponseSender<KafkaCommitResult>,
+    },
+    NativeTransactionalCommit {
+        group: String,
+        verified: VerifiedTransaction,
+        /// Empty if the group has no members.
+        member_id: String,
+        offsets: Vec<MemberOffset>,
+        reply_to: ResponseSender<()>,
+    },
+    WriteMarker {
+        marker: Marker,
+        reply_to: ResponseSender<()>,
+    },
+    AbortOrphan {
+        open: OpenTransaction,
+        reply_to: ResponseSender<()>,
+    },
 }
 
 impl Command {
@@ -250,7 +302,10 @@ impl Command {
             | Self::Release(session, _)
             | Self::Commit { session, .. }
             | Self::Leave(session) => Some(&session.group),
-            Self::Classic { group, .. } | Self::KafkaCommit { group, .. } => Some(group),
+            Self::Classic { group, .. }
+            | Self::KafkaCommit { group, .. }
+            | Self::KafkaTransactionalCommit { group, .. }
+            | Self::NativeTransactionalCommit { group, .. } => Some(group),
             Self::ConsumerHeartbeat { request, .. } => Some(&request.group),
             Self::SkipDeleted(..)
             | Self::Disconnected(_)
@@ -261,6 +316,8 @@ impl Command {
             | Self::Delete { .. }
             | Self::List { .. }
             | Self::Inspect(_)
+            | Self::WriteMarker { .. }
+            | Self::AbortOrphan { .. }
             | Self::DeleteOffsets { .. } => None,
         }
     }

@@ -3,21 +3,23 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::classic::{ClassicError, JoinRequest, Reply};
 use super::commands::{
-    ClassicCall, Command, DescribedGroup, GroupSummary, Heartbeat, KafkaCommitResult, MemberName,
-    MemberOffset, MemberSession, ResponseSender, ToMember,
+    ClassicCall, Command, DescribedGroup, FetchedOffsets, GroupSummary, Heartbeat,
+    KafkaCommitResult, MemberName, MemberOffset, MemberSession, ResponseSender, ToMember,
 };
 use super::consumer_protocol::{HeartbeatRequest, HeartbeatResponse, MemberError, TopicFilter};
 use super::engine::{JoinSpec, OwnedPartition, TopicPartition};
-use super::offsets::{CommittedOffset, NewOffset};
+use super::offsets::NewOffset;
 use super::options::{
     CLIENT_ID_BYTES_MAX, COMMIT_OFFSETS_MAX, GroupOptions, MEMBER_ID_BYTES_MAX, MEMBER_TOPICS_MAX,
     NAME_BYTES_MAX, OFFSETS_TOPIC,
 };
 use super::shard::{CoordinatorDeps, Shard};
+use super::transactions::AbortRequest;
 use crate::cluster::{Node, NodeId};
 use crate::coordinator::{Coordinators, InternalTopic, call};
 use crate::env::{Clock, Tasks};
@@ -26,6 +28,8 @@ use crate::metrics::Metrics;
 
 /// Capacity of a member's outbox. The member is disconnected when it overflows.
 const OUTBOX_MAX: usize = 256;
+/// Capacity of the queue of abort requests. One that does not fit is sent again later.
+const ABORT_REQUESTS_MAX: usize = 1_024;
 
 /// Maximum size of a classic member's protocol metadata. Stream processors with large topologies
 /// send hundreds of KiB.
@@ -35,6 +39,7 @@ struct Inner {
     deps: CoordinatorDeps,
     clock: Arc<dyn Clock>,
     coordinators: Arc<Coordinators<Shard>>,
+    abort_requests: Mutex<Option<mpsc::Receiver<AbortRequest>>>,
     next_stream_id: AtomicU64,
 }
 
@@ -64,23 +69,37 @@ impl Groups {
             partitions: options.offsets_partitions,
             replication_factor: options.offsets_replication_factor,
         };
+        let (aborts, abort_requests) = mpsc::channel(ABORT_REQUESTS_MAX);
         let deps = CoordinatorDeps {
             node: node.clone(),
             metrics,
             options,
             rejected_joins: Arc::default(),
+            aborts,
         };
         let shard_deps = deps.clone();
         let coordinators =
             Coordinators::start(topic, node, Arc::clone(&clock), tasks, move |startup| {
                 Shard::new(shard_deps.clone(), startup.handle)
             });
+        let abort_requests = Mutex::new(Some(abort_requests));
         let next_stream_id = AtomicU64::new(0);
-        Self { inner: Arc::new(Inner { deps, clock, coordinators, next_stream_id }) }
+        Self {
+            inner: Arc::new(Inner { deps, clock, coordinators, abort_requests, next_stream_id }),
+        }
     }
 
     pub(super) fn coordinators(&self) -> &Coordinators<Shard> {
         &self.inner.coordinators
+    }
+
+    pub(super) fn node(&self) -> &Node {
+        &self.inner.deps.node
+    }
+
+    /// Returns the abort requests of this node's coordinators, to the first caller only.
+    pub(crate) fn take_abort_requests(&self) -> Option<mpsc::Receiver<AbortRequest>> {
+        self.inner.abort_requests.lock().take()
     }
 
     /// Returns one line for each group that recently rejected a join on this node because of a
@@ -155,10 +174,7 @@ impl Groups {
     }
 
     /// Returns a group's committed offsets.
-    pub(crate) async fn fetch(
-        &self,
-        group: &str,
-    ) -> Result<Vec<(TopicPartition, CommittedOffset)>, BrokerError> {
+    pub(crate) async fn fetch(&self, group: &str) -> Result<FetchedOffsets, BrokerError> {
         let commands = self.coordinators().queue_for(group).await?;
         let group = group.to_owned();
         call(&commands, |reply_to| Command::Fetch { group, reply_to }).await
@@ -361,7 +377,7 @@ fn truncate_client_id(client_id: &mut String) {
 }
 
 /// Validates a group name or static id: short, and without control characters.
-fn check_name(field: &str, name: &str) -> Result<(), BrokerError> {
+pub(super) fn check_name(field: &str, name: &str) -> Result<(), BrokerError> {
     let why = if name.is_empty() {
         "must not be empty".to_owned()
     } else if name.len() > NAME_BYTES_MAX {

@@ -1,13 +1,15 @@
 //! Rebuilds the groups of one partition of the offsets topic from its records.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use highwater_proto::internal::{ClassicChunk, GroupValue};
 
 use super::offsets::Offsets;
-use super::records::DecodedRecord;
+use super::records::{self, DecodedRecord};
 use super::state::GroupState;
+use crate::coordinator::StoredRecord;
+use crate::replica::{Outcome, ProducerEpoch};
 
 /// The latest records of one group.
 #[derive(Default)]
@@ -21,6 +23,8 @@ pub(super) struct StoredGroup {
 #[derive(Default)]
 pub(super) struct Loader {
     groups: HashMap<String, StoredGroup>,
+    /// The groups to which each producer has sent offsets since its last marker.
+    open_transactions: HashMap<i64, BTreeSet<String>>,
     /// The highest metadata index that an earlier coordinator had applied.
     pub(super) metadata_index: u64,
 }
@@ -47,6 +51,22 @@ impl Loader {
                 self.metadata_index = self.metadata_index.max(index);
             }
             DecodedRecord::Other => {}
+        }
+    }
+
+    pub(super) fn apply_transactional(&mut self, producer: ProducerEpoch, record: StoredRecord) {
+        let Some((name, partition, pending)) =
+            records::read_pending(producer, record.key, record.value)
+        else {
+            return;
+        };
+        self.open_transactions.entry(producer.id).or_default().insert(name.clone());
+        self.groups.entry(name).or_default().offsets.pending.restore(partition, pending);
+    }
+
+    pub(super) fn apply_marker(&mut self, producer_id: i64, outcome: Outcome) {
+        for name in self.open_transactions.remove(&producer_id).unwrap_or_default() {
+            self.groups.entry(name).or_default().offsets.end_transaction(producer_id, outcome);
         }
     }
 

@@ -3,7 +3,7 @@
 //! [`engine`] assigns partitions to native and KIP-848 members, and [`classic`] implements Kafka's
 //! classic protocol. [`state`] combines them into one group, and [`records`] is its stored form.
 //! [`coordinator`] and [`shard`] run the groups whose partition of the offsets topic this node
-//! leads.
+//! leads. [`pending`] holds the offsets of open transactions.
 
 mod chunks;
 pub(crate) mod classic;
@@ -18,16 +18,18 @@ mod loader;
 mod offsets;
 mod options;
 mod pattern;
+mod pending;
 mod records;
 mod rejected_joins;
 mod returned;
 mod shard;
 mod state;
+mod transactions;
 
 pub(crate) use commands::{
     Activity, ActivityReport, AssignedPartition, CommitRejection, DescribedGroup, DescribedMember,
-    DescribedPartition, GroupStatus, GroupSummary, GroupType, Heartbeat, MemberName, MemberOffset,
-    OffsetRejection, ToMember,
+    DescribedPartition, FetchedOffsets, GroupStatus, GroupSummary, GroupType, Heartbeat,
+    KafkaCommitResult, MemberName, MemberOffset, OffsetRejection, ToMember, VerifiedTransaction,
 };
 pub(crate) use consumer_protocol::{
     HeartbeatRequest, HeartbeatResponse, JoinRejection, MemberError, member_epoch,
@@ -40,4 +42,7 @@ pub(crate) use engine::{
 pub(crate) use inspection::ObservedGroup;
 pub(crate) use offsets::{CommittedOffset, NewOffset};
 pub(crate) use options::{GroupOptions, OFFSETS_TOPIC};
+pub(crate) use pattern::compile as compile_pattern;
+pub(crate) use pending::TransactionId;
 pub(crate) use returned::{RETURNED_BYTES_MAX, ReturnedOffsets};
+pub(crate) use transactions::AbortRequest;

@@ -8,6 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use litemap::LiteMap;
 
 use super::engine::{Topic, TopicPartition};
+use super::pending::{PendingOffsets, TransactionId};
+use crate::error::{BrokerError, TransactionErrorKind};
+use crate::replica::Outcome;
 
 /// The committed offset of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,10 +63,11 @@ pub(crate) struct NewOffset {
     pub(crate) leader_epoch: Option<i32>,
 }
 
-/// All committed offsets of a group.
-#[derive(Clone, Debug, Default)]
+/// All committed and pending offsets of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Offsets {
     by_partition: BTreeMap<TopicPartition, CommittedOffset>,
+    pub(super) pending: PendingOffsets,
 }
 
 impl Offsets {
@@ -74,21 +78,56 @@ impl Offsets {
         topic_partition: TopicPartition,
         committed: CommittedOffset,
     ) -> bool {
-        let known = self.by_partition.get(&topic_partition);
-        let known = known.filter(|known| known.topic_id == committed.topic_id);
-        if known.is_some_and(|known| {
-            known.offset > committed.offset
-                || (known.offset == committed.offset && known.metadata == committed.metadata)
-        }) {
-            return false;
+        let advances = self.advances(&topic_partition, &committed);
+        if advances {
+            self.set(topic_partition, committed);
         }
-        self.by_partition.insert(topic_partition, committed);
-        true
+        advances
     }
 
-    /// Stores an offset unconditionally.
+    fn advances(&self, topic_partition: &TopicPartition, new: &CommittedOffset) -> bool {
+        let known = self.by_partition.get(topic_partition);
+        known.filter(|known| known.topic_id == new.topic_id).is_none_or(|known| {
+            known.offset < new.offset
+                || (known.offset == new.offset && known.metadata != new.metadata)
+        })
+    }
+
+    /// Returns whether a commit that only moves forward must store `new`, within `transaction` if
+    /// there is one. Fails while another transaction has a higher offset pending: the later record
+    /// would win, and the group would read that transaction's events again.
+    pub(super) fn check_advance(
+        &self,
+        topic_partition: &TopicPartition,
+        new: &CommittedOffset,
+        transaction: Option<&TransactionId>,
+    ) -> Result<bool, BrokerError> {
+        let higher = self.pending.effective_in(topic_partition);
+        let higher: Vec<_> = higher.filter(|it| it.offset.offset > new.offset).collect();
+        if !self.advances(topic_partition, new)
+            || higher.iter().any(|it| Some(&it.transaction) == transaction)
+        {
+            return Ok(false);
+        }
+        if higher.is_empty() {
+            return Ok(true);
+        }
+        let (topic, partition) = topic_partition;
+        Err(TransactionErrorKind::Concurrent.error(format!(
+            "an open transaction has a higher offset for partition {partition} of topic '{topic}'; \
+             commit again once it has ended"
+        )))
+    }
+
+    /// Stores an offset unconditionally. It takes precedence over the pending ones.
     pub(super) fn set(&mut self, topic_partition: TopicPartition, committed: CommittedOffset) {
+        self.pending.supersede(&topic_partition, &committed.topic_id);
         self.by_partition.insert(topic_partition, committed);
+    }
+
+    /// Applies the marker of a producer's transaction.
+    pub(super) fn end_transaction(&mut self, producer_id: i64, outcome: Outcome) {
+        self.by_partition.extend(self.pending.end(producer_id, outcome));
     }
 
     /// Updates the offsets of a topic that changed from `known` to `current`. New partitions start
@@ -102,8 +141,9 @@ impl Offsets {
     ) -> Vec<(TopicPartition, Option<CommittedOffset>)> {
         let id = current.map_or("", |current| &current.id);
         let of_topic = (name.to_owned(), 0)..=(name.to_owned(), u32::MAX);
-        let stale =
-            self.by_partition.range(of_topic).filter(|(_, committed)| committed.topic_id != id);
+        let pending = self.pending.iter().filter(|((topic, _), _)| topic == name);
+        let all = self.by_partition.range(of_topic).chain(pending.map(|(at, it)| (at, &it.offset)));
+        let stale = all.filter(|(_, committed)| committed.topic_id != id);
         let stale: Vec<TopicPartition> =
             stale.map(|(topic_partition, _)| topic_partition.clone()).collect();
         let known = known.filter(|known| known.id == id).map_or(0, |known| known.partitions);
@@ -114,11 +154,13 @@ impl Offsets {
         };
         let mut changes = LiteMap::new_vec();
         for topic_partition in stale {
-            self.by_partition.remove(&topic_partition);
+            self.remove(&topic_partition);
             changes.insert(topic_partition, None);
         }
         for topic_partition in new_partitions.map(|partition| (name.to_owned(), partition)) {
-            if !self.by_partition.contains_key(&topic_partition) {
+            if !self.by_partition.contains_key(&topic_partition)
+                && !self.pending.may_move(&topic_partition)
+            {
                 let committed = CommittedOffset::at_start_of(id, now_ms);
                 self.by_partition.insert(topic_partition.clone(), committed.clone());
                 changes.insert(topic_partition, Some(committed));
@@ -129,10 +171,9 @@ impl Offsets {
 
     /// Returns the names and ids of the topics with offsets or deletion markers.
     pub(super) fn topics(&self) -> impl Iterator<Item = (&str, &str)> {
-        let all = self
-            .by_partition
-            .iter()
-            .map(|(topic_partition, it)| (&*topic_partition.0, &*it.topic_id));
+        let pending = self.pending.iter().map(|(at, it)| (at, &it.offset));
+        let all = self.by_partition.iter().chain(pending);
+        let all = all.map(|(topic_partition, it)| (&*topic_partition.0, &*it.topic_id));
         all.collect::<BTreeSet<_>>().into_iter()
     }
 
@@ -140,7 +181,9 @@ impl Offsets {
         self.by_partition.get(topic_partition).filter(|committed| committed.has_topic())
     }
 
+    /// Removes a partition's committed and pending offsets.
     pub(super) fn remove(&mut self, topic_partition: &TopicPartition) {
+        self.pending.remove(topic_partition);
         self.by_partition.remove(topic_partition);
     }
 
@@ -148,13 +191,15 @@ impl Offsets {
         self.by_partition.iter().filter(|(_, committed)| committed.has_topic())
     }
 
-    /// Returns every partition with a stored record, including deletion markers.
+    /// Returns every partition with a stored record, including deletion markers and pending offsets.
     pub(super) fn topic_partitions(&self) -> impl Iterator<Item = &TopicPartition> {
-        self.by_partition.keys()
+        let only_pending =
+            self.pending.partitions().filter(|it| !self.by_partition.contains_key(*it));
+        self.by_partition.keys().chain(only_pending)
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.by_partition.is_empty()
+        self.by_partition.is_empty() && self.pending.is_empty()
     }
 }
 

@@ -17,6 +17,8 @@ pub(super) const MEMBER_TOPICS_MAX: usize = 32;
 pub(super) const METADATA_BYTES_MAX: usize = 4 << 10;
 /// Maximum number of offsets per commit.
 pub(super) const COMMIT_OFFSETS_MAX: usize = 20_000;
+/// Maximum number of offsets per group that await the outcome of their transactions.
+pub(super) const PENDING_OFFSETS_MAX: usize = 2 * COMMIT_OFFSETS_MAX;
 /// Maximum size of a stored group, below the record size limit.
 pub(super) const GROUP_BYTES_MAX: usize = 768 << 10;
 /// Maximum time for which a coordinator responds to members after it last confirmed its leadership.

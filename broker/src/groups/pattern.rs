@@ -9,8 +9,8 @@ const PATTERN_BYTES_MAX: usize = 4 << 10;
 /// Maximum size of a compiled pattern, which also bounds the time to match a name.
 const COMPILED_BYTES_MAX: usize = 256 << 10;
 
-/// Compiles a pattern that must match a whole topic name, or returns why it is invalid.
-pub(super) fn compile(pattern: &str) -> Result<Regex, String> {
+/// Compiles a pattern that must match a whole name, or returns why it is invalid.
+pub(crate) fn compile(pattern: &str) -> Result<Regex, String> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err(format!("it is longer than {PATTERN_BYTES_MAX} bytes"));
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use highwater_proto::internal::group_key::Subject;
 use highwater_proto::internal::{
     ClassicChunk, ClassicKey, ConsumerValue, CoordinatorKey, GroupKey, GroupValue, MemberValue,
-    OffsetKey, OffsetValue, OwnedTopic, SeenKey, SeenValue, TopicValue,
+    OffsetKey, OffsetTransaction, OffsetValue, OwnedTopic, SeenKey, SeenValue, TopicValue,
 };
 use litemap::LiteMap;
 use prost::Message;
@@ -18,7 +18,9 @@ use super::engine::{
 };
 use super::offsets::CommittedOffset;
 use super::options::GROUP_BYTES_MAX;
+use super::pending::{PendingOffset, TransactionId};
 use crate::coordinator::EncodedRecord;
+use crate::replica::ProducerEpoch;
 
 /// Format version of keys and values.
 const VERSION: u32 = 1;
@@ -109,20 +111,49 @@ pub(super) fn offset(
     topic_partition: &TopicPartition,
     committed: Option<&CommittedOffset>,
 ) -> EncodedRecord {
-    let name = OffsetKey {
-        group: group.to_owned(),
-        topic: topic_partition.0.clone(),
-        partition: topic_partition.1,
-    };
-    let value = committed.map(|committed| OffsetValue {
+    let value = committed.map(|committed| offset_value(committed).encode_to_vec().into());
+    (offset_key(group, topic_partition), value)
+}
+
+/// Encodes an offset for a transactional batch. It has the key of a committed offset, which it
+/// becomes without being written again.
+pub(super) fn pending_offset(
+    group: &str,
+    topic_partition: &TopicPartition,
+    pending: &PendingOffset,
+) -> EncodedRecord {
+    let name = pending.transaction.name.to_string();
+    let transaction = Some(OffsetTransaction { name, ownership_epoch: pending.ownership_epoch });
+    let value = OffsetValue { transaction, ..offset_value(&pending.offset) };
+    (offset_key(group, topic_partition), Some(value.encode_to_vec().into()))
+}
+
+fn offset_key(group: &str, (topic, partition): &TopicPartition) -> Bytes {
+    let (group, topic) = (group.to_owned(), topic.clone());
+    key(Subject::Offset(OffsetKey { group, topic, partition: *partition }))
+}
+
+fn offset_value(committed: &CommittedOffset) -> OffsetValue {
+    OffsetValue {
         offset: committed.offset,
         topic_id: committed.topic_id.clone(),
         metadata: committed.metadata.clone(),
         committed_at_ms: committed.committed_at_ms,
         leader_epoch: committed.leader_epoch,
         recovery_epoch: committed.recovery_epoch,
-    });
-    (key(Subject::Offset(name)), value.map(|value| value.encode_to_vec().into()))
+        transaction: None,
+    }
+}
+
+fn committed_offset(value: OffsetValue) -> CommittedOffset {
+    CommittedOffset {
+        offset: value.offset,
+        topic_id: value.topic_id,
+        metadata: value.metadata,
+        committed_at_ms: value.committed_at_ms,
+        leader_epoch: value.leader_epoch,
+        recovery_epoch: value.recovery_epoch,
+    }
 }
 
 /// Converts a timeout for storage.
@@ -226,44 +257,41 @@ pub(super) fn restore(now: Duration, value: GroupValue) -> Group {
     Group::restore(now, value.epoch, existing.collect(), members)
 }
 
+/// Decodes a key, unless it is from a later version.
+fn read_key(key: Option<Bytes>) -> Option<Subject> {
+    GroupKey::decode(key?).ok().filter(|key| key.version == VERSION)?.subject
+}
+
+/// Decodes a record of a transactional batch into its group, its partition and the offset.
+pub(super) fn read_pending(
+    producer: ProducerEpoch,
+    key: Option<Bytes>,
+    value: Option<Bytes>,
+) -> Option<(String, TopicPartition, PendingOffset)> {
+    let Subject::Offset(OffsetKey { group, topic, partition }) = read_key(key)? else {
+        return None;
+    };
+    let mut value = OffsetValue::decode(value?).ok()?;
+    let OffsetTransaction { name, ownership_epoch } = value.transaction.take()?;
+    let transaction = TransactionId { name: name.into(), producer };
+    let pending = PendingOffset { transaction, offset: committed_offset(value), ownership_epoch };
+    Some((group, (topic, partition), pending))
+}
+
 /// Decodes a record. One that is undecodable or from a later version is `Other`.
 pub(super) fn read(key: Option<Bytes>, value: Option<Bytes>) -> DecodedRecord {
-    let Some(Ok(key)) = key.map(GroupKey::decode) else {
-        return DecodedRecord::Other;
-    };
-    if key.version != VERSION {
-        return DecodedRecord::Other;
-    }
-    match key.subject {
+    match read_key(key) {
         Some(Subject::Group(name)) => match value.map(GroupValue::decode) {
             None => DecodedRecord::Group(name, None),
             Some(Ok(value)) => DecodedRecord::Group(name, Some(value)),
             Some(Err(_)) => DecodedRecord::Other,
         },
         Some(Subject::Offset(OffsetKey { group, topic, partition })) => {
-            let topic_partition = (topic, partition);
-            match value.map(OffsetValue::decode) {
-                None => DecodedRecord::Offset(group, topic_partition, None),
-                Some(Ok(value)) => {
-                    let OffsetValue {
-                        offset,
-                        topic_id,
-                        metadata,
-                        committed_at_ms,
-                        leader_epoch,
-                        recovery_epoch,
-                    } = value;
-                    let committed = CommittedOffset {
-                        offset,
-                        topic_id,
-                        metadata,
-                        committed_at_ms,
-                        leader_epoch,
-                        recovery_epoch,
-                    };
-                    DecodedRecord::Offset(group, topic_partition, Some(committed))
+            match value.map(OffsetValue::decode).transpose() {
+                Ok(value) => {
+                    DecodedRecord::Offset(group, (topic, partition), value.map(committed_offset))
                 }
-                Some(Err(_)) => DecodedRecord::Other,
+                Err(_) => DecodedRecord::Other,
             }
         }
         Some(Subject::Classic(ClassicKey { group, index })) => {

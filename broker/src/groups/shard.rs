@@ -1,6 +1,8 @@
 //! The state machine of one partition of the offsets topic: executes commands on its groups.
 
+mod commits;
 mod kafka;
+mod transactions;
 mod truncation;
 
 use std::collections::HashMap;
@@ -9,32 +11,36 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-use self::truncation::to_committed_offset;
+use self::truncation::rewind_fetched;
 use super::commands::{
-    ActivityReport, Command, Heartbeat, MemberOffset, MemberSession, ResponseSender, ToMember,
+    ActivityReport, Command, Heartbeat, MemberSession, ResponseSender, ToMember,
 };
 use super::consumer_protocol::JoinRejection;
 use super::context::Context;
-use super::dead_letters::{dead_letter_topic_of, is_exempt_from_expiry};
-use super::engine::{Group, JoinSpec, OwnedPartition, TopicPartition};
+use super::dead_letters::is_exempt_from_expiry;
+use super::engine::{Group, JoinSpec, TopicPartition};
 use super::loader::Loader;
-use super::offsets::{CommittedOffset, NewOffset};
-use super::options::{GroupOptions, LEADERSHIP_LEASE, METADATA_BYTES_MAX, PROGRESS_TIMEOUT_MAX};
+use super::offsets::CommittedOffset;
+use super::options::{GroupOptions, LEADERSHIP_LEASE, PROGRESS_TIMEOUT_MAX};
+use super::pending::{TransactionId, WriteId};
 use super::records;
 use super::rejected_joins::RejectedJoins;
-use super::returned;
 use super::state::{GroupState, Message, PendingOutput};
+use super::transactions::AbortRequest;
 use crate::cluster::{Node, SharedView};
-use crate::coordinator::{EncodedRecord, Now, Output, StateMachine, StoredRecord};
-use crate::error::{Argument, BrokerError, CapacityLimit};
+use crate::coordinator::{EncodedRecord, Now, Output, QueuedWrite, StateMachine, StoredRecord};
+use crate::error::{BrokerError, CapacityLimit};
 use crate::metrics::{GroupGauges, Metrics};
-use crate::replica::PartitionHandle;
+use crate::replica::{Outcome, PartitionHandle, ProducerEpoch};
 
 /// Interval between checks for expired groups.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(30);
 /// Number of times per retention period that an empty group's age is stored. A change of
 /// coordinator loses at most one such interval.
 const AGE_STEPS: u32 = 16;
+
+/// Offsets that are ready to be stored.
+type ResolvedOffsets = Vec<(TopicPartition, CommittedOffset)>;
 
 /// Dependencies shared by all coordinators.
 #[derive(Clone)]
@@ -43,6 +49,7 @@ pub(super) struct CoordinatorDeps {
     pub(super) metrics: Arc<Metrics>,
     pub(super) options: GroupOptions,
     pub(super) rejected_joins: Arc<RejectedJoins>,
+    pub(super) aborts: mpsc::Sender<AbortRequest>,
 }
 
 /// The coordinator of the groups in one partition of the offsets topic.
@@ -53,6 +60,9 @@ pub(super) struct Shard {
     loader: Loader,
     groups: HashMap<String, GroupState>,
     output: PendingOutput,
+    /// The current iteration's transactional writes.
+    writes: Vec<QueuedWrite<Self>>,
+    last_write_id: WriteId,
     /// The time at which the current iteration began.
     time: Now,
     /// The view for the current iteration, fixed so that all of its commands see the same topics.
@@ -74,8 +84,17 @@ impl StateMachine for Shard {
         records::leadership()
     }
 
-    fn restore(&mut self, record: StoredRecord) {
+    fn restore(&mut self, record: StoredRecord) -> Result<(), BrokerError> {
         self.loader.apply(records::read(record.key, record.value));
+        Ok(())
+    }
+
+    fn restore_transactional(&mut self, producer: ProducerEpoch, record: StoredRecord) {
+        self.loader.apply_transactional(producer, record);
+    }
+
+    fn restore_marker(&mut self, producer_id: i64, outcome: Outcome) {
+        self.loader.apply_marker(producer_id, outcome);
     }
 
     fn required_metadata_index(&self) -> u64 {
@@ -111,13 +130,18 @@ impl StateMachine for Shard {
     }
 
     fn take_output(&mut self) -> Output<Self> {
-        let PendingOutput { records, messages, responses, has_rebalanced } =
+        if !self.output.records.is_empty() {
+            self.store_metadata_index();
+        }
+        let PendingOutput { records, messages, responses, aborts, has_rebalanced } =
             std::mem::take(&mut self.output);
         let mut output = Output::<Self>::default();
         output.records = records;
-        if !output.records.is_empty() && self.applied_index > self.stored_index {
-            self.stored_index = self.applied_index;
-            output.records.push(records::metadata_index(self.stored_index));
+        output.writes = std::mem::take(&mut self.writes);
+        for TransactionId { name, producer } in aborts {
+            let request = AbortRequest { name: name.to_string(), producer };
+            // The group repeats a request that does not fit in the queue.
+            output.after_commit(|shard| _ = shard.deps.aborts.try_send(request));
         }
         if has_rebalanced {
             output.after_commit(|shard| shard.deps.metrics.group_rebalanced());
@@ -141,6 +165,8 @@ impl Shard {
             loader: Loader::default(),
             groups: HashMap::new(),
             output: PendingOutput::default(),
+            writes: Vec::new(),
+            last_write_id: 0,
             time: Now::default(),
             view: Arc::default(),
             applied_index: 0,
@@ -151,6 +177,14 @@ impl Shard {
 
     fn now(&self) -> Duration {
         self.time.monotonic
+    }
+
+    /// Stores the metadata index that this iteration's records depend on, if it is new.
+    fn store_metadata_index(&mut self) {
+        if self.applied_index > self.stored_index {
+            self.stored_index = self.applied_index;
+            self.output.records.push(records::metadata_index(self.stored_index));
+        }
     }
 
     fn deliver(&mut self, messages: Vec<Message>) {
@@ -253,7 +287,9 @@ impl Shard {
                 }
             }
             Command::CommitAsNonMember { group, offsets, reply_to } => {
-                let result = self.commit_as_non_member(&group, offsets, GroupState::advance);
+                let result = self
+                    .check_not_behind_pending(&group, &offsets)
+                    .and_then(|()| self.commit_as_non_member(&group, offsets, GroupState::advance));
                 self.respond(reply_to, result);
             }
             Command::Reset { group, mut offsets, dry_run, reply_to } => {
@@ -265,14 +301,10 @@ impl Shard {
                 self.respond(reply_to, result);
             }
             Command::Fetch { group, reply_to } => {
-                let committed = self.groups.get(&group).map(|state| {
-                    state
-                        .offsets
-                        .iter()
-                        .map(|(topic_partition, it)| (topic_partition.clone(), it.clone()))
-                        .collect()
-                });
-                self.respond(reply_to, Ok(committed.unwrap_or_default()));
+                let state = self.groups.get(&group);
+                let mut fetched = state.map(GroupState::fetch_offsets).unwrap_or_default();
+                rewind_fetched(&self.view, &mut fetched);
+                self.respond(reply_to, Ok(fetched));
             }
             Command::Describe { group, reply_to } => {
                 self.apply_all_effects();
@@ -305,6 +337,28 @@ impl Shard {
                 let result = self.commit_for_kafka(&group, &member, generation, offsets);
                 self.respond(reply_to, result);
             }
+            Command::KafkaTransactionalCommit {
+                group,
+                verified,
+                member,
+                generation,
+                offsets,
+                reply_to,
+            } => {
+                let sender = (member, generation);
+                self.commit_in_kafka_transaction(group, verified, sender, offsets, reply_to);
+            }
+            Command::NativeTransactionalCommit {
+                group,
+                verified,
+                member_id,
+                offsets,
+                reply_to,
+            } => {
+                self.commit_in_native_transaction(group, verified, &member_id, offsets, reply_to);
+            }
+            Command::WriteMarker { marker, reply_to } => self.write_marker(marker, reply_to),
+            Command::AbortOrphan { open, reply_to } => self.abort_orphan(open, reply_to),
         }
     }
 
@@ -388,128 +442,6 @@ impl Shard {
         state.send(&session.member_id, ToMember::Heartbeat { sequence }, &mut self.output);
     }
 
-    fn commit(&mut self, session: &MemberSession, request_id: u64, offsets: Vec<MemberOffset>) {
-        let (now, wall_ms) = (self.now(), self.time.wall_ms);
-        let Some(state) = self.groups.get_mut(&session.group) else { return };
-        if !state.is_current(&session.member_id, session.stream_id) {
-            return;
-        }
-        state.group.renew_deadlines(now, &session.member_id, true, Duration::ZERO);
-        let mut fenced = Vec::new();
-        let first_error = offsets.iter().find_map(|new| check_offset(new.offset, &new.metadata));
-        if let Some(error) = first_error {
-            let body = ToMember::Committed { request_id, outcome: Err(error) };
-            return state.send(&session.member_id, body, &mut self.output);
-        }
-        for MemberOffset { owned, offset, metadata, leader_epoch } in offsets {
-            let topic = state.group.topics().get(&owned.topic);
-            let (true, Some(topic)) = (state.group.owns(&session.member_id, &owned), topic) else {
-                fenced.push(owned);
-                continue;
-            };
-            // Use the id of the assigned topic, even if the name has since been reused.
-            let topic_id = topic.id.clone();
-            let OwnedPartition { topic, partition, .. } = owned;
-            let new = NewOffset { topic, topic_id, partition, offset, metadata, leader_epoch };
-            let (topic_partition, committed) = to_committed_offset(&self.view, new, wall_ms);
-            state.advance(&session.group, topic_partition, committed, &mut self.output);
-        }
-        self.deps.metrics.group_committed();
-        let body = ToMember::Committed { request_id, outcome: Ok(fenced) };
-        state.send(&session.member_id, body, &mut self.output);
-    }
-
-    /// Advances committed offsets that retention has overtaken to the log start, and reports the
-    /// skipped events.
-    fn skip_deleted(&mut self, session: &MemberSession, starts: Vec<(OwnedPartition, i64)>) {
-        let now_ms = self.time.wall_ms;
-        let Some(state) = self.groups.get_mut(&session.group) else { return };
-        for (owned, start) in starts {
-            let topic_partition = (owned.topic.clone(), owned.partition);
-            let known =
-                state.offsets.get(&topic_partition).filter(|known| known.offset < start).cloned();
-            let Some(known) = known.filter(|_| state.group.owns(&session.member_id, &owned)) else {
-                continue;
-            };
-            let (group, from) = (&session.group, known.offset);
-            tracing::warn!(
-                group,
-                topic = owned.topic,
-                partition = owned.partition,
-                from,
-                to = start,
-                "retention deleted events before a consumer group had read them; it continues at the first remaining event"
-            );
-            self.deps.metrics.group_skipped(start.abs_diff(from));
-            let committed = CommittedOffset { offset: start, committed_at_ms: now_ms, ..known };
-            state.advance(group, topic_partition, committed, &mut self.output);
-        }
-    }
-
-    /// Validates a commit from a non-member, which is allowed only while the group is empty.
-    fn check_non_member_commit(
-        &self,
-        group: &str,
-        offsets: &[NewOffset],
-    ) -> Result<(), BrokerError> {
-        let members = self.groups.get(group).map_or(0, GroupState::members);
-        if members > 0 {
-            return Err(BrokerError::GroupNotEmpty { group: group.to_owned(), members });
-        }
-        for new in offsets {
-            let Some(topic) = self.view.topics.get(&new.topic) else {
-                return Err(self.deps.node.unknown_topic(&new.topic));
-            };
-            if !new.topic_id.is_empty() && new.topic_id != topic.id {
-                return Err(BrokerError::TopicIdMismatch {
-                    topic: new.topic.clone(),
-                    expected: new.topic_id.clone(),
-                    found: topic.id.clone(),
-                });
-            }
-            let partitions = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
-            if new.partition >= partitions {
-                let (topic, partition) = (new.topic.clone(), new.partition);
-                return Err(BrokerError::UnknownPartition { topic, partition, partitions });
-            }
-            if let Some(error) = check_offset(new.offset, &new.metadata) {
-                return Err(error);
-            }
-        }
-        Ok(())
-    }
-
-    fn commit_as_non_member(
-        &mut self,
-        group: &str,
-        offsets: Vec<NewOffset>,
-        store: fn(&mut GroupState, &str, TopicPartition, CommittedOffset, &mut PendingOutput),
-    ) -> Result<(), BrokerError> {
-        self.check_non_member_commit(group, &offsets)?;
-        let (now, wall_ms) = (self.now(), self.time.wall_ms);
-        let view = Arc::clone(&self.view);
-        self.create_group(group)?;
-        let state = self.groups.entry(group.to_owned()).or_default();
-        state.touch(group, now, &mut self.output);
-        for new in offsets {
-            let topic_id = view.topics.get(&new.topic).map(|it| it.id.clone()).unwrap_or_default();
-            let (topic_partition, committed) =
-                to_committed_offset(&view, NewOffset { topic_id, ..new }, wall_ms);
-            store(state, group, topic_partition, committed, &mut self.output);
-        }
-        Ok(())
-    }
-
-    fn merge_returned_letters(&self, group: &str, offsets: &mut [NewOffset]) {
-        let state = self.groups.get(group).filter(|_| dead_letter_topic_of(group).is_some());
-        let Some(state) = state else { return };
-        for new in offsets {
-            if let Some(known) = state.offsets.get(&(new.topic.clone(), new.partition)) {
-                returned::merge(new, known);
-            }
-        }
-    }
-
     fn delete(&mut self, group: String) -> Result<(), BrokerError> {
         // A member that has just left may still await its response.
         self.apply_all_effects();
@@ -524,23 +456,4 @@ impl Shard {
         self.groups.remove(&group);
         Ok(())
     }
-}
-
-fn check_offset(offset: i64, metadata: &str) -> Option<BrokerError> {
-    let invalid_argument = |field: &str, why: String| {
-        Some(BrokerError::InvalidArgument { field: field.to_owned(), why })
-    };
-    if offset < 0 {
-        return invalid_argument(
-            "offset",
-            format!("{offset} is not a valid offset: offsets start at 0"),
-        );
-    }
-    if metadata.len() > METADATA_BYTES_MAX {
-        return invalid_argument(
-            Argument::OffsetMetadata.name(),
-            format!("must be at most {METADATA_BYTES_MAX} bytes"),
-        );
-    }
-    None
 }

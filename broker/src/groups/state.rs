@@ -8,6 +8,7 @@ mod describe;
 mod mixed;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -27,6 +28,7 @@ use super::engine::{Group, JoinSpec, OwnedPartition, RemovalReason, Topic, Topic
 use super::loader::StoredGroup;
 use super::offsets::{CommittedOffset, Offsets};
 use super::options::LEADERSHIP_LEASE;
+use super::pending::TransactionId;
 use super::records;
 use crate::coordinator::EncodedRecord;
 use crate::error::BrokerError;
@@ -58,6 +60,8 @@ pub(super) struct PendingOutput {
     pub(super) records: Vec<EncodedRecord>,
     pub(super) messages: Vec<Message>,
     pub(super) responses: Vec<Box<dyn FnOnce() + Send>>,
+    /// The transactions to have aborted.
+    pub(super) aborts: Vec<TransactionId>,
     /// Whether membership or ownership changed.
     pub(super) has_rebalanced: bool,
 }
@@ -94,6 +98,8 @@ pub(super) struct GroupState {
     empty_before: Duration,
     /// The empty duration last written to the log.
     empty_stored: Duration,
+    /// When to repeat the abort requests, while there are abandoned transactions.
+    next_abort_request: Option<Duration>,
     connections: HashMap<String, Connection>,
     activity: HashMap<TopicPartition, Activity>,
 }
@@ -125,6 +131,7 @@ impl GroupState {
             ..Self::default()
         };
         state.update_empty_since(now);
+        state.update_holds();
         state
     }
 
@@ -287,6 +294,7 @@ impl GroupState {
     pub(super) fn apply_effects(&mut self, context: Context<'_>, output: &mut PendingOutput) {
         let Context { name, now, catalog } = context;
         self.sync_classic_members(context);
+        self.update_holds();
         self.group.balance();
         self.release_for_kafka_members();
         let effects = self.group.take_effects();
@@ -316,7 +324,7 @@ impl GroupState {
             output.respond(waiter, Ok(reply));
         }
         let deadlines = self.group.next_deadline().into_iter().chain(self.classic.next_deadline());
-        self.due = deadlines.min().unwrap_or(Duration::MAX);
+        self.due = deadlines.chain(self.request_aborts(now, output)).min().unwrap_or(Duration::MAX);
     }
 
     fn assignment(&self, member_id: &str) -> ToMember {
@@ -399,9 +407,10 @@ impl GroupState {
         output.records.push(records::group_tombstone(name));
     }
 
-    /// Whether the group is empty, and its offsets have expired or there are none.
+    /// Whether the group is empty, and its offsets have expired or there are none. It never expires
+    /// while offsets are pending.
     pub(super) fn is_expired(&self, now: Duration, retention: Duration) -> bool {
         let is_old = self.empty_for(now) >= retention;
-        self.is_empty() && (is_old || self.offsets.is_empty())
+        self.is_empty() && self.offsets.pending.is_empty() && (is_old || self.offsets.is_empty())
     }
 }

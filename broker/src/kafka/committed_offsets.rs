@@ -1,5 +1,7 @@
 //! OffsetCommit, OffsetFetch and OffsetDelete, over the committed offsets that all protocols share.
 
+use std::collections::BTreeSet;
+
 use litemap::LiteMap;
 
 use super::topic_key::TopicKey;
@@ -12,7 +14,7 @@ use crate::service::{CommitError, CommitOutcome, PartitionError, VisibleOffsets}
 const FIRST_TOPIC_ID_VERSION: i16 = 10;
 
 /// Topics of a request, each with its partitions.
-type Topics<T> = Vec<(TopicKey, Vec<T>)>;
+pub(super) type Topics<T> = Vec<(TopicKey, Vec<T>)>;
 
 /// One partition of an OffsetFetch response.
 struct FetchedOffset {
@@ -43,8 +45,29 @@ fn map_partitions<T, U>(topics: Topics<T>, result: impl Fn(&TopicKey, T) -> U) -
     results.collect()
 }
 
+/// Returns each partition's code in a commit. `code` maps an error that is not specific to one.
+pub(super) fn commit_codes(
+    topics: Topics<(i32, NewOffset)>,
+    CommitOutcome { rejected, others }: CommitOutcome,
+    code: impl FnOnce(&CommitError) -> i16,
+) -> Topics<(i32, i16)> {
+    let others = others.as_ref().err().map_or(errors::NONE, code);
+    map_partitions(topics, |topic, (index, _)| {
+        let error = rejected.get(&topic_partition(topic, index));
+        (index, error.map_or(others, |error| partition_code(topic, *error)))
+    })
+}
+
+/// Whether a fetch of `topics`, or of all topics, includes one of `partitions`.
+fn includes_any(topics: Option<&Topics<i32>>, partitions: &BTreeSet<TopicPartition>) -> bool {
+    let includes = |(topic, indexes): &(TopicKey, Vec<i32>)| {
+        indexes.iter().any(|index| partitions.contains(&topic_partition(topic, *index)))
+    };
+    !partitions.is_empty() && topics.is_none_or(|topics| topics.iter().any(includes))
+}
+
 /// Writes the error codes in request order.
-fn write_codes(topics: Topics<(i32, i16)>, out: &mut Writer) {
+pub(super) fn write_codes(topics: Topics<(i32, i16)>, out: &mut Writer) {
     out.list(topics, |out, (topic, partitions)| {
         topic.write(out);
         out.list(partitions, |out, (index, code)| {
@@ -97,18 +120,9 @@ impl Kafka {
         let all = topics.iter().flat_map(|(_, partitions)| partitions);
         let offsets = all.map(|(_, new)| new.clone()).collect();
         let member = (member_id, instance_id);
-        let CommitOutcome { rejected, others } =
+        let outcome =
             self.service.commit_partitions(&self.caller, &group, member, generation, offsets).await;
-        let others = match others {
-            Ok(()) => errors::NONE,
-            Err(CommitError::Group(error)) => errors::code_for_group(&error),
-            Err(CommitError::ClassicMember(error)) => errors::code_for_classic(&error),
-            Err(CommitError::ConsumerMember(error)) => errors::code_for_member(&error),
-        };
-        let codes = map_partitions(topics, |topic, (index, _)| {
-            let error = rejected.get(&topic_partition(topic, index));
-            (index, error.map_or(others, |error| partition_code(topic, *error)))
-        });
+        let codes = commit_codes(topics, outcome, errors::code_for_commit);
         if version >= 3 {
             out.i32(0);
         }
@@ -146,12 +160,14 @@ impl Kafka {
                 body.tags().map(|()| group)
             })?,
         };
+        let require_stable = version >= 7 && body.boolean()?;
         if version >= 3 {
             out.i32(0);
         }
         let mut results = Vec::with_capacity(groups.len());
         for (group, topics) in groups {
-            let (code, rows) = self.committed_offsets(version, &group, topics).await;
+            let (code, rows) =
+                self.committed_offsets(version, &group, topics, require_stable).await;
             results.push((group, code, rows));
         }
         let write_topics = |out: &mut Writer, rows: Topics<FetchedOffset>| {
@@ -189,47 +205,58 @@ impl Kafka {
     }
 
     /// Returns the group's error code and its offsets in `topics`, or in all visible topics.
+    /// With `require_stable`, a partition with pending offsets has an error instead (KIP-447).
     async fn committed_offsets(
         &self,
         version: i16,
         group: &str,
         topics: Option<Topics<i32>>,
+        require_stable: bool,
     ) -> (i16, Topics<FetchedOffset>) {
         let names = topics.iter().flatten().map(|(topic, _)| topic.name.as_str());
         // An unknown topic ID has no name.
         let names = names.filter(|name| !name.is_empty()).collect();
         let visible = self.service.visible_offsets(&self.caller, group, names).await;
-        let VisibleOffsets { offsets, denied } = match visible {
+        let visible = visible.map_err(|error| errors::code_for_group(&error)).and_then(|visible| {
+            // A native member's successor must wait for its transaction, even without
+            // `require_stable`. Every client retries this code.
+            match !require_stable && includes_any(topics.as_ref(), &visible.abandoned) {
+                true => Err(errors::COORDINATOR_LOAD_IN_PROGRESS),
+                false => Ok(visible),
+            }
+        });
+        let VisibleOffsets { mut offsets, pending, denied, .. } = match visible {
             Ok(visible) => visible,
-            Err(error) => {
-                let code = errors::code_for_group(&error);
+            Err(code) => {
                 // Before version 2 only partitions can carry the error.
                 let topics = topics.filter(|_| version < 2).unwrap_or_default();
                 let failed = |_: &TopicKey, index| FetchedOffset { index, committed: None, code };
                 return (code, map_partitions(topics, failed));
             }
         };
+        let unstable = if require_stable { pending } else { BTreeSet::new() };
+        offsets.retain(|partition, _| !unstable.contains(partition));
         let Some(topics) = topics else {
+            let stable = offsets.into_iter().map(|(at, offset)| (at, Some(offset), errors::NONE));
+            let unstable =
+                unstable.into_iter().map(|at| (at, None, errors::UNSTABLE_OFFSET_COMMIT));
             let mut all: LiteMap<String, Vec<FetchedOffset>> = LiteMap::new();
-            for ((topic, partition), offset) in offsets {
+            for ((topic, partition), committed, code) in stable.chain(unstable) {
                 let index = i32::try_from(partition).unwrap_or(-1);
-                let row = FetchedOffset { index, committed: Some(offset), code: errors::NONE };
-                all.entry(topic).or_default().push(row);
+                all.entry(topic).or_default().push(FetchedOffset { index, committed, code });
             }
             let by_id = version >= FIRST_TOPIC_ID_VERSION;
             let all = all.into_iter().map(|(name, rows)| (self.topic_key(by_id, name), rows));
             return (errors::NONE, all.collect());
         };
         let rows = map_partitions(topics, |topic, index| {
+            let partition = topic_partition(topic, index);
             let code = match denied.contains(&topic.name) {
                 true => errors::TOPIC_AUTHORIZATION_FAILED,
+                false if unstable.contains(&partition) => errors::UNSTABLE_OFFSET_COMMIT,
                 false => topic.code(errors::NONE),
             };
-            FetchedOffset {
-                index,
-                committed: offsets.get(&topic_partition(topic, index)).cloned(),
-                code,
-            }
+            FetchedOffset { index, committed: offsets.get(&partition).cloned(), code }
         });
         (errors::NONE, rows)
     }

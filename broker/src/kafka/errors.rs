@@ -5,10 +5,10 @@
 
 use highwater_proto::batch::BatchError;
 
-use crate::error::{Argument, BrokerError, CapacityLimit};
+use crate::error::{Argument, BrokerError, CapacityLimit, TransactionErrorKind};
 use crate::groups::classic::ClassicError;
 use crate::groups::{JoinRejection, MemberError};
-use crate::service::CallError;
+use crate::service::{CallError, CommitError};
 
 pub(super) const UNKNOWN_SERVER_ERROR: i16 = -1;
 pub(super) const NONE: i16 = 0;
@@ -20,10 +20,11 @@ pub(super) const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 const REQUEST_TIMED_OUT: i16 = 7;
 const MESSAGE_TOO_LARGE: i16 = 10;
 pub(super) const OFFSET_METADATA_TOO_LARGE: i16 = 12;
-const COORDINATOR_LOAD_IN_PROGRESS: i16 = 14;
+pub(super) const COORDINATOR_LOAD_IN_PROGRESS: i16 = 14;
 pub(super) const COORDINATOR_NOT_AVAILABLE: i16 = 15;
 const NOT_COORDINATOR: i16 = 16;
 pub(super) const INVALID_TOPIC_EXCEPTION: i16 = 17;
+const NOT_ENOUGH_REPLICAS: i16 = 19;
 pub(super) const INVALID_REQUIRED_ACKS: i16 = 21;
 const ILLEGAL_GENERATION: i16 = 22;
 const INCONSISTENT_GROUP_PROTOCOL: i16 = 23;
@@ -42,7 +43,12 @@ pub(super) const INVALID_REQUEST: i16 = 42;
 pub(super) const POLICY_VIOLATION: i16 = 44;
 const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
 const INVALID_PRODUCER_EPOCH: i16 = 47;
-pub(super) const INVALID_TXN_STATE: i16 = 48;
+const INVALID_TXN_STATE: i16 = 48;
+const INVALID_PRODUCER_ID_MAPPING: i16 = 49;
+const INVALID_TRANSACTION_TIMEOUT: i16 = 50;
+pub(super) const CONCURRENT_TRANSACTIONS: i16 = 51;
+pub(super) const TRANSACTIONAL_ID_AUTHORIZATION_FAILED: i16 = 53;
+pub(super) const OPERATION_NOT_ATTEMPTED: i16 = 55;
 const KAFKA_STORAGE_ERROR: i16 = 56;
 const NON_EMPTY_GROUP: i16 = 68;
 pub(super) const GROUP_ID_NOT_FOUND: i16 = 69;
@@ -58,7 +64,9 @@ const GROUP_MAX_SIZE_REACHED: i16 = 81;
 pub(super) const FENCED_INSTANCE_ID: i16 = 82;
 pub(super) const GROUP_SUBSCRIBED_TO_TOPIC: i16 = 86;
 const INVALID_RECORD: i16 = 87;
+pub(super) const UNSTABLE_OFFSET_COMMIT: i16 = 88;
 const THROTTLING_QUOTA_EXCEEDED: i16 = 89;
+const PRODUCER_FENCED: i16 = 90;
 pub(super) const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 pub(super) const GROUP_AUTHORIZATION_FAILED: i16 = 30;
 pub(super) const CLUSTER_AUTHORIZATION_FAILED: i16 = 31;
@@ -66,13 +74,20 @@ pub(super) const UNSUPPORTED_SASL_MECHANISM: i16 = 33;
 pub(super) const SASL_AUTHENTICATION_FAILED: i16 = 58;
 pub(super) const RESOURCE_NOT_FOUND: i16 = 91;
 pub(super) const UNKNOWN_TOPIC_ID: i16 = 100;
+pub(super) const TRANSACTIONAL_ID_NOT_FOUND: i16 = 105;
 const FENCED_MEMBER_EPOCH: i16 = 110;
 const UNRELEASED_INSTANCE_ID: i16 = 111;
 pub(super) const UNSUPPORTED_ASSIGNOR: i16 = 112;
 const STALE_MEMBER_EPOCH: i16 = 113;
 pub(super) const MISMATCHED_ENDPOINT_TYPE: i16 = 114;
 pub(super) const UNSUPPORTED_ENDPOINT_TYPE: i16 = 115;
-const INVALID_REGULAR_EXPRESSION: i16 = 128;
+pub(super) const TRANSACTION_ABORTABLE: i16 = 120;
+pub(super) const INVALID_REGULAR_EXPRESSION: i16 = 128;
+
+/// The first version of Produce that knows `TRANSACTION_ABORTABLE`.
+const PRODUCE_ABORTABLE_VERSION: i16 = 11;
+/// The first version of Produce that adds its partitions to the transaction (KIP-890).
+pub(super) const PRODUCE_TV2_VERSION: i16 = 12;
 
 /// The attribute bit of control batches, which only brokers may write.
 const ATTRIBUTE_CONTROL: i16 = 1 << 5;
@@ -81,6 +96,7 @@ const ATTRIBUTE_CONTROL: i16 = 1 << 5;
 pub(super) fn code_for(error: &BrokerError) -> i16 {
     match (error, Argument::from_error(error)) {
         (BrokerError::InvalidBatch(error), _) => code_for_batch(error),
+        (BrokerError::Transaction { .. }, _) => code_for_transaction(error, false),
         (_, Some(Argument::TopicName)) => INVALID_TOPIC_EXCEPTION,
         (_, Some(Argument::TopicConfig)) => INVALID_CONFIG,
         (_, Some(Argument::Partitions)) => INVALID_PARTITIONS,
@@ -167,10 +183,48 @@ pub(super) fn invalid_record(error: &BrokerError) -> Option<i32> {
 
 /// Returns the code for Produce. Overload is transient but has no code that producers know, so it
 /// is reported as a timeout.
-pub(super) fn code_for_produce(error: &BrokerError) -> i16 {
+pub(super) fn code_for_produce(error: &BrokerError, version: i16) -> i16 {
+    use TransactionErrorKind as Kind;
+    match (error, Kind::from_error(error)) {
+        (BrokerError::Overloaded { .. }, _) => REQUEST_TIMED_OUT,
+        (_, Some(Kind::InvalidState)) if version >= PRODUCE_ABORTABLE_VERSION => {
+            TRANSACTION_ABORTABLE
+        }
+        (_, Some(Kind::Concurrent)) if version >= PRODUCE_TV2_VERSION => CONCURRENT_TRANSACTIONS,
+        // Every producer retries this code, and knows that nothing was written.
+        (_, Some(_)) if error.is_retriable() => NOT_ENOUGH_REPLICAS,
+        _ => code_for(error),
+    }
+}
+
+/// Returns the code for a request about a transactional ID. Old versions of a request have no
+/// `PRODUCER_FENCED`.
+///
+/// A request whose outcome is unknown gets a code for an unavailable coordinator. Applications take
+/// the others, even a timeout, to mean that a transaction has not committed.
+pub(super) fn code_for_transaction(error: &BrokerError, knows_producer_fenced: bool) -> i16 {
+    use TransactionErrorKind as Kind;
+    let fenced = if knows_producer_fenced { PRODUCER_FENCED } else { INVALID_PRODUCER_EPOCH };
     match error {
-        BrokerError::Overloaded { .. } => REQUEST_TIMED_OUT,
-        error => code_for(error),
+        BrokerError::Transaction { kind, .. } => match kind {
+            Kind::Unknown => INVALID_PRODUCER_ID_MAPPING,
+            Kind::Fenced | Kind::Aborted => fenced,
+            Kind::InvalidState => INVALID_TXN_STATE,
+            Kind::Concurrent => CONCURRENT_TRANSACTIONS,
+            Kind::InvalidTimeout => INVALID_TRANSACTION_TIMEOUT,
+            // Not MESSAGE_TOO_LARGE, which makes a producer split its batch and try again.
+            Kind::TooManyPartitions => POLICY_VIOLATION,
+            Kind::TooManyOpen | Kind::CoordinatorUnavailable | Kind::CoordinatorFenced => {
+                COORDINATOR_NOT_AVAILABLE
+            }
+        },
+        BrokerError::ProducerFenced { .. } => fenced,
+        BrokerError::NotCoordinator { .. } | BrokerError::NotLeader { .. } => NOT_COORDINATOR,
+        BrokerError::NotAllowed { .. } | BrokerError::NotAuthenticated { .. } => {
+            TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+        }
+        BrokerError::InvalidArgument { .. } => INVALID_REQUEST,
+        _ => COORDINATOR_NOT_AVAILABLE,
     }
 }
 
@@ -197,6 +251,16 @@ pub(super) fn code_for_group(error: &BrokerError) -> i16 {
             }
             code => code,
         },
+    }
+}
+
+/// Returns the code for an offset commit that stored nothing.
+pub(super) fn code_for_commit(error: &CommitError) -> i16 {
+    match error {
+        CommitError::Group(error) => code_for_group(error),
+        CommitError::Transaction(error) => code_for_transaction(error, false),
+        CommitError::ClassicMember(error) => code_for_classic(error),
+        CommitError::ConsumerMember(error) => code_for_member(error),
     }
 }
 

@@ -12,6 +12,7 @@ use crate::service::JoinError;
 
 /// The coordinator key type of groups, the only one that is supported.
 const GROUP: i8 = 0;
+const TRANSACTION: i8 = 1;
 
 /// One result of FindCoordinator.
 struct CoordinatorResult {
@@ -71,17 +72,34 @@ impl Kafka {
             code,
             message: Some(message),
         };
-        if kind != GROUP {
+        let found = match kind {
+            GROUP => {
+                let found = self.service.find_coordinator(&self.caller, &key).await;
+                found.map_err(|error| (errors::code_for_group(&error), error))
+            }
+            TRANSACTION => {
+                let found = self.service.find_transaction_coordinator(&self.caller, &key).await;
+                found.map_err(|error| (errors::code_for_transaction(&error, true), error))
+            }
             // COORDINATOR_NOT_AVAILABLE would make the client retry forever.
-            let message = "this broker has no transactions yet: remove transactional.id from the producer's settings; it stays idempotent";
-            return failed(key, errors::INVALID_REQUEST, message.to_owned());
-        }
-        let (found, node) = match self.service.find_coordinator(&self.caller, &key).await {
+            _ => {
+                let message = format!("{kind} is not a supported coordinator type");
+                return failed(key, errors::INVALID_REQUEST, message);
+            }
+        };
+        let (found, node) = match found {
             Ok(found) => found,
-            Err(error) => {
-                let code = match errors::code_for_group(&error) {
-                    code @ (errors::INVALID_GROUP_ID | errors::GROUP_AUTHORIZATION_FAILED) => code,
-                    _ => errors::COORDINATOR_NOT_AVAILABLE,
+            Err((code, error)) => {
+                let final_codes = [
+                    errors::INVALID_GROUP_ID,
+                    errors::INVALID_REQUEST,
+                    errors::GROUP_AUTHORIZATION_FAILED,
+                    errors::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+                ];
+                let code = if final_codes.contains(&code) {
+                    code
+                } else {
+                    errors::COORDINATOR_NOT_AVAILABLE
                 };
                 return failed(key, code, error.to_string());
             }
@@ -93,7 +111,7 @@ impl Kafka {
             }
             _ => {
                 let message = format!(
-                    "node {found} coordinates the group and has no listener for Kafka's protocol (kafka.listen)"
+                    "node {found} is the coordinator, and has no listener for Kafka's protocol (kafka.listen)"
                 );
                 failed(key, errors::COORDINATOR_NOT_AVAILABLE, message)
             }

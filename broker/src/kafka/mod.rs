@@ -31,6 +31,9 @@ mod throttle;
 mod topic_key;
 mod topic_partitions;
 mod topics;
+mod transaction_admin;
+mod transaction_offsets;
+mod transactions;
 mod users;
 mod wire;
 

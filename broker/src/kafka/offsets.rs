@@ -1,9 +1,8 @@
-//! ListOffsets and InitProducerId.
+//! ListOffsets.
 
 use super::fetch::read_isolation;
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
-use crate::error::BrokerError;
 use crate::join::join_all;
 use crate::service::{FoundOffset, Isolation, OffsetQuery, wire_offset};
 
@@ -149,33 +148,5 @@ impl Kafka {
         let found =
             self.service.find_offset(&self.caller, topic, partition, query, isolation, known_epoch);
         found.await.map_err(|error| errors::code_for(&error))
-    }
-
-    pub(super) async fn init_producer_id(
-        &self,
-        version: i16,
-        body: &mut Reader,
-        out: &mut Writer,
-    ) -> Result<(), ProtocolError> {
-        let is_transactional = body.nullable_string()?.is_some();
-        let _timeout = body.i32()?;
-        // From version 3, a client may send its previous id. It always gets a new one, and restarts
-        // its sequences.
-        let _ = version;
-        let (code, id, epoch) = match is_transactional {
-            true => (errors::INVALID_REQUEST, -1, -1),
-            false => match self.service.allocate_kafka_producer_id(&self.caller).await {
-                Ok(id) => (errors::NONE, id, 0),
-                Err(BrokerError::NotAllowed { .. } | BrokerError::NotAuthenticated { .. }) => {
-                    (errors::CLUSTER_AUTHORIZATION_FAILED, -1, -1)
-                }
-                Err(error) => (errors::code_for_group(&error), -1, -1),
-            },
-        };
-        out.i32(0);
-        out.i16(code);
-        out.i64(id);
-        out.i16(epoch);
-        Ok(())
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
-use highwater_proto::batch::MessageFormat;
+use highwater_proto::batch::{BatchHeader, MessageFormat};
 use highwater_proto::v1;
 
 use super::request::{Request, ResponseResult};
@@ -15,7 +15,7 @@ use super::topic_key::TopicKey;
 use super::wire::ProtocolError;
 use super::{Client, Kafka, errors, throttle};
 use crate::error::BrokerError;
-use crate::service::{BatchOrigin, PendingAppend, TIMEOUT_MS_DEFAULT};
+use crate::service::{BatchOrigin, Enlist, PendingAppend, TIMEOUT_MS_DEFAULT, TransactionPermit};
 
 /// The first version that identifies topics by ID.
 const FIRST_TOPIC_ID_VERSION: i16 = 13;
@@ -75,7 +75,8 @@ pub(super) async fn begin(
 ) -> Result<BoxFuture<'static, ResponseResult>, ProtocolError> {
     let version = request.version;
     let body = &mut request.body;
-    let is_transactional = version >= 3 && body.nullable_string()?.is_some();
+    let transactional_id =
+        if version >= FIRST_BATCH_VERSION { body.nullable_string()? } else { None };
     let (acks, timeout_ms) = (body.i16()?, body.i32()?);
     let topics = body.list(|body| {
         let name = kafka.read_topic_key(version >= FIRST_TOPIC_ID_VERSION, body)?;
@@ -86,9 +87,6 @@ pub(super) async fn begin(
         body.tags().map(|()| (name, partitions))
     })?;
     let level = match acks {
-        _ if is_transactional => {
-            Err(Rejection::new(errors::INVALID_TXN_STATE, "transactions are not available yet"))
-        }
         -1 => Ok(v1::Acks::QuorumFsync),
         0 | 1 => Ok(v1::Acks::Leader),
         _ => Err(Rejection::new(errors::INVALID_REQUIRED_ACKS, "acks must be 0, 1 or all")),
@@ -104,6 +102,7 @@ pub(super) async fn begin(
         None => admitted.await,
     };
     let throttle_ms = throttle::throttle_time_ms(admitted.map_err(|_| throttle::ACCESS_CHANGED)?);
+    let transaction = transactional_id.map(|name| kafka.permit_transaction(name, version));
     let now = kafka.service.clock.monotonic();
     // A connection admits one request at a time, so no other needs the cache meanwhile.
     let mut publish_cache = std::mem::take(&mut *kafka.session.publish_cache.lock());
@@ -116,13 +115,18 @@ pub(super) async fn begin(
             let topic_id = || kafka.topic_id(&topic.name);
             let received = client.sequences.receive(&topic.name, index, &records, now, topic_id);
             let partition = u32::try_from(index).unwrap_or(u32::MAX);
-            let outcome = match &level {
-                Err(rejection) => Err(rejection.clone()),
-                Ok(_) if !seen.insert((topic.name.clone(), index)) => Err(Rejection::new(
+            // As in Kafka, a request with a transactional ID may also carry plain batches.
+            let is_transactional =
+                || BatchHeader::read(&records).is_ok_and(|it| it.is_transactional());
+            let transaction = transaction.as_ref().filter(|_| is_transactional()).cloned();
+            let outcome = match (&level, transaction.transpose()) {
+                (Err(rejection), _) => Err(rejection.clone()),
+                (_, Err(rejection)) => Err(rejection),
+                _ if !seen.insert((topic.name.clone(), index)) => Err(Rejection::new(
                     errors::INVALID_REQUEST,
                     "the partition appears more than once in the request",
                 )),
-                Ok(level) => {
+                (Ok(level), Ok(transaction)) => {
                     let mut batch = v1::ProduceBatch {
                         topic: topic.name.clone(),
                         partition,
@@ -143,12 +147,11 @@ pub(super) async fn begin(
                                 service.convert_message_set(caller, &topic.name, partition, set);
                             batch.batch = converted.boxed().await?;
                         }
-                        service
-                            .append(caller, &mut publish_cache, &client.in_flight, batch, origin)
-                            .await
+                        let (allowed, in_flight) = (&mut publish_cache, &client.in_flight);
+                        service.append(caller, allowed, in_flight, batch, origin, transaction).await
                     };
                     appended.await.map_err(|error| {
-                        let rejection = kafka.rejection(&error);
+                        let rejection = kafka.rejection(&error, version);
                         Rejection { code: topic.code(rejection.code), ..rejection }
                     })
                 }
@@ -189,6 +192,7 @@ async fn finish(
     throttle_ms: i32,
     pending: Vec<(TopicKey, Vec<PendingPartition>)>,
 ) -> ResponseResult {
+    let version = request.version;
     let topics = pending.into_iter().map(|(topic, partitions)| async {
         let waits = partitions.into_iter().map(|entry| {
             let topic = topic.name.clone();
@@ -204,7 +208,7 @@ async fn finish(
                             base_offset: ack.base_offset,
                             log_append_time_ms: is_stamped.then_some(ack.append_time_ms),
                         });
-                        written.map_err(|error| kafka.rejection(&error))
+                        written.map_err(|error| kafka.rejection(&error, version))
                     }
                 };
                 if let (Ok(_), Some(batch)) = (&written, entry.received) {
@@ -230,7 +234,6 @@ async fn finish(
             false => Ok(None),
         };
     }
-    let version = request.version;
     let mut out = request.start_response();
     out.list(topics, |out, (topic, outcomes)| {
         topic.write(out);
@@ -271,10 +274,29 @@ async fn finish(
 }
 
 impl Kafka {
-    fn rejection(&self, error: &BrokerError) -> Rejection {
+    fn permit_transaction(
+        &self,
+        name: String,
+        version: i16,
+    ) -> Result<TransactionPermit, Rejection> {
+        let enlist =
+            if version >= errors::PRODUCE_TV2_VERSION { Enlist::Add } else { Enlist::VerifyOnly };
+        let permit = self.service.permit_transactional_write(&self.caller, name.into(), enlist);
+        permit.map_err(|error| {
+            let rejection = self.rejection(&error, version);
+            match rejection.code {
+                errors::TOPIC_AUTHORIZATION_FAILED => {
+                    Rejection { code: errors::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, ..rejection }
+                }
+                _ => rejection,
+            }
+        })
+    }
+
+    fn rejection(&self, error: &BrokerError, version: i16) -> Rejection {
         self.service.metrics.produce_failed(error.reason());
         let (code, invalid_record) =
-            (errors::code_for_produce(error), errors::invalid_record(error));
+            (errors::code_for_produce(error, version), errors::invalid_record(error));
         Rejection { code, message: error.to_string(), invalid_record }
     }
 

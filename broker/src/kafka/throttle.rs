@@ -34,6 +34,7 @@ const DESCRIBE_GROUPS: i16 = 15;
 const LIST_GROUPS: i16 = 16;
 const CREATE_TOPICS: i16 = 19;
 const DELETE_TOPICS: i16 = 20;
+const WRITE_TXN_MARKERS: i16 = 27;
 const OFFSET_DELETE: i16 = 47;
 const DESCRIBE_QUORUM: i16 = 55;
 const CONSUMER_GROUP_HEARTBEAT: i16 = 68;
@@ -87,7 +88,7 @@ pub(super) fn report(api: &Api, version: i16, frame: &mut [Bytes], throttle: Thr
     let frame_bytes: usize = frame.iter().map(Bytes::len).sum();
     let position = match api.key {
         _ if !api.supports(version) || version < first_version_with_field(api.key) => return,
-        DESCRIBE_QUORUM => return,
+        WRITE_TXN_MARKERS | DESCRIBE_QUORUM => return,
         API_VERSIONS if api.is_flexible(version) => API_VERSIONS_POSITION,
         PRODUCE | API_VERSIONS => frame_bytes - tags_bytes - 4,
         OFFSET_DELETE => header_bytes + 2,

@@ -13,21 +13,41 @@ impl PartitionHandle {
     /// Queues a marker. The ticket completes once the marker, or the original of a duplicate, is
     /// committed. It works on a full disk.
     pub(crate) fn append_marker(&self, marker: Marker) -> Result<AppendTicket, BrokerError> {
-        // A coordinator writes to many partitions in a row, which then share one fsync.
-        self.submit_append(ProposalBody::Marker { marker, orphan_at: None }, MaySync::No)
+        self.submit_marker(marker, None, None)
+    }
+
+    /// Like [`Self::append_marker`], only while this replica leads in `leader_epoch`.
+    pub(crate) fn append_marker_in_epoch(
+        &self,
+        marker: Marker,
+        leader_epoch: u64,
+    ) -> Result<AppendTicket, BrokerError> {
+        self.submit_marker(marker, None, Some(leader_epoch))
     }
 
     /// Aborts a transaction that no coordinator knows. If it has ended in the meantime, nothing is
     /// appended and the ticket reports a duplicate.
     pub(crate) fn abort_orphan(&self, open: OpenTransaction) -> Result<AppendTicket, BrokerError> {
-        let marker = Marker {
-            producer: open.producer,
-            outcome: Outcome::Abort,
-            coordinator_epoch: 0,
-            transaction_number: 0,
-        };
-        let body = ProposalBody::Marker { marker, orphan_at: Some(open.first_offset) };
-        self.submit_append(body, MaySync::No)
+        self.submit_marker(orphan_marker(open), Some(open.first_offset), None)
+    }
+
+    /// Like [`Self::abort_orphan`], only while this replica leads in `leader_epoch`.
+    pub(crate) fn abort_orphan_in_epoch(
+        &self,
+        open: OpenTransaction,
+        leader_epoch: u64,
+    ) -> Result<AppendTicket, BrokerError> {
+        self.submit_marker(orphan_marker(open), Some(open.first_offset), Some(leader_epoch))
+    }
+
+    fn submit_marker(
+        &self,
+        marker: Marker,
+        orphan_at: Option<u64>,
+        leader_epoch: Option<u64>,
+    ) -> Result<AppendTicket, BrokerError> {
+        // A coordinator writes to many partitions in a row, which then share one fsync.
+        self.submit_append(ProposalBody::Marker { marker, orphan_at, leader_epoch }, MaySync::No)
     }
 
     /// Whether the log has a batch of this producer and epoch that no marker follows. This reflects
@@ -68,5 +88,14 @@ impl PartitionHandle {
         let (sender, response) = oneshot::channel();
         self.inbox.push(Input::Producers { group: self.shared.group, response: sender });
         response.await.map_err(|_| BrokerError::NotLeader { leader: None })
+    }
+}
+
+fn orphan_marker(open: OpenTransaction) -> Marker {
+    Marker {
+        producer: open.producer,
+        outcome: Outcome::Abort,
+        coordinator_epoch: 0,
+        transaction_number: 0,
     }
 }

@@ -29,6 +29,7 @@ mod serve;
 mod status;
 mod subscribe;
 mod topics;
+mod transactions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -208,6 +209,7 @@ impl Servers {
         access::register_methods(&mut calls, &context);
         acls::register_methods(&mut calls, &context);
         registry::register_methods(&mut calls, &context);
+        transactions::register_methods(&mut calls, &context);
         ask::register_methods(&mut calls, &context);
         let services = calls.methods.services();
         let health =

@@ -1,7 +1,7 @@
 //! ProducerService: the unary call is implemented in [`crate::service`], and the stream in
 //! `produce_stream`.
 
-use highwater_proto::v1;
+use highwater_proto::{transaction, v1};
 use highwater_transport::grpc;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -39,7 +39,10 @@ async fn produce_stream(
     let Connection { in_flight, .. } = connection_of(&request)?;
     let time_left = deadline(request.metadata().as_ref());
     let caller = caller_of(&request)?;
+    let transaction = request.metadata().get(transaction::HEADER);
+    let transaction = transaction.map(|name| transaction::decode(name.as_encoded_bytes()).into());
     let inbound = request.into_inner();
-    let responses = produce_stream::serve(context, caller, in_flight, inbound, time_left);
+    let responses =
+        produce_stream::serve(context, caller, transaction, in_flight, inbound, time_left);
     Ok(Response::new(responses))
 }

@@ -25,7 +25,7 @@ use crate::error::BrokerError;
 use crate::metrics::GaugeGuard;
 use crate::net::InFlight;
 use crate::service::{
-    BatchOrigin, OrderedLanes, PublishCache, Throttle, process_deferred_inputs,
+    BatchOrigin, Enlist, OrderedLanes, PublishCache, Throttle, process_deferred_inputs,
     with_deferred_inputs,
 };
 
@@ -49,10 +49,12 @@ enum WriterItem {
     End(Status),
 }
 
-/// Starts the reader; the stream returned is the writer.
+/// Starts the reader; the stream returned is the writer. All batches belong to `transaction`, if
+/// there is one.
 pub(super) fn serve(
     context: ListenerContext,
     caller: Principal,
+    transaction: Option<Arc<str>>,
     in_flight: Arc<InFlight>,
     inbound: Streaming<v1::ProduceStreamRequest>,
     deadline: Option<Duration>,
@@ -61,7 +63,7 @@ pub(super) fn serve(
     let guard = context.metrics.stream_opened("produce");
     let tasks = context.tasks.clone();
     let mut stopping = context.watch_stopping();
-    let reader = Reader { context, caller, in_flight, queue };
+    let reader = Reader { context, caller, transaction, in_flight, queue };
     tasks.spawn(async move {
         tokio::select! {
             // The writer is dropped with the connection; waiting for permits must not outlive it.
@@ -92,6 +94,7 @@ pub(super) fn serve(
 struct Reader {
     context: ListenerContext,
     caller: Principal,
+    transaction: Option<Arc<str>>,
     in_flight: Arc<InFlight>,
     queue: mpsc::Sender<WriterItem>,
 }
@@ -198,11 +201,16 @@ impl Reader {
         let topic = batch.topic.clone();
         let partition = batch.partition;
         let partition_key = (Arc::from(topic.as_str()), partition);
-        let enqueued = self
-            .context
-            .append(&self.caller, publish_cache, &self.in_flight, batch, BatchOrigin::Native)
-            .await;
-        let context = self.context.clone();
+        let Self { context, caller, in_flight, .. } = self;
+        let permit = |name| context.permit_transactional_write(caller, name, Enlist::Add);
+        let enqueued = match self.transaction.clone().map(permit).transpose() {
+            Ok(transaction) => {
+                let origin = BatchOrigin::Native;
+                context.append(caller, publish_cache, in_flight, batch, origin, transaction).await
+            }
+            Err(error) => Err(error),
+        };
+        let context = context.clone();
         let response = async move {
             let outcome = match enqueued {
                 Ok(enqueued) => {

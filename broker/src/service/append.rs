@@ -3,10 +3,12 @@
 //! Streaming and unary produce requests share this path.
 
 use std::ops::RangeInclusive;
-use std::pin::pin;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::future::poll_immediate;
 use highwater_proto::batch::{
     self, BatchBuilder, BatchError, BatchHeader, BatchLimits, BatchView, Compression, ValidateDepth,
@@ -16,7 +18,7 @@ use highwater_proto::v1;
 use super::audit_queue::AuditEvent;
 use super::fault_hook::FaultPoint;
 use super::size_limits::{batch_limits, check_batch_bytes, kafka_batch_limits};
-use super::{PublishCache, Service, acks, reject_internal_topic, wire_offset};
+use super::{PublishCache, Service, TransactionPermit, acks, reject_internal_topic, wire_offset};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::{TimestampPolicy, TopicConfig};
@@ -24,6 +26,7 @@ use crate::error::BrokerError;
 use crate::net::{InFlight, InFlightPermit};
 use crate::replica::{AppendTicket, Appended, Conditions, FirstSequence, MaySync, PartitionHandle};
 use crate::traces;
+use crate::transactions::QueuedAppend;
 
 /// The produce timeout if the client sets none.
 pub(crate) const TIMEOUT_MS_DEFAULT: u32 = 30_000;
@@ -40,9 +43,34 @@ pub(crate) enum BatchOrigin {
     Internal,
 }
 
-/// A batch that is in its replica's queue.
+/// Selects the validation of a batch.
+#[derive(Clone, Copy, Debug)]
+struct BatchRules {
+    origin: BatchOrigin,
+    /// Whether the batch must have the transactional attribute. Otherwise it must not.
+    is_transactional: bool,
+}
+
+/// The pending result of an append.
+enum Ticket {
+    Plain(AppendTicket),
+    Transactional(QueuedAppend),
+}
+
+impl Future for Ticket {
+    type Output = Result<Appended, BrokerError>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        match self.get_mut() {
+            Self::Plain(ticket) => ticket.poll_unpin(context),
+            Self::Transactional(queued) => queued.poll_unpin(context),
+        }
+    }
+}
+
+/// A batch that is in its replica's queue, or waits for its transaction's coordinator.
 pub(crate) struct PendingAppend {
-    ticket: AppendTicket,
+    ticket: Ticket,
     records: u32,
     bytes: u64,
     acks: v1::Acks,
@@ -75,6 +103,7 @@ impl Service {
         in_flight: &InFlight,
         produce: v1::ProduceBatch,
         origin: BatchOrigin,
+        transaction: Option<TransactionPermit>,
     ) -> Result<PendingAppend, BrokerError> {
         self.authorize_batch(allowed, principal, &produce.topic)?;
         let may_create = match origin {
@@ -87,7 +116,7 @@ impl Service {
                 true
             }
         };
-        self.enqueue(in_flight, produce, origin, may_create).await
+        self.enqueue(in_flight, produce, origin, transaction, may_create).await
     }
 
     /// Whether the topic is missing and `principal` may create it implicitly. As in Kafka, that
@@ -141,9 +170,11 @@ impl Service {
         in_flight: &InFlight,
         produce: v1::ProduceBatch,
         origin: BatchOrigin,
+        transaction: Option<TransactionPermit>,
         may_create: bool,
     ) -> Result<PendingAppend, BrokerError> {
         let acks = acks(produce.acks)?;
+        let rules = BatchRules { origin, is_transactional: transaction.is_some() };
         if origin != BatchOrigin::Internal {
             reject_internal_topic(&produce.topic)?;
         }
@@ -156,7 +187,7 @@ impl Service {
         let allowed = timestamps.allowed(|| self.clock.wall_ms());
         let ((batch, header), may_sync) = {
             let validation =
-                self.validate_batch(&topic.name, &handle, produce.batch, &config, allowed, origin);
+                self.validate_batch(&topic.name, &handle, produce.batch, &config, allowed, rules);
             let mut validation = pin!(validation);
             // Each wait for the decompressor ends the caller's deferral, so a request with many
             // such batches would get an inline sync for each.
@@ -170,7 +201,18 @@ impl Service {
         let first_sequence = self.first_sequence(&produce.topic, &header, origin);
         let stamps_append_time = timestamps == TimestampPolicy::LogAppendTime;
         let conditions = Conditions { first_sequence, stamps_append_time, ..Conditions::default() };
-        let ticket = handle.append_with(batch, &header, acks, conditions, may_sync)?;
+        let (ticket, acks) = match transaction {
+            None => {
+                let ticket = handle.append_with(batch, &header, acks, conditions, may_sync)?;
+                (Ticket::Plain(ticket), acks)
+            }
+            Some(TransactionPermit(write)) => {
+                let (partition, batch) = (handle.clone(), (batch, header));
+                let queued =
+                    self.transactions.append(write, partition, batch, conditions, may_sync);
+                (Ticket::Transactional(queued), v1::Acks::QuorumFsync)
+            }
+        };
         Ok(PendingAppend {
             ticket,
             records: header.offset_span(),
@@ -237,16 +279,16 @@ impl Service {
         batch: Bytes,
         config: &TopicConfig,
         timestamps: Option<RangeInclusive<i64>>,
-        origin: BatchOrigin,
+        rules: BatchRules,
     ) -> Result<(Bytes, BatchHeader), BrokerError> {
-        let limits = match origin {
+        let limits = match rules.origin {
             BatchOrigin::Native | BatchOrigin::Internal => batch_limits(config),
             BatchOrigin::Kafka { .. } => kafka_batch_limits(config),
         };
         check_batch_bytes(batch.len(), &limits)?;
         let codec = config.compression;
         let check = move |batch, limits: &BatchLimits| {
-            let (batch, header) = check(batch, codec, limits, origin)?;
+            let (batch, header) = check(batch, codec, limits, rules)?;
             if let Some(allowed) = &timestamps {
                 batch::check_timestamps(&batch, allowed, limits)?;
             }
@@ -271,12 +313,18 @@ fn check(
     batch: Bytes,
     codec: Option<Compression>,
     limits: &BatchLimits,
-    origin: BatchOrigin,
+    rules: BatchRules,
 ) -> Result<(Bytes, BatchHeader), BrokerError> {
-    let (batch, header) = match origin {
-        BatchOrigin::Kafka { .. } => batch::validate_and_normalize(batch, limits)?,
-        BatchOrigin::Native | BatchOrigin::Internal => {
-            let header = batch::validate(&batch, ValidateDepth::Structure, limits)?;
+    let (batch, header) = match (rules.origin, rules.is_transactional) {
+        (BatchOrigin::Kafka { .. }, false) => batch::validate_and_normalize(batch, limits)?,
+        (BatchOrigin::Kafka { .. }, true) => {
+            batch::validate_and_normalize_transactional(batch, limits)?
+        }
+        (BatchOrigin::Native | BatchOrigin::Internal, is_transactional) => {
+            let header = match is_transactional {
+                true => batch::validate_transactional(&batch, limits)?,
+                false => batch::validate(&batch, ValidateDepth::Structure, limits)?,
+            };
             (batch, header)
         }
     };
@@ -301,6 +349,7 @@ fn recompress(
     // The topic's limit applies to the result, not to the records before compression.
     builder.set_topic_limits(BatchLimits::CEILING);
     builder.set_producer(header.producer_id, header.producer_epoch, header.base_sequence);
+    builder.set_transactional(header.is_transactional());
     let not_utf8 = || BatchError::InvalidRecord { index: 0, problem: "a header key is not UTF-8" };
     for record in view.records()? {
         let record = record?;
@@ -327,6 +376,8 @@ fn timeout(timeout_ms: u32) -> Duration {
 mod tests {
     use super::*;
 
+    const NATIVE: BatchRules = BatchRules { origin: BatchOrigin::Native, is_transactional: false };
+
     fn one_batch(compression: Compression) -> Bytes {
         let mut builder = BatchBuilder::new(compression);
         builder.set_producer(7, 0, 40);
@@ -342,7 +393,7 @@ mod tests {
         let plain = one_batch(Compression::None);
         let limits = BatchLimits::default();
         let (stored, header) =
-            check(plain.clone(), Some(Compression::Zstd), &limits, BatchOrigin::Native).unwrap();
+            check(plain.clone(), Some(Compression::Zstd), &limits, NATIVE).unwrap();
         assert_eq!(header.compression().unwrap(), Compression::Zstd);
         assert_eq!((header.producer_id, header.producer_epoch, header.base_sequence), (7, 0, 40));
         let records = |batch: Bytes| -> Vec<_> {
@@ -353,11 +404,23 @@ mod tests {
     }
 
     #[test]
+    fn recompression_keeps_a_batch_in_its_transaction() {
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.set_producer(7, 0, 0);
+        builder.set_transactional(true);
+        builder.push(1_000, None, Some(&[0; 100]), &[]).unwrap();
+        let (limits, rules) =
+            (BatchLimits::default(), BatchRules { is_transactional: true, ..NATIVE });
+        let (_, header) =
+            check(builder.build().unwrap(), Some(Compression::Zstd), &limits, rules).unwrap();
+        assert!(header.is_transactional());
+    }
+
+    #[test]
     fn batch_in_the_topic_codec_is_not_copied() {
         let batch = one_batch(Compression::Lz4);
         for codec in [None, Some(Compression::Lz4)] {
-            let (stored, _) =
-                check(batch.clone(), codec, &BatchLimits::default(), BatchOrigin::Native).unwrap();
+            let (stored, _) = check(batch.clone(), codec, &BatchLimits::default(), NATIVE).unwrap();
             assert_eq!(stored.as_ptr(), batch.as_ptr(), "no copy");
         }
     }
@@ -365,8 +428,7 @@ mod tests {
     #[test]
     fn record_over_the_topic_limit_is_rejected() {
         let limits = BatchLimits { record_bytes_max: 50, ..BatchLimits::default() };
-        let error =
-            check(one_batch(Compression::None), None, &limits, BatchOrigin::Native).unwrap_err();
+        let error = check(one_batch(Compression::None), None, &limits, NATIVE).unwrap_err();
         assert!(matches!(error, BrokerError::InvalidBatch(ref batch) if batch.is_over_limit()));
     }
 }

@@ -14,21 +14,18 @@ use crate::error::BrokerError;
 const HIGHWATER_VERSION: &str = "highwater.version";
 
 /// Kafka's features that are always on, with their levels.
-const FIXED: [(&str, i16); 2] = [
+const FIXED: [(&str, i16); 3] = [
     // The consumer group protocol of KIP-848.
     ("group.version", 1),
     // 4.1-IV1. Consoles derive the broker's release from it, and thereby choose admin requests.
     ("metadata.version", 27),
+    // The transaction protocol of KIP-890. Clients without it use the first one.
+    ("transaction.version", 2),
 ];
 
 /// Kafka's features that are always off.
-const ABSENT: [&str; 5] = [
-    "eligible.leader.replicas.version",
-    "kraft.version",
-    "share.version",
-    "streams.version",
-    "transaction.version",
-];
+const ABSENT: [&str; 4] =
+    ["eligible.leader.replicas.version", "kraft.version", "share.version", "streams.version"];
 
 /// A feature that this node supports.
 #[derive(Debug, PartialEq, Eq)]

@@ -169,7 +169,7 @@ impl Service {
         &self,
         group: &str,
     ) -> Result<v1::FetchOffsetsResponse, BrokerError> {
-        let committed = self.groups.fetch(group).await?;
+        let committed = self.groups.fetch(group).await?.committed;
         let offset = |((topic, partition), committed): (_, CommittedOffset)| v1::CommittedOffset {
             topic,
             partition,

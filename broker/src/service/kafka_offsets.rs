@@ -8,8 +8,8 @@ use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
 use crate::groups::classic::ClassicError;
 use crate::groups::{
-    CommitRejection, CommittedOffset, MemberError, MemberName, NewOffset, OffsetRejection,
-    TopicPartition,
+    CommitRejection, CommittedOffset, FetchedOffsets, KafkaCommitResult, MemberError, MemberName,
+    NewOffset, OffsetRejection, TopicPartition,
 };
 
 /// Why one partition of a request was left out.
@@ -35,6 +35,8 @@ impl From<OffsetRejection> for PartitionError {
 #[derive(Debug)]
 pub(crate) enum CommitError {
     Group(BrokerError),
+    /// The caller may not use the transaction that it named.
+    Transaction(BrokerError),
     ClassicMember(ClassicError),
     ConsumerMember(MemberError),
 }
@@ -47,10 +49,20 @@ pub(crate) struct CommitOutcome {
     pub(crate) others: Result<(), CommitError>,
 }
 
+impl CommitOutcome {
+    pub(super) fn failed(error: CommitError) -> Self {
+        Self { rejected: HashMap::new(), others: Err(error) }
+    }
+}
+
 /// The committed offsets that a caller may see.
 #[derive(Debug, Default)]
 pub(crate) struct VisibleOffsets {
     pub(crate) offsets: BTreeMap<TopicPartition, CommittedOffset>,
+    /// The partitions with offsets in open transactions.
+    pub(crate) pending: BTreeSet<TopicPartition>,
+    /// Those of them whose offsets are from a native member that no longer owns them.
+    pub(crate) abandoned: BTreeSet<TopicPartition>,
     /// The requested topics that the caller may not see, whether or not they exist.
     pub(crate) denied: BTreeSet<String>,
 }
@@ -65,11 +77,25 @@ impl Service {
         group: &str,
         member: MemberName,
         generation: i32,
-        mut offsets: Vec<NewOffset>,
+        offsets: Vec<NewOffset>,
     ) -> CommitOutcome {
+        let store = |offsets| self.groups.commit_for_kafka(group, member, generation, offsets);
+        self.commit_permitted(principal, group, offsets, store).await
+    }
+
+    /// Passes the offsets that `principal` may commit to `store`.
+    pub(super) async fn commit_permitted<Stored>(
+        &self,
+        principal: &Principal,
+        group: &str,
+        mut offsets: Vec<NewOffset>,
+        store: impl FnOnce(Vec<NewOffset>) -> Stored,
+    ) -> CommitOutcome
+    where
+        Stored: Future<Output = Result<KafkaCommitResult, BrokerError>>,
+    {
         if let Err(error) = self.authorize(principal, Right::Consume, Resource::Group(group)) {
-            let others = Err(CommitError::Group(error));
-            return CommitOutcome { rejected: HashMap::new(), others };
+            return CommitOutcome::failed(CommitError::Group(error));
         }
         let partitions = offsets.iter().map(|it| (it.topic.as_str(), it.partition));
         let mut rejected = self.reject_partitions(principal, partitions);
@@ -80,7 +106,7 @@ impl Service {
             // Even an empty commit would create the group, or restart its retention period.
             return CommitOutcome { rejected, others: Ok(()) };
         }
-        let stored = match self.groups.commit_for_kafka(group, member, generation, offsets).await {
+        let stored = match store(offsets).await {
             Ok(Ok(not_stored)) => Ok(not_stored),
             Ok(Err(CommitRejection::Classic(error))) => Err(CommitError::ClassicMember(error)),
             Ok(Err(CommitRejection::Consumer(error))) => Err(CommitError::ConsumerMember(error)),
@@ -104,10 +130,13 @@ impl Service {
         let is_denied =
             |topic: &&str| self.authorize(principal, Right::See, Resource::Topic(topic)).is_err();
         let denied = requested.into_iter().filter(is_denied).map(str::to_owned).collect();
-        let all = self.groups.fetch(group).await?;
+        let FetchedOffsets { committed, mut pending, mut abandoned } =
+            self.groups.fetch(group).await?;
         let mut is_visible = self.topic_filter(principal);
-        let offsets = all.into_iter().filter(|((topic, _), _)| is_visible(topic)).collect();
-        Ok(VisibleOffsets { offsets, denied })
+        let offsets = committed.into_iter().filter(|((topic, _), _)| is_visible(topic)).collect();
+        pending.retain(|(topic, _)| is_visible(topic));
+        abandoned.retain(|partition| pending.contains(partition));
+        Ok(VisibleOffsets { offsets, pending, abandoned, denied })
     }
 
     /// Deletes committed offsets, and returns the partitions that were rejected. Requires DELETE on

@@ -41,6 +41,7 @@ mod health;
 mod isolation;
 mod kafka_members;
 mod kafka_offsets;
+mod kafka_transactions;
 mod lag;
 mod leadership;
 mod message_sets;
@@ -83,6 +84,8 @@ mod topic_deletion;
 mod topic_lookup;
 mod topic_permissions;
 mod topics;
+mod transaction_offsets;
+mod transactions;
 mod users;
 mod visible_cluster;
 
@@ -114,6 +117,7 @@ pub(crate) use health::{Health, Severity};
 pub(crate) use isolation::Isolation;
 pub(crate) use kafka_members::{HeartbeatError, JoinError};
 pub(crate) use kafka_offsets::{CommitError, CommitOutcome, PartitionError, VisibleOffsets};
+pub(crate) use kafka_transactions::AddPartitionsError;
 pub(crate) use leadership::Election;
 pub(crate) use ordered::OrderedLanes;
 pub(crate) use outages::DeadNode;
@@ -140,6 +144,8 @@ pub(crate) use topic_creation::NewTopic;
 pub(crate) use topic_lookup::TopicIdError;
 pub(crate) use topic_permissions::KAFKA_CALL;
 pub(crate) use topics::{UpdatePlan, summary};
+pub(crate) use transaction_offsets::KafkaTransactionOffsets;
+pub(crate) use transactions::TransactionPermit;
 pub(crate) use users::INVALID_CREDENTIAL;
 pub(crate) use visible_cluster::VisibleCluster;
 
@@ -162,8 +168,13 @@ pub(crate) use crate::groups::{dead_letter_topic_of, is_dead_letter_topic, reque
 pub(crate) use crate::internal_topics::is_internal;
 use crate::metrics::Metrics;
 use crate::net::{ConnectionCounts, KeyedLogThrottle};
-pub(crate) use crate::replica::{EpochEnd, process_deferred_inputs, with_deferred_inputs};
+pub(crate) use crate::replica::{
+    EpochEnd, Outcome, ProducerDescription, ProducerEpoch, process_deferred_inputs,
+    with_deferred_inputs,
+};
 use crate::traces::Traces;
+use crate::transactions::{Dependencies, Transactions};
+pub(crate) use crate::transactions::{Enlist, Protocol};
 
 /// The limit on record bytes in a response. A larger batch or record is sent alone.
 pub(crate) const FETCH_BYTES_MAX: u64 = 3 << 20;
@@ -183,6 +194,7 @@ pub(crate) struct Service {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) config: Config,
     groups: Groups,
+    transactions: Transactions,
     pub(crate) read_limits: Arc<ReadLimits>,
     fault_hook: Option<FaultHook>,
     next_partition: AtomicU32,
@@ -220,6 +232,15 @@ impl Service {
             Arc::clone(&metrics),
             config.to_group_options(),
         );
+        let dependencies = Dependencies {
+            node: node.clone(),
+            calls: Arc::clone(&calls),
+            groups: groups.clone(),
+            clock: Arc::clone(&clock),
+            tasks: tasks.clone(),
+            metrics: Arc::clone(&metrics),
+        };
+        let transactions = Transactions::start(dependencies, config.to_transaction_options());
         let passwords = Passwords::new(tasks.threads());
         Self {
             read_limits: Arc::new(ReadLimits::new(&metrics)),
@@ -230,6 +251,7 @@ impl Service {
             metrics,
             config,
             groups,
+            transactions,
             fault_hook: None,
             next_partition,
             topic_names: topic_lookup::TopicNames::default(),

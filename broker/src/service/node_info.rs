@@ -10,11 +10,13 @@ use tokio::sync::watch;
 use super::{NodeId, NodeView, Service};
 use crate::cluster::{Node, ReadyState};
 use crate::groups::Groups;
+use crate::transactions::Transactions;
 
 /// The node and its coordinators, without authorization. See [`Service::internals_for_node`].
 pub(crate) struct Internals<'a> {
     pub(crate) node: &'a Node,
     pub(crate) groups: &'a Groups,
+    pub(crate) transactions: &'a Transactions,
 }
 
 impl Service {
@@ -63,6 +65,6 @@ impl Service {
     /// Unchecked access for `rpc/peers/` only. Its callers are other nodes, which authorize a
     /// client's request before they forward it.
     pub(crate) fn internals_for_node(&self) -> Internals<'_> {
-        Internals { node: &self.node, groups: &self.groups }
+        Internals { node: &self.node, groups: &self.groups, transactions: &self.transactions }
     }
 }

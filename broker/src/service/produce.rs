@@ -212,7 +212,7 @@ impl Service {
             batch: request.batch,
             timeout_ms: request.timeout_ms,
         };
-        let enqueued = self.enqueue(in_flight, batch, origin, true).await?;
+        let enqueued = self.enqueue(in_flight, batch, origin, None, true).await?;
         let ack = self.wait_for_append(enqueued, 0, request.topic, partition).await?;
         Ok(v1::ProduceResponse { acks: vec![ack] })
     }

@@ -27,7 +27,7 @@ const DIRECTORIES: &[(&str, &str)] = &[
     // Shared by several layers.
     ("access", "error"),
     ("budget", "error metrics"),
-    ("config", "cluster groups error metrics net"),
+    ("config", "cluster groups transactions error metrics net"),
     ("error", ""),
     ("metrics", ""),
     ("net", "access cluster config error metrics"),

@@ -431,6 +431,20 @@ pub struct OffsetValue {
     /// none.
     #[prost(uint64, tag = "6")]
     pub recovery_epoch: u64,
+    /// Set in a transactional batch, whose offsets take effect if the transaction commits. From feature
+    /// level 6.
+    #[prost(message, optional, tag = "7")]
+    pub transaction: ::core::option::Option<OffsetTransaction>,
+}
+/// The transaction that an offset belongs to. The batch's header has its producer.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OffsetTransaction {
+    /// The transactional ID.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The epoch at which the sender owned the partition, if it is a native member.
+    #[prost(uint64, optional, tag = "2")]
+    pub ownership_epoch: ::core::option::Option<u64>,
 }
 /// A group's members and their assignments.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1197,6 +1211,22 @@ pub struct WriteMarkersResponse {
     #[prost(uint64, repeated, tag = "1")]
     pub written: ::prost::alloc::vec::Vec<u64>,
 }
+/// Adds offsets of a group that the receiving node coordinates to a native producer's transaction.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ForwardTransactionOffsetsRequest {
+    /// The transactional ID.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The producer.
+    #[prost(message, optional, tag = "2")]
+    pub producer: ::core::option::Option<super::super::v1::TransactionProducer>,
+    /// The offsets, which the sender has authorized.
+    #[prost(message, optional, tag = "3")]
+    pub offsets: ::core::option::Option<super::super::v1::TransactionOffsets>,
+}
+/// The offsets are pending.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForwardTransactionOffsetsResponse {}
 /// Why a producer's epoch was replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -3249,6 +3279,36 @@ pub mod node_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// A native transaction's offsets, for a group that this node coordinates. Requires feature level 6.
+        pub async fn forward_transaction_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ForwardTransactionOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ForwardTransactionOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.NodeService/ForwardTransactionOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.NodeService",
+                        "ForwardTransactionOffsets",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// A client's FetchOffsets, for a group that this node coordinates.
         pub async fn forward_fetch_offsets(
             &mut self,
@@ -3567,6 +3627,14 @@ pub mod node_service_server {
             request: tonic::Request<super::super::super::v1::CommitOffsetsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::super::super::v1::CommitOffsetsResponse>,
+            tonic::Status,
+        >;
+        /// A native transaction's offsets, for a group that this node coordinates. Requires feature level 6.
+        async fn forward_transaction_offsets(
+            &self,
+            request: tonic::Request<super::ForwardTransactionOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ForwardTransactionOffsetsResponse>,
             tonic::Status,
         >;
         /// A client's FetchOffsets, for a group that this node coordinates.
@@ -5046,6 +5114,58 @@ pub mod node_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ForwardCommitOffsetsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.NodeService/ForwardTransactionOffsets" => {
+                    #[allow(non_camel_case_types)]
+                    struct ForwardTransactionOffsetsSvc<T: NodeService>(pub Arc<T>);
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<
+                        super::ForwardTransactionOffsetsRequest,
+                    > for ForwardTransactionOffsetsSvc<T> {
+                        type Response = super::ForwardTransactionOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::ForwardTransactionOffsetsRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeService>::forward_transaction_offsets(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ForwardTransactionOffsetsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -9674,7 +9674,7 @@ pub struct TransactionServiceAbortResponse {
     /// The producer for the next transaction; absent if the request had none.
     #[prost(message, optional, tag = "1")]
     pub producer: ::core::option::Option<TransactionProducer>,
-    /// Whether this request aborted a transaction.
+    /// For a request without a producer: whether it aborted a transaction.
     #[prost(bool, tag = "2")]
     pub was_open: bool,
 }
@@ -9939,7 +9939,8 @@ pub mod transaction_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Commits the open transaction, and returns once every partition has stored the outcome. A
-        /// repeated request returns the stored outcome: success or TRANSACTION_ABORTED.
+        /// repeated request returns the stored outcome: success or TRANSACTION_ABORTED. After a retriable
+        /// error the outcome is unknown, so repeat the request.
         pub async fn commit(
             &mut self,
             request: impl tonic::IntoRequest<super::TransactionServiceCommitRequest>,
@@ -10063,7 +10064,8 @@ pub mod transaction_service_server {
             tonic::Status,
         >;
         /// Commits the open transaction, and returns once every partition has stored the outcome. A
-        /// repeated request returns the stored outcome: success or TRANSACTION_ABORTED.
+        /// repeated request returns the stored outcome: success or TRANSACTION_ABORTED. After a retriable
+        /// error the outcome is unknown, so repeat the request.
         async fn commit(
             &self,
             request: tonic::Request<super::TransactionServiceCommitRequest>,

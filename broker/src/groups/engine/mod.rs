@@ -52,6 +52,20 @@ pub(crate) struct Ownership {
     pub(crate) is_revoking: bool,
 }
 
+/// Which members may not become a partition's owner while a transaction may still move its
+/// committed offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Hold {
+    FromNativeMembers,
+    FromAllMembers,
+}
+
+impl Hold {
+    fn applies_to(self, spec: &JoinSpec) -> bool {
+        self == Self::FromAllMembers || spec.protocol == MemberProtocol::Native
+    }
+}
+
 /// Why a member was removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RemovalReason {
@@ -93,6 +107,8 @@ pub(crate) struct Group {
     has_topics: bool,
     /// Number of subscribed partitions excluded by the size limit.
     unassigned_over_limit: usize,
+    /// The partitions that must not get a new owner yet.
+    holds: BTreeMap<TopicPartition, Hold>,
     effects: Effects,
     /// Whether the epoch has increased since effects were last taken.
     has_new_epoch: bool,
@@ -152,7 +168,7 @@ impl Group {
     }
 
     /// Removes the previous holder of this static id. Its partitions pass to the new member at a
-    /// new epoch, which fences the old process.
+    /// new epoch, which fences the old process. Held ones are assigned later.
     fn replace_static(&mut self, spec: &JoinSpec) {
         let same = |member: &&Member| {
             member.spec.static_id == spec.static_id && member.spec.member_id != spec.member_id
@@ -164,6 +180,10 @@ impl Group {
         self.members.remove(&old);
         self.effects.removed.push((old.clone(), RemovalReason::Replaced));
         self.effects.must_store = true;
+        self.owners.retain(|topic_partition, owner| {
+            owner.member_id != old
+                || !self.holds.get(topic_partition).is_some_and(|hold| hold.applies_to(spec))
+        });
         let epoch = self.new_epoch();
         for owner in self.owners.values_mut().filter(|owner| owner.member_id == old) {
             owner.member_id.clone_from(&spec.member_id);
@@ -244,15 +264,30 @@ impl Group {
     /// Reassigns a partition to its current owner at a new epoch. The owner restarts at the
     /// committed offset, and its commits in flight are fenced.
     pub(crate) fn renew_ownership(&mut self, topic_partition: &TopicPartition) {
-        if !self.owners.contains_key(topic_partition) {
-            return;
+        let Some(owner) = self.owners.remove(topic_partition) else { return };
+        let member = self.members.get(&owner.member_id);
+        // Only a native member stops reading a partition that it loses without a revocation.
+        let is_native = member.is_some_and(|it| it.spec.protocol == MemberProtocol::Native);
+        if is_native && self.holds.contains_key(topic_partition) {
+            self.needs_rebalance = true;
+        } else {
+            let renewed = Ownership { epoch: self.new_epoch(), ..owner.clone() };
+            self.owners.insert(topic_partition.clone(), renewed);
         }
-        let epoch = self.new_epoch();
-        if let Some(owner) = self.owners.get_mut(topic_partition) {
-            owner.epoch = epoch;
-            self.effects.must_store = true;
-            self.effects.notify.insert(owner.member_id.clone());
-        }
+        self.effects.must_store = true;
+        self.effects.notify.insert(owner.member_id);
+    }
+
+    /// Replaces the holds. A hold does not affect the partition's current owner.
+    pub(crate) fn set_holds(&mut self, holds: BTreeMap<TopicPartition, Hold>) {
+        let is_changed = self.withheld().any(|it| holds.get(it) != self.holds.get(it));
+        self.needs_rebalance |= is_changed;
+        self.holds = holds;
+    }
+
+    /// Returns the held partitions that await an owner.
+    fn withheld(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.holds.keys().filter(|it| self.contains(it) && !self.owners.contains_key(*it))
     }
 
     /// Whether a member owns a partition at this epoch. If not, its requests for it are fenced.
@@ -455,14 +490,17 @@ impl Group {
             }
         }
         for (topic_partition, to) in target {
-            self.assign(topic_partition, to);
+            let held = self.holds.get(&topic_partition).zip(self.members.get(&to));
+            if !held.is_some_and(|(hold, member)| hold.applies_to(&member.spec)) {
+                self.assign(topic_partition, to);
+            }
         }
         self.effects.notify.retain(|id| self.members.contains_key(id));
     }
 
-    /// Whether no partition is being revoked.
+    /// Whether no partition is being revoked or withheld.
     pub(crate) fn is_stable(&self) -> bool {
-        !self.owners.values().any(|owner| owner.is_revoking)
+        !self.owners.values().any(|owner| owner.is_revoking) && self.withheld().next().is_none()
     }
 
     /// Returns a member's partitions.

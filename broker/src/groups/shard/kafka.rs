@@ -1,7 +1,5 @@
 //! Executes the requests of Kafka's two group protocols.
 
-use std::sync::Arc;
-
 use super::super::classic::{ClassicError, MemberIdentity, Reply};
 use super::super::commands::{
     ClassicCall, CommitRejection, KafkaCommitResult, MemberName, OffsetRejection, ResponseSender,
@@ -13,10 +11,12 @@ use super::super::context::Context;
 use super::super::engine::TopicPartition;
 use super::super::offsets::NewOffset;
 use super::super::options::METADATA_BYTES_MAX;
-use super::{Shard, to_committed_offset};
+use super::truncation::to_committed_offset;
+use super::{ResolvedOffsets, Shard};
+use crate::cluster::SharedView;
 use crate::error::BrokerError;
 
-fn identity_of(member: &MemberName) -> MemberIdentity<'_> {
+pub(super) fn identity_of(member: &MemberName) -> MemberIdentity<'_> {
     MemberIdentity { member_id: &member.0, instance_id: member.1.as_deref() }
 }
 
@@ -110,7 +110,6 @@ impl Shard {
             return Ok(Err(CommitRejection::Classic(ClassicError::UnknownMember)));
         }
         self.create_group(group)?;
-        let view = Arc::clone(&self.view);
         let state = self.groups.entry(group.to_owned()).or_default();
         let partitions = offsets.iter().map(|new| (new.topic.clone(), new.partition));
         if let Err(error) =
@@ -119,27 +118,11 @@ impl Shard {
             return Ok(Err(error));
         }
         state.touch(group, now, &mut self.output);
-        let mut rejected = Vec::new();
-        for new in offsets {
-            let NewOffset { topic, topic_id: _, partition, offset, metadata, leader_epoch } = new;
-            let found =
-                view.topics.get(&topic).filter(|it| (partition as usize) < it.partitions.len());
-            let topic_id = match found {
-                None => {
-                    rejected.push(((topic, partition), OffsetRejection::NoSuchPartition));
-                    continue;
-                }
-                Some(_) if metadata.len() > METADATA_BYTES_MAX => {
-                    rejected.push(((topic, partition), OffsetRejection::MetadataTooLarge));
-                    continue;
-                }
-                Some(found) => found.id.clone(),
-            };
-            let new = NewOffset { topic, topic_id, partition, offset, metadata, leader_epoch };
-            let (topic_partition, mut committed) = to_committed_offset(&view, new, wall_ms);
+        let (accepted, rejected) = resolve_offsets(&self.view, offsets, wall_ms);
+        for (topic_partition, mut committed) in accepted {
             // Java's auto-commit repeats an offset, which must not look like progress.
             if let Some(known) =
-                state.offsets.get(&topic_partition).filter(|it| it.offset == offset)
+                state.offsets.get(&topic_partition).filter(|it| it.offset == committed.offset)
             {
                 committed.committed_at_ms = known.committed_at_ms;
             }
@@ -166,4 +149,27 @@ impl Shard {
         }
         Ok(skipped)
     }
+}
+
+/// Splits the offsets of a Kafka commit into those to store and those that are rejected.
+pub(super) fn resolve_offsets(
+    view: &SharedView,
+    offsets: Vec<NewOffset>,
+    wall_ms: i64,
+) -> (ResolvedOffsets, Vec<(TopicPartition, OffsetRejection)>) {
+    let (mut accepted, mut rejected) = (Vec::new(), Vec::new());
+    for new in offsets {
+        let topic = view.topics.get(&new.topic);
+        let why = match topic.filter(|it| (new.partition as usize) < it.partitions.len()) {
+            None => OffsetRejection::NoSuchPartition,
+            Some(_) if new.metadata.len() > METADATA_BYTES_MAX => OffsetRejection::MetadataTooLarge,
+            Some(topic) => {
+                let new = NewOffset { topic_id: topic.id.clone(), ..new };
+                accepted.push(to_committed_offset(view, new, wall_ms));
+                continue;
+            }
+        };
+        rejected.push(((new.topic, new.partition), why));
+    }
+    (accepted, rejected)
 }

@@ -4,9 +4,11 @@
 //! would skip them. Each committed offset therefore stores the epoch of the last recovery that it
 //! accounts for.
 
+use super::super::commands::FetchedOffsets;
 use super::super::context::Context;
 use super::super::engine::TopicPartition;
 use super::super::offsets::{CommittedOffset, NewOffset};
+use super::super::state::{GroupState, PendingOutput};
 use super::Shard;
 use crate::cluster::{GroupId, SharedView};
 
@@ -16,29 +18,54 @@ impl Shard {
     pub(super) fn rewind_truncated(&mut self) {
         let (view, now) = (&*self.view, self.now());
         for (name, state) in &mut self.groups {
-            let stale = state.offsets.iter().filter_map(|(topic_partition, committed)| {
-                Some((
-                    topic_partition.clone(),
-                    committed.offset,
-                    rewound(view, topic_partition, committed)?,
-                ))
-            });
-            for (topic_partition, from, committed) in stale.collect::<Vec<_>>() {
-                if committed.offset < from {
-                    tracing::warn!(
-                        group = name,
-                        topic = topic_partition.0,
-                        partition = topic_partition.1,
-                        from,
-                        to = committed.offset,
-                        "a recovery truncated the partition; the committed offset was rewound"
-                    );
-                }
-                // The owner may have read further than it committed.
-                state.group.renew_ownership(&topic_partition);
-                state.reset(name, topic_partition, committed, &mut self.output);
-            }
+            rewind_group(view, name, state, &mut self.output);
             state.apply_effects(Context { name, now, catalog: view }, &mut self.output);
+        }
+    }
+}
+
+/// Rewinds a group's committed offsets. A partition whose offset a transaction may still move is
+/// rewound after the marker, because a record written now would take precedence over that offset.
+pub(super) fn rewind_group(
+    view: &SharedView,
+    name: &str,
+    state: &mut GroupState,
+    output: &mut PendingOutput,
+) {
+    let stale = state.offsets.iter().filter_map(|(topic_partition, committed)| {
+        Some((
+            topic_partition.clone(),
+            committed.offset,
+            rewound(view, topic_partition, committed)?,
+        ))
+    });
+    for (topic_partition, from, committed) in stale.collect::<Vec<_>>() {
+        // The owner may have read further than it committed.
+        state.group.renew_ownership(&topic_partition);
+        if state.offsets.pending.may_move(&topic_partition) {
+            continue;
+        }
+        if committed.offset < from {
+            tracing::warn!(
+                group = name,
+                topic = topic_partition.0,
+                partition = topic_partition.1,
+                from,
+                to = committed.offset,
+                "a recovery truncated the partition; the committed offset was rewound"
+            );
+        }
+        state.reset(name, topic_partition, committed, output);
+    }
+}
+
+/// Applies the rewinds that await a transaction's marker to a response.
+pub(super) fn rewind_fetched(view: &SharedView, fetched: &mut FetchedOffsets) {
+    for (topic_partition, committed) in &mut fetched.committed {
+        if fetched.pending.contains(topic_partition)
+            && let Some(capped) = rewound(view, topic_partition, committed)
+        {
+            *committed = capped;
         }
     }
 }

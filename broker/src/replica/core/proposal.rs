@@ -61,6 +61,8 @@ pub(crate) enum ProposalBody {
         /// Set if no coordinator knows the transaction: its first offset. Only the marker's
         /// producer ID and outcome are then used.
         orphan_at: Option<u64>,
+        /// The required leader epoch.
+        leader_epoch: Option<u64>,
     },
     /// A state machine command. The response is the result of `apply`.
     Command(Bytes),

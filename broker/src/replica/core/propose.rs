@@ -103,7 +103,10 @@ impl Core {
         let (kind, data, acks) = match proposal.body {
             ProposalBody::Batch {
                 conditions: Conditions { leader_epoch: Some(term), .. }, ..
-            } if term != self.raw.raft.term => {
+            }
+            | ProposalBody::Marker { leader_epoch: Some(term), .. }
+                if term != self.raw.raft.term =>
+            {
                 return Err(BrokerError::NotLeader { leader: self.leader_node() });
             }
             ProposalBody::Batch {
@@ -152,7 +155,7 @@ impl Core {
                 draft.waiters.push(waiter);
                 return Ok(());
             }
-            ProposalBody::Marker { marker, orphan_at } => {
+            ProposalBody::Marker { marker, orphan_at, .. } => {
                 return self.draft_marker(token, marker, orphan_at, draft, effects);
             }
             ProposalBody::Command(command) if command.len() > COMMAND_BYTES_MAX => {

@@ -32,9 +32,12 @@ node_methods! {
     DESCRIBE_GROUPS = "DescribeGroups",
     PREVIEW_RETENTION = "PreviewRetention",
     GET_STATISTICS = "GetStatistics",
+    CALL_TRANSACTION_COORDINATOR = "CallTransactionCoordinator",
+    WRITE_MARKERS = "WriteMarkers",
     FORWARD_DELETE_GROUP = "ForwardDeleteGroup",
     FORWARD_RESET_OFFSETS = "ForwardResetOffsets",
     FORWARD_COMMIT_OFFSETS = "ForwardCommitOffsets",
+    FORWARD_TRANSACTION_OFFSETS = "ForwardTransactionOffsets",
     FORWARD_FETCH_OFFSETS = "ForwardFetchOffsets",
     FORWARD_ASK = "ForwardAsk",
 }

@@ -83,9 +83,16 @@ impl NodeService {
         calls.unary(node_methods::DESCRIBE_GROUPS, &service, Self::describe_groups);
         calls.unary(node_methods::PREVIEW_RETENTION, &service, Self::preview_retention);
         calls.unary(node_methods::GET_STATISTICS, &service, Self::get_statistics);
+        calls.unary(node_methods::CALL_TRANSACTION_COORDINATOR, &service, Self::call_coordinator);
+        calls.unary(node_methods::WRITE_MARKERS, &service, Self::write_markers);
         calls.unary(node_methods::FORWARD_DELETE_GROUP, &service, Self::forward_delete_group);
         calls.unary(node_methods::FORWARD_RESET_OFFSETS, &service, Self::forward_reset_offsets);
         calls.unary(node_methods::FORWARD_COMMIT_OFFSETS, &service, Self::forward_commit_offsets);
+        calls.unary(
+            node_methods::FORWARD_TRANSACTION_OFFSETS,
+            &service,
+            Self::forward_transaction_offsets,
+        );
         calls.unary(node_methods::FORWARD_FETCH_OFFSETS, &service, Self::forward_fetch_offsets);
         calls.unary(node_methods::FORWARD_ASK, &service, Self::forward_ask);
     }
@@ -278,6 +285,14 @@ impl NodeService {
         respond(self.context.commit_offsets_here(request.into_inner()).await)
     }
 
+    async fn forward_transaction_offsets(
+        self: Arc<Self>,
+        request: Request<internal::ForwardTransactionOffsetsRequest>,
+    ) -> Result<Response<internal::ForwardTransactionOffsetsResponse>, Status> {
+        self.check(&request)?;
+        respond(self.context.commit_transaction_offsets_here(request.into_inner()).await)
+    }
+
     async fn forward_fetch_offsets(
         self: Arc<Self>,
         request: Request<v1::FetchOffsetsRequest>,
@@ -374,6 +389,24 @@ impl NodeService {
     ) -> Result<Response<internal::GetStatisticsResponse>, Status> {
         self.check(&request)?;
         Ok(Response::new(self.context.statistics_here().await))
+    }
+
+    async fn call_coordinator(
+        self: Arc<Self>,
+        request: Request<internal::CallTransactionCoordinatorRequest>,
+    ) -> Result<Response<internal::CallTransactionCoordinatorResponse>, Status> {
+        self.check(&request)?;
+        let transactions = self.context.internals_for_node().transactions;
+        respond(transactions.serve_for_node(request.into_inner()).await)
+    }
+
+    async fn write_markers(
+        self: Arc<Self>,
+        request: Request<internal::WriteMarkersRequest>,
+    ) -> Result<Response<internal::WriteMarkersResponse>, Status> {
+        self.check(&request)?;
+        let transactions = self.context.internals_for_node().transactions;
+        respond(transactions.write_markers_for_node(request.into_inner()).await)
     }
 
     async fn forward_delete_group(

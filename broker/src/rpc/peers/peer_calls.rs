@@ -262,6 +262,14 @@ impl PeerCalls for GrpcPeerCalls {
         self.call(address, node_methods::FORWARD_COMMIT_OFFSETS, request).await
     }
 
+    async fn forward_transaction_offsets(
+        &self,
+        address: &str,
+        request: internal::ForwardTransactionOffsetsRequest,
+    ) -> Result<internal::ForwardTransactionOffsetsResponse, PeerError> {
+        self.call(address, node_methods::FORWARD_TRANSACTION_OFFSETS, request).await
+    }
+
     async fn forward_fetch_offsets(
         &self,
         address: &str,
@@ -387,6 +395,22 @@ impl PeerCalls for GrpcPeerCalls {
         request: internal::GetStatisticsRequest,
     ) -> Result<internal::GetStatisticsResponse, PeerError> {
         self.call(address, node_methods::GET_STATISTICS, request).await
+    }
+
+    async fn call_transaction_coordinator(
+        &self,
+        address: &str,
+        request: internal::CallTransactionCoordinatorRequest,
+    ) -> Result<internal::CallTransactionCoordinatorResponse, PeerError> {
+        self.call(address, node_methods::CALL_TRANSACTION_COORDINATOR, request).await
+    }
+
+    async fn write_markers(
+        &self,
+        address: &str,
+        request: internal::WriteMarkersRequest,
+    ) -> Result<internal::WriteMarkersResponse, PeerError> {
+        self.call(address, node_methods::WRITE_MARKERS, request).await
     }
 
     async fn forward_delete_group(

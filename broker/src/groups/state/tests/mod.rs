@@ -2,6 +2,7 @@
 
 mod clients;
 mod model;
+mod transactions;
 
 use highwater_proto::internal::GroupValue;
 

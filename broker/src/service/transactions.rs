@@ -1,0 +1,210 @@
+//! Transactions for native clients, the CLI and the console. Any node accepts these requests.
+
+use std::sync::Arc;
+
+use highwater_proto::v1;
+
+use super::audit_queue::AuditEvent;
+use super::{CallError, FaultPoint, Service, is_transient_error};
+use crate::access::rights::Operation;
+use crate::access::{AuthMethod, Principal, Resource, Right};
+use crate::error::{BrokerError, TransactionErrorKind};
+use crate::replica::{Outcome, ProducerEpoch};
+use crate::transactions::{
+    Enlist, PAGE_MAX, TRANSACTIONS_TOPIC, TransactionalWrite, Viewer, required_producer,
+};
+
+/// The permission to publish batches in a transaction. Their topics are authorized separately.
+#[derive(Clone, Debug)]
+pub(crate) struct TransactionPermit(pub(super) TransactionalWrite);
+
+impl Service {
+    /// Fails unless `principal` may use the transactional ID, and the cluster supports it.
+    pub(crate) fn authorize_transaction(
+        &self,
+        principal: &Principal,
+        name: &str,
+    ) -> Result<(), BrokerError> {
+        self.authorize(principal, Right::Publish, Resource::Transaction(name))?;
+        self.transactions.check_usable(name)
+    }
+
+    /// Authorizes one request or batch that publishes in the transaction `name`.
+    pub(crate) fn permit_transactional_write(
+        &self,
+        principal: &Principal,
+        name: Arc<str>,
+        enlist: Enlist,
+    ) -> Result<TransactionPermit, BrokerError> {
+        self.authorize_transaction(principal, &name)?;
+        Ok(TransactionPermit(TransactionalWrite { name, enlist }))
+    }
+
+    pub(crate) async fn begin_transaction(
+        &self,
+        principal: &Principal,
+        request: v1::TransactionServiceBeginRequest,
+    ) -> Result<v1::TransactionServiceBeginResponse, BrokerError> {
+        self.authorize_transaction(principal, &request.name)?;
+        let (name, is_takeover) = (request.name.clone(), request.current.is_none());
+        request.current.map(ProducerEpoch::try_from).transpose()?;
+        let producer = self.transactions.begin(request).await?;
+        if is_takeover {
+            self.audit_takeover(principal, &name, producer.try_into()?);
+        }
+        Ok(v1::TransactionServiceBeginResponse { producer: Some(producer) })
+    }
+
+    /// Commits a transaction with its offsets, and waits for the markers.
+    pub(crate) async fn commit_transaction(
+        &self,
+        principal: &Principal,
+        request: v1::TransactionServiceCommitRequest,
+    ) -> Result<v1::TransactionServiceCommitResponse, CallError> {
+        let name = &request.name;
+        self.authorize_transaction(principal, name)?;
+        let producer = required_producer(request.producer)?;
+        self.check_fault(FaultPoint::Commit, TRANSACTIONS_TOPIC)?;
+        for offsets in request.offsets {
+            match self.commit_offsets_in_transaction(principal, name, producer, offsets).await {
+                Ok(()) => {}
+                Err(error) if is_transient(&error) => return Err(error),
+                Err(rejection) => {
+                    self.abort_unless_committed(name, producer, rejection).await?;
+                    break;
+                }
+            }
+        }
+        let next = self.transactions.end(name, producer, Outcome::Commit).await?;
+        Ok(v1::TransactionServiceCommitResponse { producer: Some(next) })
+    }
+
+    /// Aborts a transaction whose offsets were rejected, and fails with the cause. Succeeds if an
+    /// earlier attempt has committed it, which is also a reason for a rejection.
+    async fn abort_unless_committed(
+        &self,
+        name: &str,
+        producer: ProducerEpoch,
+        rejection: CallError,
+    ) -> Result<(), CallError> {
+        match self.transactions.end(name, producer, Outcome::Abort).await {
+            Err(BrokerError::Transaction { kind: TransactionErrorKind::InvalidState, .. }) => {
+                Ok(())
+            }
+            Err(error) => Err(error.into()),
+            // The next transaction can succeed after these, but not after a missing permission.
+            Ok(_) if ["MEMBER_FENCED", "PRODUCER_FENCED"].contains(&rejection.reason()) => {
+                let why = format!("transaction '{name}' was aborted: {rejection}");
+                Err(TransactionErrorKind::Aborted.error(why).into())
+            }
+            Ok(_) => Err(rejection),
+        }
+    }
+
+    /// Aborts a transaction for its producer, or for an operator if the request names no producer.
+    pub(crate) async fn abort_transaction(
+        &self,
+        principal: &Principal,
+        request: v1::TransactionServiceAbortRequest,
+    ) -> Result<v1::TransactionServiceAbortResponse, BrokerError> {
+        let (name, resource) = (&request.name, Resource::Transaction(&request.name));
+        if let Some(producer) = request.producer {
+            self.authorize_transaction(principal, name)?;
+            let next = self.transactions.end(name, producer.try_into()?, Outcome::Abort).await?;
+            return Ok(v1::TransactionServiceAbortResponse {
+                producer: Some(next),
+                was_open: false,
+            });
+        }
+        // WRITE suffices, because its holder could abort the transaction by taking over the name.
+        let operation = match self.has_permission(principal, Operation::WRITE, resource) {
+            true => Operation::WRITE,
+            false => Operation::ALTER,
+        };
+        self.authorize_admin(principal, operation, resource).await?;
+        // Unlike an abort, this does not create the coordinators' topic for a mistyped name.
+        self.transactions.describe(name).await?;
+        let was_open = self.transactions.abort(name, None, request.started_at_ms).await?;
+        if was_open {
+            tracing::info!(transaction = name, user = principal.name(), "aborted a transaction");
+            self.audit_transaction(
+                principal,
+                operation,
+                name,
+                "aborted the open transaction".into(),
+            );
+        }
+        Ok(v1::TransactionServiceAbortResponse { producer: None, was_open })
+    }
+
+    pub(crate) async fn describe_transaction(
+        &self,
+        principal: &Principal,
+        name: &str,
+    ) -> Result<v1::TransactionDescription, BrokerError> {
+        self.authorize(principal, Right::See, Resource::Transaction(name))?;
+        Ok(self.with_visible_partitions(principal, self.transactions.describe(name).await?))
+    }
+
+    pub(super) fn with_visible_partitions(
+        &self,
+        principal: &Principal,
+        mut description: v1::TransactionDescription,
+    ) -> v1::TransactionDescription {
+        description.partitions.retain(|it| self.may_see(principal, Resource::Topic(&it.topic)));
+        description
+    }
+
+    pub(crate) async fn list_transactions(
+        &self,
+        principal: &Principal,
+        request: v1::TransactionServiceListRequest,
+    ) -> Result<v1::TransactionServiceListResponse, BrokerError> {
+        self.check_authenticated(principal)?;
+        if request.producer_ids.len() > PAGE_MAX as usize {
+            let why = format!("at most {PAGE_MAX} are allowed");
+            return Err(BrokerError::InvalidArgument { field: "producer_ids".into(), why });
+        }
+        let sees_everything = self.auth_state() != v1::AuthState::On
+            || *principal.auth_method() == AuthMethod::AdminSocket;
+        let viewer = match sees_everything {
+            true => Viewer::default(),
+            false => Viewer { principal: principal.qualified_name(), host: principal.host() },
+        };
+        let mut page = self.transactions.list(request, viewer).await?;
+        page.transactions.retain(|it| self.may_see(principal, Resource::Transaction(&it.name)));
+        Ok(page)
+    }
+
+    /// Audits an initialization that fenced another producer. The first use of a name is not
+    /// recorded, because Flink uses a new one for every checkpoint.
+    pub(super) fn audit_takeover(&self, principal: &Principal, name: &str, new: ProducerEpoch) {
+        if new.epoch > 0 {
+            let change = "took over the name, and fenced its previous producer".to_owned();
+            self.audit_transaction(principal, Operation::WRITE, name, change);
+        }
+    }
+
+    fn audit_transaction(
+        &self,
+        principal: &Principal,
+        operation: Operation,
+        name: &str,
+        change: String,
+    ) {
+        if self.auth_state() != v1::AuthState::Open {
+            let resource = Resource::Transaction(name);
+            let event = AuditEvent::new(principal, operation, resource, None);
+            self.record_event(event.with_change(resource.to_string(), change));
+        }
+    }
+}
+
+fn is_transient(error: &CallError) -> bool {
+    match error {
+        CallError::Local(error) => is_transient_error(error),
+        CallError::Remote { metadata, .. } => {
+            metadata.get("retriable").is_some_and(|it| it == "true")
+        }
+    }
+}

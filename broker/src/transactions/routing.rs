@@ -1,0 +1,137 @@
+//! Reaches a coordinator on any node, and retries while it moves.
+
+use std::time::Duration;
+
+use highwater_proto::internal;
+use highwater_proto::internal::call_transaction_coordinator_request::Request as PeerRequest;
+use highwater_proto::internal::call_transaction_coordinator_response::Response as PeerResponse;
+use highwater_proto::transaction::TIMEOUT_MS_DEFAULT;
+
+use super::machine::{MARKER_WAIT_MAX, Request};
+use super::wire::{self, required_producer};
+use super::{Enlist, Protocol, Transactions};
+use crate::error::{BrokerError, TransactionErrorKind};
+use crate::replica::Outcome;
+
+/// How long a request is retried before the client gets a retriable error.
+const RETRY_MAX: Duration = Duration::from_secs(5);
+/// How long to wait for another node, which may have stalled and been replaced.
+const FORWARD_TIMEOUT: Duration = MARKER_WAIT_MAX.saturating_mul(3);
+/// The first and the longest backoff between attempts.
+const BACKOFF_MIN: Duration = Duration::from_millis(2);
+const BACKOFF_MAX: Duration = Duration::from_millis(100);
+
+impl Transactions {
+    /// Calls the coordinator of `name`. Every request is safe to repeat.
+    pub(super) async fn call(
+        &self,
+        name: &str,
+        request: PeerRequest,
+    ) -> Result<PeerResponse, BrokerError> {
+        self.check_usable(name)?;
+        let partition = self.coordinators.partition_for(name).await?;
+        self.call_partition(partition, name, request).await
+    }
+
+    pub(super) async fn call_partition(
+        &self,
+        partition: u32,
+        name: &str,
+        request: PeerRequest,
+    ) -> Result<PeerResponse, BrokerError> {
+        let (name, request) = (name.to_owned(), Some(request));
+        let call = internal::CallTransactionCoordinatorRequest { partition, name, request };
+        let give_up_at = self.deps.clock.monotonic() + RETRY_MAX;
+        let mut backoff = BACKOFF_MIN;
+        loop {
+            let error = match self.attempt(&call).await {
+                Err(error) if error.is_retriable() => error,
+                done => return done,
+            };
+            if self.deps.clock.monotonic() >= give_up_at || self.deps.node.is_stopping() {
+                return Err(match error {
+                    BrokerError::Transaction { .. } => error,
+                    _ => unavailable(&error),
+                });
+            }
+            tokio::time::sleep(backoff).await;
+            backoff = BACKOFF_MAX.min(backoff * 2);
+        }
+    }
+
+    async fn attempt(
+        &self,
+        call: &internal::CallTransactionCoordinatorRequest,
+    ) -> Result<PeerResponse, BrokerError> {
+        let leader = match self.coordinators.queue(call.partition) {
+            Ok(_) => return self.serve(call.clone()).await,
+            Err(BrokerError::NotCoordinator { leader: Some(leader) }) => leader,
+            Err(error) => return Err(unavailable(&error)),
+        };
+        let view = self.deps.node.shared_view();
+        let leader = view.nodes.get(&leader).ok_or(BrokerError::NotCoordinator { leader: None })?;
+        let address = &leader.internal_address;
+        let forwarded = self.deps.calls.call_transaction_coordinator(address, call.clone());
+        let response = tokio::time::timeout(FORWARD_TIMEOUT, forwarded).await;
+        let response = response.map_err(|_| unavailable(&"it did not respond in time"))?;
+        match response.map_err(|error| unavailable(&error))?.response {
+            Some(PeerResponse::Failure(failure)) => Err(wire::decode_failure(failure)),
+            response => response.ok_or_else(|| wire::unexpected(&"nothing")),
+        }
+    }
+
+    /// Serves a request that another node has authorized and forwarded.
+    pub(crate) async fn serve_for_node(
+        &self,
+        call: internal::CallTransactionCoordinatorRequest,
+    ) -> Result<internal::CallTransactionCoordinatorResponse, BrokerError> {
+        let response = self.serve(call).await.or_else(wire::encode_failure)?;
+        Ok(internal::CallTransactionCoordinatorResponse { response: Some(response) })
+    }
+
+    async fn serve(
+        &self,
+        call: internal::CallTransactionCoordinatorRequest,
+    ) -> Result<PeerResponse, BrokerError> {
+        let described = |transactions| {
+            PeerResponse::Described(internal::DescribedTransactions { transactions })
+        };
+        let request = match call.request {
+            Some(PeerRequest::Initialize(begin)) => Request::Initialize {
+                timeout_ms: match begin.timeout_ms {
+                    0 => TIMEOUT_MS_DEFAULT.min(self.limits.timeout_ms_max),
+                    requested => requested,
+                },
+                current: begin.current.map(TryInto::try_into).transpose()?,
+            },
+            Some(PeerRequest::Enlist(enlist)) => Request::Enlist {
+                producer: required_producer(enlist.producer)?,
+                participants: enlist.participants,
+                mode: if enlist.verify_only { Enlist::VerifyOnly } else { Enlist::Add },
+                metadata_index: enlist.metadata_index,
+            },
+            Some(PeerRequest::End(end)) => Request::End {
+                producer: required_producer(end.producer)?,
+                outcome: Outcome::from_is_commit(end.commit),
+                protocol: Protocol::Native,
+            },
+            Some(PeerRequest::Abort(abort)) => Request::Abort {
+                producer: abort.producer.map(TryInto::try_into).transpose()?,
+                started_at_ms: abort.started_at_ms,
+            },
+            Some(PeerRequest::Describe(_)) => {
+                return Ok(described(vec![self.describe_here(&call.name).await?]));
+            }
+            Some(PeerRequest::List(list)) => {
+                return Ok(described(self.list_partition_here(call.partition, list).await?));
+            }
+            None => return Err(BrokerError::Unimplemented { what: "this coordinator request" }),
+        };
+        wire::peer_response(self.call_here(&call.name, request).await?)
+    }
+}
+
+fn unavailable(cause: &impl std::fmt::Display) -> BrokerError {
+    let why = format!("the transaction coordinator is not available: {cause}");
+    TransactionErrorKind::CoordinatorUnavailable.error(why)
+}

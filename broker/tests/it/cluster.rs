@@ -17,6 +17,8 @@ mod full_disk;
 mod group_faults;
 mod groups;
 mod health;
+mod jepsen;
+mod kafka_transactions;
 mod large_events;
 mod leader_epochs;
 mod logging;

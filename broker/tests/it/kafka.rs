@@ -12,6 +12,7 @@ mod raw_versions;
 mod responses;
 pub(crate) mod sasl;
 pub(crate) mod topic_settings;
+pub(crate) mod transactions;
 pub(crate) mod versions;
 
 use std::net::SocketAddr;
@@ -65,8 +66,12 @@ pub(crate) struct KafkaConnection {
 }
 
 impl KafkaConnection {
+    fn new(stream: TcpStream) -> Self {
+        Self { stream, sent: 0, client_id: "test" }
+    }
+
     pub(crate) async fn connect(address: SocketAddr) -> Self {
-        Self { stream: TcpStream::connect(address).await.unwrap(), sent: 0, client_id: "test" }
+        Self::new(TcpStream::connect(address).await.unwrap())
     }
 
     pub(crate) async fn connect_to(broker: &TestBroker) -> Self {
@@ -111,18 +116,24 @@ impl KafkaConnection {
         offsets
     }
 
-    /// Reads the next response and its correlation id. Asserts that the frame has no trailing
-    /// bytes.
-    async fn read_response(&mut self, key: ApiKey, version: i16) -> (i32, ResponseKind) {
+    /// Reads the next response's correlation id and its encoded body.
+    async fn read_frame(&mut self, key: ApiKey, version: i16) -> (i32, Bytes) {
         let length = soon("a response", self.stream.read_u32()).await.unwrap();
         let mut frame = vec![0; length as usize];
         self.stream.read_exact(&mut frame).await.unwrap();
         let mut frame = Bytes::from(frame);
         let header = ResponseHeader::decode(&mut frame, key.response_header_version(version));
+        (header.unwrap().correlation_id, frame)
+    }
+
+    /// Reads the next response and its correlation id. Asserts that the frame has no trailing
+    /// bytes.
+    async fn read_response(&mut self, key: ApiKey, version: i16) -> (i32, ResponseKind) {
+        let (correlation_id, mut frame) = self.read_frame(key, version).await;
         let response = ResponseKind::decode(key, &mut frame, version);
         let response = response.unwrap_or_else(|error| panic!("{key:?} {version}: {error}"));
         assert!(!frame.has_remaining(), "{key:?} {version}: {} bytes too many", frame.len());
-        (header.unwrap().correlation_id, response)
+        (correlation_id, response)
     }
 
     pub(crate) async fn send_request(

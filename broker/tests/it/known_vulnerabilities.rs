@@ -16,7 +16,8 @@ use crate::harness::*;
 use crate::kafka::KafkaConnection;
 use crate::kafka::versions::{offered, request};
 
-const AUTHORIZATION_ERRORS: [&str; 3] = ["error_code: 29,", "error_code: 30,", "error_code: 31,"];
+const AUTHORIZATION_ERRORS: [&str; 4] =
+    ["error_code: 29,", "error_code: 30,", "error_code: 31,", "error_code: 53,"];
 
 /// The restricted methods that each permission allows on its own. The requests are empty, and `*`
 /// matches their empty names.
@@ -123,12 +124,13 @@ async fn permission_allows_exactly_its_methods() {
 }
 
 /// Kafka APIs open to every authenticated user. They return only what the user may see.
-const KAFKA_OPEN_TO_ALL: [ApiKey; 7] = [
+const KAFKA_OPEN_TO_ALL: [ApiKey; 8] = [
     ApiKey::ApiVersions,
     ApiKey::DescribeCluster,
     ApiKey::FindCoordinator,
     ApiKey::InitProducerId,
     ApiKey::ListGroups,
+    ApiKey::ListTransactions,
     ApiKey::SaslAuthenticate,
     ApiKey::SaslHandshake,
 ];

@@ -1,5 +1,6 @@
 //! Rolling replacement of machines and rolling upgrades under load lose no acknowledged event.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -7,10 +8,14 @@ use std::time::Duration;
 use highwater_client::{Client, NewTopic};
 use highwater_testing::free_address;
 
+use super::kafka_transactions::{assert_transactions_are_rejected, assert_transactions_work};
 use super::processes::*;
 use crate::harness::*;
+use crate::kafka::KafkaConnection;
+use crate::kafka::transactions::client::KafkaClient;
+use crate::kafka::transactions::producer::TOPIC as TRANSACTIONAL_TOPIC;
 
-const TOPIC: &str = "orders";
+const TOPIC: &str = "events";
 
 /// The current nodes of a cluster whose membership changes.
 struct Members {
@@ -21,7 +26,35 @@ struct Members {
 struct Member {
     id: u64,
     internal: String,
+    kafka: SocketAddr,
     process: Process,
+}
+
+impl Member {
+    fn run(&mut self, binary: &Path) {
+        self.process.binary = binary.to_owned();
+        // The first release has no Kafka listener.
+        if binary == Path::new(BROKER) {
+            self.process
+                .variables
+                .push(("HIGHWATER__KAFKA__LISTEN", self.kafka.to_string().into()));
+        }
+        self.process.run();
+    }
+
+    /// Asserts that this node rejects transactions, as the leader of their partition too.
+    async fn assert_rejects_transactions(&self, client: &Client) {
+        until("the node leading", || async {
+            let admin = client.admin();
+            let _ = admin.transfer_leadership(TRANSACTIONAL_TOPIC, 0, Some(self.id)).await;
+            let topic = admin.get_topic(TRANSACTIONAL_TOPIC).await;
+            topic.is_ok_and(|topic| topic.partitions[0].leader == Some(self.id))
+        })
+        .await;
+        let clients = Clients::connect(self.process.client_address.parse().unwrap());
+        assert_transactions_are_rejected(&mut KafkaConnection::connect(self.kafka).await, &clients)
+            .await;
+    }
 }
 
 impl Members {
@@ -41,10 +74,10 @@ impl Members {
     fn add(&mut self, id: u64, internal: String, seeds: &[String], binary: &Path) {
         let dir = self.dir.join(format!("node-{id}"));
         let flags = [format!("--seeds={}", seeds.join(","))];
-        let mut process = Process::prepare(dir, &internal, &flags);
-        process.binary = binary.to_owned();
-        process.run();
-        self.nodes.push(Member { id, internal, process });
+        let process = Process::prepare(dir, &internal, &flags);
+        let mut member = Member { id, internal, kafka: free_address().parse().unwrap(), process };
+        member.run(binary);
+        self.nodes.push(member);
     }
 
     /// Adds a node that uses the current members as seeds.
@@ -134,6 +167,7 @@ async fn rolling_upgrade_from_6229031_loses_no_event() {
 }
 
 /// Starts three nodes of `release`, and upgrades them one at a time while a client publishes.
+/// Transactions must fail while an old node remains, and work afterwards.
 async fn upgrade_under_load(release: &str) {
     let releases = std::env::var_os("HIGHWATER_RELEASES")
         .expect("set HIGHWATER_RELEASES to the directory that scripts/releases prints");
@@ -142,16 +176,19 @@ async fn upgrade_under_load(release: &str) {
     let mut members = Members::start(dir.path(), &old).await;
     let client = members.client().await;
     client.admin().create_topic(NewTopic::new(TOPIC).partitions(3)).await.unwrap();
+    client.admin().create_topic(NewTopic::new(TRANSACTIONAL_TOPIC).partitions(1)).await.unwrap();
     let done = AtomicBool::new(false);
     let upgrading = async {
         for index in 0..3 {
-            let process = &mut members.nodes[index].process;
-            process.terminate();
-            assert_eq!(process.wait_exit().await.code(), Some(0));
-            process.binary = PathBuf::from(BROKER);
-            process.run();
-            process.ready().await;
+            let member = &mut members.nodes[index];
+            member.process.terminate();
+            assert_eq!(member.process.wait_exit().await.code(), Some(0));
+            member.run(Path::new(BROKER));
+            member.process.ready().await;
             healthy(&client).await;
+            if index == 1 {
+                member.assert_rejects_transactions(&client).await;
+            }
             if index == 0 {
                 // A new node can join while most nodes run the old version.
                 members.join(4).await;
@@ -167,4 +204,6 @@ async fn upgrade_under_load(release: &str) {
     })
     .await;
     assert_stored_once(&client, &acknowledged).await;
+    assert_transactions_work(&KafkaClient::new(members.nodes.iter().map(|it| it.kafka).collect()))
+        .await;
 }

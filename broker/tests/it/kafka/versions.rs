@@ -345,7 +345,7 @@ pub(crate) fn request(key: ApiKey, version: i16, id: Uuid) -> RequestKind {
                 ConsumerGroupDescribeRequest::default().with_group_ids(groups),
             )
         }
-        other => panic!("{other:?} is advertised but has no test request"),
+        other => transactions::request(other),
     }
 }
 
@@ -445,7 +445,7 @@ fn check(version: i16, response: &ResponseKind) {
         ResponseKind::DescribeCluster(body) => body.error_code,
         ResponseKind::SaslHandshake(body) => body.error_code,
         ResponseKind::SaslAuthenticate(body) => body.error_code,
-        // The other requests may fail: they refer to unknown members, groups or ACLs.
+        // The other requests may fail: they refer to unknown members, groups, transactions or ACLs.
         _ => 0,
     };
     assert_eq!(code, 0, "{version}: {response:?}");

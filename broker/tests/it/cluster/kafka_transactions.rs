@@ -1,0 +1,239 @@
+//! Kafka's transaction API on three nodes, while coordinators and participants fail.
+
+use highwater_broker::cluster::FEATURE_LEVEL;
+use highwater_proto::v1;
+use highwater_proto::v1::transaction_service_client::TransactionServiceClient;
+use kafka_protocol::messages::ProduceRequest;
+
+use super::nodes::*;
+use crate::harness::*;
+use crate::kafka::KafkaConnection;
+use crate::kafka::transactions::client::*;
+use crate::kafka::transactions::configure;
+use crate::kafka::transactions::producer::*;
+use crate::kafka::transactions::reader::*;
+
+/// The topic whose only partition is led by the coordinator.
+pub(super) const COORDINATOR: &str = "__transactions";
+
+/// Three nodes whose topic "orders" has three partitions.
+pub(super) struct Cluster {
+    pub(super) nodes: Nodes,
+    pub(super) client: KafkaClient,
+}
+
+impl Cluster {
+    pub(super) async fn start(replication_factor: u32) -> Self {
+        Self::run(Nodes::prepare(configure), replication_factor).await
+    }
+
+    async fn run(mut nodes: Nodes, replication_factor: u32) -> Self {
+        nodes.run_all().await;
+        let create = v1::TopicServiceCreateRequest {
+            name: TOPIC.into(),
+            partitions: 3,
+            replication_factor,
+            ..Default::default()
+        };
+        nodes.clients(0).topics().create(create).await.unwrap();
+        nodes.wait_for_replicas(TOPIC).await;
+        let addresses = (0..3).map(|index| nodes.broker(index).kafka_addr().unwrap()).collect();
+        Self { nodes, client: KafkaClient::new(addresses) }
+    }
+
+    pub(super) async fn leader(&self, topic: &str, partition: usize) -> usize {
+        self.nodes.wait_for_replicas(topic).await;
+        self.nodes.leader(self.nodes.groups(topic)[partition]).await
+    }
+
+    /// Transfers the leadership of a topic's first partition to the next node.
+    pub(super) async fn move_leader(&self, topic: &str) {
+        self.nodes.transfer(topic, 0, (self.leader(topic, 0).await + 1) % 3).await;
+    }
+
+    /// Stops every node but this one.
+    pub(super) async fn stop_others(&mut self, index: usize) {
+        self.nodes.stop((index + 1) % 3).await;
+        self.nodes.stop((index + 2) % 3).await;
+    }
+
+    pub(super) async fn connect(&self, index: usize) -> KafkaConnection {
+        KafkaConnection::connect(self.nodes.broker(index).kafka_addr().unwrap()).await
+    }
+
+    /// Stops the only replica of partition 0, so that its markers cannot be written. Returns a
+    /// partition on another node.
+    pub(super) async fn stop_participant(&mut self) -> usize {
+        let stopped = self.leader(TOPIC, 0).await;
+        let other = if self.leader(TOPIC, 1).await == stopped { 2 } else { 1 };
+        self.nodes.stop(stopped).await;
+        other
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn open_transaction_survives_the_loss_of_its_coordinator_and_leaders() {
+    let mut cluster = Cluster::start(3).await;
+    let client = cluster.client.clone();
+    let mut old = Producer::init(&client, "old", Protocol::Tv1).await;
+    let mut new = Producer::init(&client, "new", Protocol::Tv2).await;
+    old.write(0, "old before").await;
+    new.write(0, "new before").await;
+    new.write_offset(7).await;
+    let stalled = Producer::about_to_time_out(&client, "stalled", Protocol::Tv2, "stalled").await;
+    let coordinator = cluster.leader(COORDINATOR, 0).await;
+    cluster.nodes.transfer(TOPIC, 0, coordinator).await;
+    cluster.nodes.stop(coordinator).await;
+    stalled.wait_for("CompleteAbort").await;
+    assert_eq!(client.committed(0).await, NO_VALUES);
+    old.write(0, "old after").await;
+    new.write(1, "new after").await;
+    old.end(COMMIT).await;
+    new.end(COMMIT).await;
+    assert_eq!(client.committed(0).await, ["old before", "new before", "old after"]);
+    assert_eq!(client.committed(1).await, ["new after"]);
+    assert_eq!(client.group_offset(true).await, (OK, 7));
+    cluster.nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn outcome_is_final_while_its_markers_are_in_flight() {
+    let mut cluster = Cluster::start(1).await;
+    let client = cluster.client.clone();
+    let mut old = Producer::init(&client, "old", Protocol::Tv1).await;
+    let mut new = Producer::init(&client, "new", Protocol::Tv2).await;
+    old.write(0, "committed").await;
+    new.write(0, "aborted").await;
+    let other = i32::try_from(cluster.stop_participant().await).unwrap();
+    let retrying = new.clone();
+    assert_eq!([old.try_end(COMMIT).await, new.try_end(ABORT).await], [OK; 2]);
+    assert_eq!(old.describe().await.transaction_state.as_str(), "PrepareCommit");
+    assert_eq!(new.describe().await.transaction_state.as_str(), "PrepareAbort");
+    client.expect(4, &old.end_request(ABORT), INVALID_TXN_STATE).await;
+    client.expect(5, &retrying.end_request(COMMIT), INVALID_TXN_STATE).await;
+    assert_eq!(old.produce(other, "late").await, (INVALID_TXN_STATE, -1));
+    let (same, retry) = (old.end_request(COMMIT), retrying.end_request(ABORT));
+    let (init, add) = (init_request("old", HOUR_MS), old.add_request(&[other]));
+    let next = new.next_batch(other, "next");
+    // Each of these waits for the markers first.
+    tokio::join!(
+        client.expect(4, &same, CONCURRENT_TRANSACTIONS),
+        client.expect(5, &retry, CONCURRENT_TRANSACTIONS),
+        client.expect(5, &init, CONCURRENT_TRANSACTIONS),
+        client.expect(3, &add, CONCURRENT_TRANSACTIONS),
+        client.expect(12, &next, CONCURRENT_TRANSACTIONS),
+    );
+    cluster.nodes.run_all().await;
+    client.expect(4, &same, OK).await;
+    client.expect(12, &next, OK).await;
+    assert_eq!(client.committed(0).await, ["committed"]);
+    assert_eq!(client.ends(0).await, (4, 4));
+    cluster.nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn batch_that_waits_for_its_coordinator_does_not_block_the_connection() {
+    let mut cluster = Cluster::start(1).await;
+    let mut producer = Producer::init(&cluster.client, "shop", Protocol::Tv2).await;
+    producer.write(0, "first").await;
+    let other = cluster.stop_participant().await;
+    assert_eq!(producer.try_end(COMMIT).await, OK);
+    let (leader, raft_group) =
+        (cluster.leader(TOPIC, other).await, cluster.nodes.groups(TOPIC)[other]);
+    let replica = cluster.nodes.replica(leader, raft_group);
+    let partition = i32::try_from(other).unwrap();
+    let waiting = producer.next_batch(partition, "waits for the markers");
+    // The wait is short, so on a busy machine an attempt can miss it.
+    until("a later batch overtaking the waiting one", || async {
+        let (mut conn, end) = (cluster.connect(leader).await, replica.high_watermark());
+        conn.start_call(12, &waiting).await;
+        conn.start_call(12, &produce_request(partition, batch(&["plain"]))).await;
+        until("the later batch being stored", || async { replica.high_watermark() > end }).await;
+        let has_overtaken = !conn.has_response();
+        let (code, _) = produced(&conn.finish_call::<ProduceRequest>(12).await);
+        assert!([CONCURRENT_TRANSACTIONS, NOT_ENOUGH_REPLICAS].contains(&code), "{code}");
+        assert_eq!(produced(&conn.finish_call::<ProduceRequest>(12).await).0, OK);
+        has_overtaken
+    })
+    .await;
+    drop(replica);
+    cluster.nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_without_a_coordinator_get_only_errors_that_clients_retry() {
+    let mut cluster = Cluster::start(1).await;
+    let client = cluster.client.clone();
+    let mut committing = Producer::init(&client, "committing", Protocol::Tv2).await;
+    let first = Producer::init(&client, "starting", Protocol::Tv2).await.next_batch(0, "first");
+    committing.write(0, "committed").await;
+    let survivor = cluster.leader(TOPIC, 0).await;
+    cluster.leader(COORDINATOR, 0).await;
+    cluster.nodes.transfer(COORDINATOR, 0, survivor).await;
+    cluster.stop_others(survivor).await;
+    let (mut conn, commit) = (cluster.connect(survivor).await, committing.end_request(COMMIT));
+    let (code, _) =
+        tokio::join!(conn.try_call(5, &commit), client.expect(12, &first, NOT_ENOUGH_REPLICAS));
+    assert!([COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR].contains(&code), "{code}");
+    cluster.nodes.run_all().await;
+    committing.end(COMMIT).await;
+    client.expect(12, &first, OK).await;
+    assert_eq!(client.committed(0).await, ["committed"]);
+    cluster.nodes.stop_all().await;
+}
+
+/// Asserts that a new node rejects transactional requests while the cluster has an older node.
+pub(super) async fn assert_transactions_are_rejected(
+    conn: &mut KafkaConnection,
+    clients: &Clients,
+) {
+    let mut producer = Producer::unknown(&KafkaClient::new(Vec::new()), "early", Protocol::Tv2);
+    for code in [
+        conn.try_call(5, &init_request("early", HOUR_MS)).await,
+        conn.try_call(3, &producer.add_request(&[0])).await,
+        conn.try_call(5, &producer.offset_request(1)).await,
+        conn.try_call(5, &producer.end_request(COMMIT)).await,
+    ] {
+        assert!(COORDINATOR_RETRIES.contains(&code), "{code}");
+    }
+    let batch = producer.next_batch(0, "too early");
+    for version in [10, 12] {
+        let code = conn.try_call(version, &batch).await;
+        assert!(PARTITION_RETRIES.contains(&code), "{code}");
+    }
+    let begin = v1::TransactionServiceBeginRequest { name: "early".into(), ..Default::default() };
+    let rejection =
+        TransactionServiceClient::new(clients.channel()).begin(begin).await.unwrap_err();
+    assert_eq!(reason(&rejection), "NOT_READY");
+    assert!(rejection.message().contains("feature level 6"), "{rejection}");
+    let get = v1::TopicServiceGetRequest { name: COORDINATOR.into() };
+    assert_eq!(clients.topics().get(get).await.unwrap_err().code(), tonic::Code::NotFound);
+}
+
+/// Asserts that both protocols work, and that the rejected batches were not written.
+pub(super) async fn assert_transactions_work(client: &KafkaClient) {
+    for protocol in Protocol::BOTH {
+        let mut producer = Producer::init(client, "upgraded", protocol).await;
+        for (value, outcome) in [("aborted", ABORT), ("committed", COMMIT)] {
+            producer.write(0, value).await;
+            producer.end(outcome).await;
+        }
+    }
+    assert_eq!(client.committed(0).await, ["committed"; 2]);
+    assert_eq!(client.ends(0).await, (8, 8));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transactions_start_to_work_when_the_last_node_is_upgraded() {
+    let mut nodes = Nodes::prepare(configure);
+    nodes.set_level(2, 5);
+    let mut cluster = Cluster::run(nodes, 3).await;
+    cluster.nodes.transfer(TOPIC, 0, 0).await;
+    assert_transactions_are_rejected(&mut cluster.connect(0).await, &cluster.nodes.clients(0))
+        .await;
+    cluster.nodes.stop(2).await;
+    cluster.nodes.set_level(2, FEATURE_LEVEL);
+    cluster.nodes.run_all().await;
+    assert_transactions_work(&cluster.client).await;
+    cluster.nodes.stop_all().await;
+}

@@ -13,6 +13,7 @@ Message = dict[str, Any]
 PASSWORD = "acl-password"
 TOPICS = ("orders", "orders.eu", "bills", "__debezium-heartbeat.shop")
 GROUPS = ("billing", "billing.eu", "__tool")
+TRANSACTIONAL_IDS = ("billing.1", "orders.1")
 # Requests may delete or create these; they are put back after each user's turn.
 SCRATCH_TOPIC, SCRATCH_GROUP, AUTO_TOPIC = "orders.scratch", "billing.scratch", "orders.auto"
 TIMEOUT_MS = 30_000
@@ -100,6 +101,12 @@ class Cluster:
         self.topic_ids: dict[str, uuid.UUID] = {}
         self.own_acls = self.acls()
         self.admin.call("FindCoordinator", 3, key=GROUPS[0], key_type=0)
+        until("the transactional IDs exist", lambda: all(map(self.has_initialized, TRANSACTIONAL_IDS)))
+
+    def has_initialized(self, name: str) -> bool:
+        self.admin.call("FindCoordinator", 3, key=name, key_type=1)
+        response = self.admin.call("InitProducerId", 2, transactional_id=name, transaction_timeout_ms=TIMEOUT_MS)
+        return not response["error_code"]
 
     def acls(self) -> set[Acl]:
         everything = Acl(ANY, "", ANY, "", "", ANY, ANY).as_filter()

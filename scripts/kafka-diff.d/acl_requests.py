@@ -10,6 +10,7 @@ from acl_cluster import (
     SCRATCH_TOPIC,
     TIMEOUT_MS,
     TOPICS,
+    TRANSACTIONAL_IDS,
     Acl,
     Client,
     Cluster,
@@ -26,6 +27,7 @@ ALL_GROUPS = (*GROUPS, "billing.missing")
 NO_ID = uuid.UUID(int=0)
 TOPIC_CONFIG, BROKER_CONFIG = 2, 4
 TOPIC_AUTHORIZATION_FAILED = 29
+WRONG_PRODUCER_ID = 987_654_321
 
 
 def metadata(client: Client, cluster: Cluster) -> Responses:
@@ -124,6 +126,32 @@ def groups(client: Client) -> Responses:
         yield f"OffsetCommit of {group}", commit(client, group, ALL_TOPICS)
 
 
+def transactions(client: Client) -> Responses:
+    """A wrong producer ID or timeout is rejected after the authorization, so no transaction begins."""
+    names = [*TRANSACTIONAL_IDS, "billing.missing"]
+    yield "FindCoordinator of transactions", client.call("FindCoordinator", 4, key_type=1, coordinator_keys=names)
+    yield "DescribeTransactions", client.call("DescribeTransactions", 0, transactional_ids=names)
+    yield "ListTransactions", client.call("ListTransactions", 0)
+    partitions = [{"name": name, "partition_indexes": [0]} for name in ALL_TOPICS]
+    yield "DescribeProducers", client.call("DescribeProducers", 0, topics=partitions)
+    added = [{"name": name, "partitions": [0]} for name in ALL_TOPICS]
+    offsets = [{"name": name, "partitions": [{"partition_index": 0, "committed_offset": 0}]} for name in ALL_TOPICS]
+    records = batch({}, attributes=0x10, producer=(WRONG_PRODUCER_ID, 0, 0))
+    data = [{"name": name, "partition_data": [{"index": 0, "records": records}]} for name in ALL_TOPICS]
+    for name, group in zip(TRANSACTIONAL_IDS, GROUPS):
+        producer = {"transactional_id": name, "producer_id": WRONG_PRODUCER_ID, "producer_epoch": 0}
+        addition = {f"v3_and_below_{field}": value for field, value in (producer | {"topics": added}).items()}
+        yield f"InitProducerId of {name}", client.call("InitProducerId", 4, transaction_timeout_ms=-1, **producer)
+        yield f"AddPartitionsToTxn of {name}", client.call("AddPartitionsToTxn", 3, **addition)
+        yield f"AddOffsetsToTxn of {name}", client.call("AddOffsetsToTxn", 3, group_id=group, **producer)
+        yield f"TxnOffsetCommit of {name}", client.call("TxnOffsetCommit", 3, group_id=group, topics=offsets, **producer)
+        yield f"EndTxn of {name}", client.call("EndTxn", 3, committed=False, **producer)
+        yield (
+            f"Produce of {name}",
+            client.call("Produce", 9, transactional_id=name, acks=-1, timeout_ms=TIMEOUT_MS, topic_data=data),
+        )
+
+
 def changes(client: Client, cluster: Cluster) -> Responses:
     """Requests whose effect later responses would show. They come last."""
     offsets = [{"name": name, "partitions": [{"partition_index": 0}]} for name in ALL_TOPICS]
@@ -147,4 +175,5 @@ def send_all(client: Client, cluster: Cluster) -> Responses:
     yield from topic_administration(client)
     yield from cluster_administration(client)
     yield from groups(client)
+    yield from transactions(client)
     yield from changes(client, cluster)

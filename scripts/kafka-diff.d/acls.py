@@ -16,6 +16,7 @@ from acl_cluster import (
     SCRATCH_GROUP,
     SCRATCH_TOPIC,
     TOPICS,
+    TRANSACTIONAL_IDS,
     Acl,
     Client,
     Cluster,
@@ -23,7 +24,7 @@ from acl_cluster import (
 from acl_requests import send_all
 
 USERS = ("ada", "bob")
-TOPIC, GROUP, CLUSTER = 2, 3, 4
+TOPIC, GROUP, CLUSTER, TRANSACTION = 2, 3, 4, 5
 LITERAL, PREFIXED = 3, 4
 DENY, ALLOW = 2, 3
 OPERATIONS = dict(
@@ -48,20 +49,21 @@ NAMES = {
     TOPIC: ("*", "*", *TOPICS, SCRATCH_TOPIC, AUTO_TOPIC, "orders.missing"),
     GROUP: ("*", "*", *GROUPS, SCRATCH_GROUP),
     CLUSTER: ("kafka-cluster",),
+    TRANSACTION: ("*", "*", *TRANSACTIONAL_IDS),
 }
 PREFIXES = ("orders", "orders.", "o", "b", "billing.", "__", "*")
 HOSTS = ("127.0.0.1", "0:0:0:0:0:0:0:1", "192.0.2.1")
 DENIED = {29: "topic denied", 30: "group denied", 31: "cluster denied", 53: "transactional id denied"}
 # Patterns do not cover Highwater's internal topics, on purpose.
-INTERNAL_TOPICS = ("__consumer_offsets", "__audit")
+INTERNAL_TOPICS = ("__consumer_offsets", "__audit", "__transactions", "__transaction_state")
 # The field that names an item of a list, best first.
-ITEM_NAMES = ("name", "topic", "resource_name", "group_id", "key")
+ITEM_NAMES = ("name", "topic", "resource_name", "group_id", "key", "transactional_id")
 # Lists that depend on the broker and not on the caller's permissions.
 IGNORED = ("brokers", "configs", "entries", "node_endpoints")
 
 
 def random_acl(generator: random.Random) -> Acl:
-    resource_type = generator.choice((TOPIC, TOPIC, TOPIC, GROUP, GROUP, CLUSTER))
+    resource_type = generator.choice((TOPIC, TOPIC, TOPIC, GROUP, GROUP, CLUSTER, TRANSACTION, TRANSACTION))
     is_prefix = resource_type != CLUSTER and generator.random() < 0.4
     user = generator.choice((*USERS, *USERS, "*"))
     permission = DENY if generator.random() < 0.2 else ALLOW
@@ -79,7 +81,7 @@ def random_acl(generator: random.Random) -> Acl:
 
 
 def describe(acl: Acl) -> str:
-    kind = {TOPIC: "topic", GROUP: "group", CLUSTER: "cluster"}[acl.resource_type]
+    kind = {TOPIC: "topic", GROUP: "group", CLUSTER: "cluster", TRANSACTION: "transaction"}[acl.resource_type]
     pattern = "prefix " if acl.resource_pattern_type == PREFIXED else ""
     permission = "DENY" if acl.permission_type == DENY else "ALLOW"
     return f"{permission} {acl.principal} from {acl.host} {OPERATIONS[acl.operation]} on {kind} {pattern}{acl.resource_name}"

@@ -185,7 +185,12 @@ impl EventStream {
 
     async fn event(&mut self, record: &v1::FetchedRecord) -> Result<Event, CallError> {
         let PendingRecords { partition, epoch, .. } = self.unsent;
-        self.sent.set(partition, LogPosition { offset: record.offset + 1, epoch });
+        // Resume after trailing markers, so that their deletion is not reported as lost events.
+        let offset = match self.unsent.records.len() {
+            0 => self.tail.cursor().position(partition).offset,
+            _ => record.offset + 1,
+        };
+        self.sent.set(partition, LogPosition { offset, epoch });
         let topic = &self.sent.topic;
         let view = EventView::new(self.format, &self.sent, partition, record);
         if memory_bytes(record) * JSON_EXPANSION_MAX <= UNRESERVED_JSON_BYTES_MAX {

@@ -11,7 +11,7 @@ use super::dead_letters::{self, LetterState};
 use super::events::EventTable;
 use super::form::Form;
 use super::text::{count, number, size, timestamp};
-use super::{events, paths, requeue, table};
+use super::{events, held_back, paths, requeue, table};
 use crate::service::{
     Action, CURSOR_PARTITIONS_MAX, Cursor, LetterCounts, Page, ReturnedLetters, ScanDirection,
     is_internal, offset_range,
@@ -155,8 +155,11 @@ async fn list(
     let rows =
         EventTable { web, caller, topic, search: query.search, filter: &query.filter, returned };
     let is_search = !query.filter.is_empty();
+    let held_back =
+        held_back::notices(web, caller, topic, from.next.keys().copied().collect()).await;
     Ok(html! {
         (notices(query, &page))
+        (held_back)
         @if is_search { (search_summary(query, &from, &page)) }
         div.event-tools {
             @if query.start == Start::Newest && query.state != Some(LetterState::Returned) {

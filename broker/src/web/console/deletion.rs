@@ -163,7 +163,10 @@ async fn unread_by_groups(page: &TopicPage<'_>, cuts: &Cuts) -> Markup {
         let partitions = group.partitions.iter().filter(|it| it.topic == page.name());
         let counts = partitions.filter_map(|it| {
             let start = it.offsets.as_ref()?.start;
-            Some(cuts.get(&it.partition)? - it.committed_offset.unwrap_or(start).max(start))
+            let offsets =
+                cuts.get(&it.partition)? - it.committed_offset.unwrap_or(start).max(start);
+            // The lag omits markers and aborted events, but also those after an open transaction.
+            Some(it.lag.filter(|_| it.held_by.is_none()).map_or(offsets, |lag| lag.min(offsets)))
         });
         counts.map(|count| count.max(0)).sum()
     };

@@ -10,7 +10,7 @@ use maud::{Markup, html};
 use super::Column::{Number, Text};
 use super::rates::rate;
 use super::text::{count, duration, number, number_if_known, url_encode};
-use super::{PageResult, group_changes, groups, head, paths, progress, table};
+use super::{PageResult, group_changes, groups, head, held_back, paths, progress, table};
 use crate::service::{
     Backlog, ConsumptionState, GroupReport, GroupStatistics, Lag, PartitionReport, Progress, Rate,
     dead_letter_topic_of,
@@ -166,24 +166,12 @@ fn partitions(report: &GroupReport) -> Markup {
                         td data-label="Status" {
                             strong .stuck[it.stuck_since_ms.is_some() && !it.member_id.is_empty()] { (it.flow) }
                             ": " (explain_flow(it.flow))
-                            @if let Some(blocking) = &it.held_by { ". " (blocking_transaction(blocking)) }
+                            @if let Some(blocking) = &it.held_by { ". " (held_back::explanation(blocking)) }
                         }
                     }
                 }
             }
         }
-    }
-}
-
-fn blocking_transaction(blocking: &v1::BlockingTransaction) -> Markup {
-    html! {
-        "Reading stops at offset " (number(blocking.stable_offset)) " until "
-        @if blocking.name.is_empty() {
-            "the transaction of producer " (blocking.producer_id)
-        } @else {
-            "transaction " code { (blocking.name) }
-        }
-        " ends."
     }
 }
 

@@ -15,6 +15,7 @@ mod group;
 mod group_changes;
 mod groups;
 mod health;
+mod held_back;
 mod layout;
 mod live;
 mod lookup;

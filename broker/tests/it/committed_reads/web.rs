@@ -46,6 +46,7 @@ pub(super) async fn check(fixture: &Fixture, address: SocketAddr) {
         let page = page.replace("<mark>", "").replace("</mark>", "");
         let shown = (0..fixture.high_watermark()).filter(|it| page.contains(&value_at(*it)));
         assert_eq!(shown.collect::<Vec<_>>(), visible, "{query}");
+        assert_eq!(page.contains("slow &lt;writer&gt;"), fixture.is_held_back());
     }
 
     for (group, lag) in [("behind", visible.len()), ("done", 0)] {

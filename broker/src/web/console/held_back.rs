@@ -1,0 +1,50 @@
+//! Names the open transactions at which readers stop.
+
+use highwater_proto::v1;
+use maud::{Markup, html};
+
+use super::text::number;
+use crate::service::Isolation;
+use crate::web::Web;
+use crate::web::caller::Caller;
+
+/// The most partitions that a topic's page lists as held back.
+const NOTICES_MAX: usize = 5;
+
+pub(super) fn explanation(blocking: &v1::BlockingTransaction) -> Markup {
+    html! {
+        "Reading stops at offset " (number(blocking.stable_offset)) " until "
+        @if blocking.name.is_empty() {
+            "the transaction of producer " (blocking.producer_id)
+        } @else {
+            "transaction " code { (blocking.name) }
+        }
+        " ends."
+    }
+}
+
+/// Explains why the newest events of some of `partitions` are not shown.
+pub(super) async fn notices(
+    web: &Web,
+    caller: &Caller,
+    topic: &str,
+    partitions: Vec<u32>,
+) -> Markup {
+    let range = |&partition: &u32| v1::PartitionRange { partition, start: 0, end: 0 };
+    let ranges = partitions.iter().map(range).collect();
+    let request =
+        v1::BacklogServiceMeasureRequest { topic: topic.to_owned(), ranges, wants_names: true };
+    let backlogs = web.service.measure_topic(&caller.principal, &request, Isolation::Committed);
+    // The events are worth showing without the explanation.
+    let backlogs = partitions.into_iter().zip(backlogs.await.unwrap_or_default());
+    let held: Vec<_> =
+        backlogs.filter_map(|(partition, it)| Some((partition, it.held_by?))).collect();
+    html! {
+        @for (partition, blocking) in held.iter().take(NOTICES_MAX) {
+            p.none { "Partition " (partition) " has uncommitted events. " (explanation(blocking)) }
+        }
+        @if held.len() > NOTICES_MAX {
+            p.none { "Open transactions hold back " (held.len()) " partitions in total." }
+        }
+    }
+}

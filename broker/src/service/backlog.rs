@@ -20,6 +20,8 @@ use crate::replica::{PartitionHandle, TRANSACTIONS_LEVEL, Visibility};
 
 /// The most ranges in a client's request.
 const RANGES_MAX: usize = 1_000;
+/// The most transactions that one request names: one page of the list.
+const NAMES_MAX: usize = 1_000;
 /// Maximum reads to count the records of one range.
 const COUNT_READS_MAX: u32 = 8;
 /// After this time, a leader only finds the last record of each remaining range of a request.
@@ -61,6 +63,10 @@ impl Service {
             .iter()
             .map(|range| range.as_ref().and_then(|_| measured.next()?).unwrap_or_default())
             .collect();
+        if request.wants_names {
+            let blocking = backlogs.iter_mut().filter_map(|it| it.held_by.as_mut()).collect();
+            self.name_transactions(principal, blocking).await;
+        }
         Ok(backlogs)
     }
 
@@ -154,6 +160,35 @@ impl Service {
             Ok(ranges.into_iter().map(measure_one).map(Option::unwrap_or_default).collect())
         };
         self.run_blocking("counting records", measure_all).await
+    }
+
+    /// Fills in the names of the transactions that `principal` may see.
+    pub(super) async fn name_transactions(
+        &self,
+        principal: &Principal,
+        blocking: Vec<&mut v1::BlockingTransaction>,
+    ) {
+        let producer_ids: BTreeSet<i64> = blocking.iter().map(|it| it.producer_id).collect();
+        if producer_ids.is_empty() {
+            return;
+        }
+        use v1::TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
+        let request = v1::TransactionServiceListRequest {
+            producer_ids: producer_ids.into_iter().take(NAMES_MAX).collect(),
+            states: [Ongoing, PrepareCommit, PrepareAbort].map(i32::from).into(),
+            ..Default::default()
+        };
+        let listing = self.list_transactions(principal, request);
+        // The producer ID still identifies a transaction if a coordinator does not respond.
+        let Ok(Ok(listed)) = tokio::time::timeout(RESPONSE_TIMEOUT, listing).await else { return };
+        let names: HashMap<i64, String> = listed
+            .transactions
+            .into_iter()
+            .filter_map(|it| Some((it.producer?.id, it.name)))
+            .collect();
+        for transaction in blocking {
+            transaction.name = names.get(&transaction.producer_id).cloned().unwrap_or_default();
+        }
     }
 }
 

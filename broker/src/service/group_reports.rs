@@ -195,6 +195,8 @@ impl Service {
                 partition.set_backlog(backlog);
             }
         }
+        let blocking = behind.into_iter().filter_map(|it| it.held_by.as_mut()).collect();
+        self.name_transactions(principal, blocking).await;
     }
 
     async fn add_time_lag(&self, state: v1::GroupState, partition: &mut PartitionReport) {

@@ -11,11 +11,18 @@ import itertools
 import random
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 
-from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPartition
+from confluent_kafka import (
+    Consumer,
+    KafkaError,
+    KafkaException,
+    Message,
+    Producer,
+    TopicPartition,
+)
 from librdkafka_load import spawn
 from transaction_history import Record
 
@@ -27,6 +34,10 @@ RECORD_INTERVAL_S = 0.06
 COPY_INTERVAL_S = 0.3
 
 
+class NeedsNewProducer(Exception):
+    """The producer has met a weakness of version 1 of the protocol, which no broker can remedy."""
+
+
 def retry(call: Callable[[], object]) -> None:
     while True:
         try:
@@ -35,6 +46,43 @@ def retry(call: Callable[[], object]) -> None:
         except KafkaException as error:
             if not error.args[0].retriable():
                 raise
+
+
+class TransactionalProducer:
+    def __init__(self, settings: Mapping[str, object], transactional_id: str):
+        timeout_ms = TRANSACTION_TIMEOUT_S * 1000
+        self.client = Producer({**settings, "transactional.id": transactional_id, "transaction.timeout.ms": timeout_ms})
+        self.may_have_resent = False
+        retry(self.client.init_transactions)
+
+    def transact(self, write: Callable[[Producer], bool]) -> bool:
+        """Runs a transaction, in which `write` returns whether to commit. Returns whether it did."""
+        if self.may_have_resent:
+            raise NeedsNewProducer("a late EndTxn could end the next transaction (KAFKA-17754)")
+        started, wants_commit = time.monotonic(), False
+        self.client.begin_transaction()
+        try:
+            if wants_commit := write(self.client):
+                retry(self.client.commit_transaction)
+            else:
+                self.abort(is_deliberate=True)
+        except KafkaException as error:
+            print(error, file=sys.stderr)
+            if error.args[0].fatal():
+                raise
+            wants_commit = False
+            self.abort(is_deliberate=False)
+        self.may_have_resent = time.monotonic() - started >= REQUEST_TIMEOUT_S
+        return wants_commit
+
+    def abort(self, is_deliberate: bool) -> None:
+        try:
+            retry(self.client.abort_transaction)
+        except KafkaException as error:
+            # librdkafka sends EndTxn once it has tried to add a partition, even without success.
+            if is_deliberate and error.args[0].code() == KafkaError.INVALID_TXN_STATE:
+                raise NeedsNewProducer("the abort overtook the start of its transaction") from error
+            raise
 
 
 class Worker:
@@ -55,32 +103,7 @@ class Worker:
     def record(self, *fields: object) -> None:
         self.history.write(("\t".join(map(str, fields)) + "\n").encode())
 
-    def producer(self, transactional_id: str) -> Producer:
-        producer = Producer(
-            {
-                **self.common,
-                "transactional.id": transactional_id,
-                "transaction.timeout.ms": TRANSACTION_TIMEOUT_S * 1000,
-            }
-        )
-        retry(producer.init_transactions)
-        return producer
-
-    def transact(self, producer: Producer, write: Callable[[], bool]) -> bool:
-        """Runs a transaction, in which `write` returns whether to commit. Returns whether it did."""
-        producer.begin_transaction()
-        try:
-            if write():
-                retry(producer.commit_transaction)
-                return True
-        except KafkaException as error:
-            print(error, file=sys.stderr)
-            if error.args[0].fatal():
-                raise
-        retry(producer.abort_transaction)
-        return False
-
-    def write_transfer(self, producer: Producer, key: str) -> bool:
+    def write_transfer(self, key: str, producer: Producer) -> bool:
         partitions = random.sample(range(self.partitions), random.randint(2, 3))
         credits = [random.randint(1, 1000) for _ in partitions[1:]]
         amounts = dict(zip(partitions, [-sum(credits), *credits], strict=True))
@@ -95,18 +118,16 @@ class Worker:
 
     def transfer(self, transactional_id: str) -> None:
         started_ns = time.monotonic_ns()
-        producer = self.producer(transactional_id)
+        producer = TransactionalProducer(self.common, transactional_id)
         self.record("init", transactional_id, started_ns, time.monotonic_ns())
         for number in itertools.count():
             if (self.folder / "stop").exists():
                 return
-            key, started = f"{self.name}-{number}", time.monotonic()
-            is_committed = self.transact(producer, partial(self.write_transfer, producer, key))
+            key = f"{self.name}-{number}"
+            is_committed = producer.transact(partial(self.write_transfer, key))
             self.record("committed" if is_committed else "aborted", key)
-            if may_have_resent(started):
-                return
 
-    def write_copies(self, producer: Producer, consumer: Consumer, inputs: list[Record]) -> bool:
+    def write_copies(self, consumer: Consumer, inputs: list[Record], producer: Producer) -> bool:
         for it in inputs:
             partition = random.randrange(self.partitions)
             producer.produce(f"{self.topic}-output", it.key, f"{it.partition}:{it.offset}", partition)
@@ -117,7 +138,7 @@ class Worker:
         return random.random() >= ABORT_PROBABILITY
 
     def copy(self, transactional_id: str) -> None:
-        producer = self.producer(transactional_id)
+        producer = TransactionalProducer(self.common, transactional_id)
         consumer = Consumer(
             {
                 **self.common,
@@ -138,17 +159,14 @@ class Worker:
             while (remaining_s := deadline - time.monotonic()) > 0:
                 if record := poll(consumer, remaining_s):
                     inputs[record.partition, record.offset] = record
-            if not inputs:
-                continue
-            started, batch = time.monotonic(), sorted(inputs.values())
-            if self.transact(producer, partial(self.write_copies, producer, consumer, batch)):
+            if inputs and producer.transact(partial(self.write_copies, consumer, sorted(inputs.values()))):
                 inputs.clear()
-            if may_have_resent(started):
-                return
 
     def until_fatal(self, task: Callable[[str], None], transactional_id: str) -> None:
         try:
             task(transactional_id)
+        except NeedsNewProducer as reason:
+            print(reason, file=sys.stderr)
         except KafkaException as error:
             print(error, file=sys.stderr)
             self.record("fatal", error.args[0].name())
@@ -160,22 +178,15 @@ class Worker:
         copier.join()
 
 
-def may_have_resent(started: float) -> bool:
-    """Returns whether a request may have timed out since `started`.
-
-    The first copy of a resent EndTxn can still arrive, and in version 1 of the protocol it then
-    ends the producer's next transaction (KAFKA-17754). Only a new producer is safe from that.
-    """
-    return time.monotonic() - started >= REQUEST_TIMEOUT_S
-
-
 def poll(consumer: Consumer, timeout_s: float) -> Record | None:
     message = consumer.poll(timeout_s)
     if message is None:
         return None
     if error := message.error():
-        if error.fatal() or error.name() == "_FATAL":
-            raise KafkaException(error)
+        if error.code() == KafkaError._FATAL:
+            # The cause is available only as text.
+            is_fenced = "Static consumer fenced" in error.str()
+            raise KafkaException(KafkaError(KafkaError.FENCED_INSTANCE_ID) if is_fenced else error)
         print(error, file=sys.stderr)
         return None
     return to_record(message)

@@ -18,7 +18,7 @@ class Step(NamedTuple):
     response: dict[str, Any]
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)
 class Intended:
     """At a path that matches `pattern`, Kafka returns one of `kafka` and Highwater one of `highwater`.
 

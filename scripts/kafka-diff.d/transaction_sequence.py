@@ -43,6 +43,20 @@ class Producer:
     # The next sequence number, by identity and partition.
     sequences: dict[tuple[Identity, int], int] = field(default_factory=dict)
     state: str = "Unknown"
+    # The identity whose epoch EndTxn has just bumped, until another transaction or producer starts.
+    just_ended: Identity | None = None
+
+    def situation(self, identity: Identity) -> str:
+        current = self.identities[-1]
+        if identity == current:
+            kind = "current epoch"
+        elif identity == self.just_ended:
+            kind = "just ended epoch"
+        elif identity in self.identities:
+            kind = "previous epoch" if identity == self.identities[-2] else "older epoch"
+        else:
+            kind = "future epoch" if identity.producer_id == current.producer_id else "wrong producer"
+        return f"{kind}, {self.state}"
 
 
 def error_codes(value: object) -> Iterator[int]:
@@ -52,6 +66,12 @@ def error_codes(value: object) -> Iterator[int]:
     elif isinstance(value, list):
         for item in value:
             yield from error_codes(item)
+
+
+def new_batch(number: int, **header: object) -> bytes:
+    """With an old timestamp, every marker would start a new segment in Kafka, and so end a fetch."""
+    records: bytes = batch({"value": b"%d" % number}, time=time.time_ns() // 1_000_000, **header)
+    return records
 
 
 class Sequence:
@@ -128,15 +148,15 @@ class Sequence:
     def choose_identity(self, producer: Producer) -> tuple[Identity, str]:
         """Returns the identity for a request, mostly the right one, and describes the situation."""
         current, known = producer.identities[-1], producer.identities
-        choices = {
-            "current epoch": (40, current),
-            "previous epoch": (5 * (len(known) > 1), known[-2:][0]),
-            "older epoch": (2 * (len(known) > 2), known[-3:][0]),
-            "future epoch": (1, current._replace(epoch=current.epoch + 100)),
-            "wrong producer": (1, current._replace(producer_id=current.producer_id + 1_000_000)),
-        }
-        (kind,) = self.random.choices(list(choices), [weight for weight, _ in choices.values()])
-        return choices[kind][1], f"{kind}, {producer.state}"
+        weighted = (
+            (40, current),
+            (5, known[-2:][0]),
+            (2, known[-3:][0]),
+            (1, current._replace(epoch=current.epoch + 100)),
+            (1, current._replace(producer_id=current.producer_id + 1_000_000)),
+        )
+        (identity,) = self.random.choices([it for _, it in weighted], [weight for weight, _ in weighted])
+        return identity, producer.situation(identity)
 
     def adopt(self, producer: Producer, response: Message) -> None:
         identity = Identity(response.get("producer_id", -1), response.get("producer_epoch", -1))
@@ -152,6 +172,8 @@ class Sequence:
             return not producer.state.startswith(("Prepare", *transient))
 
         until(f"{producer.name} is settled", is_settled)
+        if not producer.state.startswith("Complete"):
+            producer.just_ended = None
         self.steps[-1].response[STATE_KEY] = producer.state
 
     def send_init(self, producer: Producer, version: int, identity: Identity, timeout_ms: int, situation: str) -> None:
@@ -203,7 +225,7 @@ class Sequence:
         expected = producer.sequences.get((identity, partition), 0)
         kind = "next" if kind == "retry" and expected == 0 else kind
         sequence = expected + {"retry": -1, "gap": 1}.get(kind, 0)
-        records = batch({"value": b"%d" % sequence}, producer=(*identity, sequence), attributes=TRANSACTIONAL)
+        records = new_batch(sequence, producer=(*identity, sequence), attributes=TRANSACTIONAL)
         version = 12 if producer.is_tv2 else self.random.choice((3, 7, 9, 10, 11))
         kind = f"first {kind}" if expected == 0 else kind
         if self.send_batch(version, f"{kind}, {situation}", producer.name, partition, records):
@@ -214,7 +236,7 @@ class Sequence:
         self.write(producer, self.random.choice(PARTITIONS), kind, *self.choose_identity(producer))
 
     def produce_plain(self, _: Producer) -> None:
-        self.send_batch(9, "plain", None, self.random.choice(PARTITIONS), batch({}))
+        self.send_batch(9, "plain", None, self.random.choice(PARTITIONS), new_batch(0))
 
     def offsets(self) -> list[Message]:
         offset = {"partition_index": self.random.choice(PARTITIONS), "committed_offset": len(self.steps)}
@@ -249,6 +271,8 @@ class Sequence:
             producer_epoch=identity.epoch,
             committed=is_commit,
         )
+        if version == 5 and response["error_code"] == 0:
+            producer.just_ended = identity
         self.adopt(producer, response)
         self.record("EndTxn", version, f"{'commit' if is_commit else 'abort'}, {situation}", response)
 
@@ -257,15 +281,14 @@ class Sequence:
         self.send_end(producer, is_commit, identity, situation)
         if self.random.random() < 0.3:
             self.settle(producer)
-            is_same = self.random.random() < 0.7
-            situation = f"{'retry' if is_same else 'opposite'} with the {situation.split(',')[0]}, {producer.state}"
-            self.send_end(producer, is_commit == is_same, identity, situation)
+            is_retry = self.random.random() < 0.7
+            self.send_end(producer, is_commit == is_retry, identity, producer.situation(identity))
 
     def time_out(self, producer: Producer) -> None:
         """Lets a transaction time out, and sends one more request before a new producer takes over."""
         self.take_over(producer, SHORT_TIMEOUT_MS)
         identity = producer.identities[-1]
-        self.write(producer, 0, "next", identity, "current epoch, Empty")
+        self.write(producer, 0, "next", identity, producer.situation(identity))
         time.sleep(SHORT_TIMEOUT_MS / 1000)
         self.settle(producer, "Ongoing")
         situation = "timed out"

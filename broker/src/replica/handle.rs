@@ -192,7 +192,7 @@ impl PartitionHandle {
         if view.is_leader { Ok(()) } else { Err(self.not_leader(&view)) }
     }
 
-    fn check_in_service(&self) -> Result<(), BrokerError> {
+    pub(super) fn check_in_service(&self) -> Result<(), BrokerError> {
         match self.quarantined() {
             Some(Quarantine { why, .. }) => Err(BrokerError::Quarantined { why }),
             None => Ok(()),

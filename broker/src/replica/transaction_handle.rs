@@ -82,9 +82,9 @@ impl PartitionHandle {
         self.shared.view.borrow().markers_end_offset
     }
 
-    /// On the leader: describes every producer that the partition remembers, by ID.
+    /// Describes every producer that this replica remembers, by ID.
     pub(crate) async fn producers(&self) -> Result<Vec<ProducerDescription>, BrokerError> {
-        self.check_is_leader()?;
+        self.check_in_service()?;
         let (sender, response) = oneshot::channel();
         self.inbox.push(Input::Producers { group: self.shared.group, response: sender });
         response.await.map_err(|_| BrokerError::NotLeader { leader: None })

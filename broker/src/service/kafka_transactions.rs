@@ -159,7 +159,8 @@ impl Service {
         Ok(listed)
     }
 
-    /// Describes the producers of a partition that this node leads.
+    /// Describes the producers in this node's replica of a partition. `kafka-transactions
+    /// find-hanging` asks followers too.
     pub(crate) async fn describe_producers(
         &self,
         principal: &Principal,
@@ -167,7 +168,7 @@ impl Service {
         partition: u32,
     ) -> Result<Vec<ProducerDescription>, BrokerError> {
         self.authorize(principal, Right::Consume, Resource::Topic(topic))?;
-        let (_, handle) = self.node.route(topic, "", partition)?;
+        let (_, handle) = self.node.route_to_replica(topic, "", partition)?;
         handle.producers().await
     }
 

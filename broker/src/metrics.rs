@@ -27,6 +27,7 @@ use groups::GroupSeries;
 use names::TopicSeries;
 pub use names::{GroupLag, SERIES_MAX, TopicTraffic};
 pub use plain::{PLAIN_TYPE, plain};
+pub(crate) use transactions::TransactionFigures;
 use transactions::TransactionSeries;
 
 /// Prefix of every series.
@@ -598,6 +599,7 @@ impl Metrics {
         // output.
         let mut scraped = scrape_registry(figures);
         self.topics.register(&mut scraped, &figures.group_lags);
+        self.transactions.register_figures(&mut scraped, self.topics.series_max);
         let outcome = encode_registry(&mut text, &self.registry)
             .and_then(|()| encode_registry(&mut text, &scraped))
             .and_then(|()| encode_registry(&mut text, &process::registry()))
@@ -794,6 +796,10 @@ mod tests {
         };
         metrics.topic("orders").produced(1);
         metrics.set_partitions_without_offset([(("billing".into(), "orders".into()), 1)]);
+        metrics.set_transaction_figures(TransactionFigures {
+            open: vec![Default::default()],
+            unstable_offsets: vec![("orders".into(), 1)],
+        });
         let lag = GroupLag { seconds: Some(1.5), ..Default::default() };
         let figures = ScrapeFigures {
             ready: true,

@@ -73,6 +73,15 @@ groups:
           summary: "{{ $labels.group }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }} and is not catching up"
           action: "broker-cli group describe NAME shows what each partition is waiting for"
 
+      - alert: HighwaterTransactionHoldsReadersBack
+        # Only a producer that raised its timeout above the default of 60 s, or a partition that cannot store the outcome, gets this far.
+        expr: max by (job, transaction) (highwater_transaction_open_seconds) > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "transaction {{ $labels.transaction }} has held readers back for {{ $value | humanizeDuration }}"
+          action: "broker-cli transaction describe NAME shows its partitions; if its producer is gone, run broker-cli transaction abort NAME"
+
       - alert: HighwaterDeadLetters
         # Compare with 30 minutes ago, or with 0 for a new topic: the first dead letter creates it.
         expr: sum by (job, topic) (max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"}) - (max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"} offset 30m) or 0 * max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"}))) > 0

@@ -256,6 +256,23 @@ tests:
               summary: "billing is 20m 0s behind in orders and is not catching up"
               action: "broker-cli group describe NAME shows what each partition is waiting for"
 
+  - name: a transaction stays open, also across a change of coordinator; a series of short ones does not fire
+    interval: 1m
+    input_series:
+      - {series: 'highwater_transaction_open_seconds{job="highwater",instance="n1",transaction="billing-1"}', values: '0+60x6 stale'}
+      - {series: 'highwater_transaction_open_seconds{job="highwater",instance="n2",transaction="billing-1"}', values: '_x7 420+60x3 stale'}
+      - {series: 'highwater_transaction_open_seconds{job="highwater",instance="n2",transaction="mail-1"}', values: '0+60x4 0+60x4 0+60x4'}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: HighwaterTransactionHoldsReadersBack, exp_alerts: []}
+      - eval_time: 7m
+        alertname: HighwaterTransactionHoldsReadersBack
+        exp_alerts:
+          - exp_labels: {job: highwater, transaction: billing-1, severity: warning}
+            exp_annotations:
+              summary: "transaction billing-1 has held readers back for 7m 0s"
+              action: "broker-cli transaction describe NAME shows its partitions; if its producer is gone, run broker-cli transaction abort NAME"
+      - {eval_time: 12m, alertname: HighwaterTransactionHoldsReadersBack, exp_alerts: []}
+
   - name: new dead letters fire, including a topic's first; old ones do not
     interval: 1m
     input_series:

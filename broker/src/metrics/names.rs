@@ -20,12 +20,12 @@ use super::{Metrics, gauge_value};
 pub const SERIES_MAX: u32 = 10_000;
 
 /// The label that aggregates everything over the limit, and any topic or group with this name.
-const OTHER: &str = "other";
+pub(super) const OTHER: &str = "other";
 
-/// A label value that is escaped when encoded, because group names may contain quotes and
-/// backslashes.
+/// A label value that is escaped when encoded, because the names of groups and transactions may
+/// contain quotes and backslashes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct EscapedLabel(String);
+pub(super) struct EscapedLabel(pub(super) String);
 
 impl EncodeLabelValue for EscapedLabel {
     fn encode(&self, encoder: &mut LabelValueEncoder<'_>) -> Result<(), fmt::Error> {
@@ -39,8 +39,8 @@ impl EncodeLabelValue for EscapedLabel {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct TopicLabels {
-    topic: EscapedLabel,
+pub(super) struct TopicLabels {
+    pub(super) topic: EscapedLabel,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -88,7 +88,7 @@ pub(super) struct TopicSeries {
     /// The counters of topics over the limit. A topic never moves between these and its own
     /// counters, because the jump in the values would look like traffic.
     overflow: Arc<TopicTraffic>,
-    series_max: usize,
+    pub(super) series_max: usize,
     /// Kept outside [`GroupLag`], because adding a field would break that public type.
     partitions_without_offset: Mutex<Vec<(GroupLabels, u64)>>,
 }

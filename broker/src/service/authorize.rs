@@ -273,7 +273,7 @@ fn denial(
 }
 
 /// Quotes a name for a POSIX shell: clients choose names, and an administrator pastes the command.
-fn shell_quote(name: &str) -> Cow<'_, str> {
+pub(super) fn shell_quote(name: &str) -> Cow<'_, str> {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-:/@".contains(it);
     match !name.is_empty() && name.chars().all(is_plain) {
         true => name.into(),

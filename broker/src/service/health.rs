@@ -35,7 +35,7 @@ pub(crate) enum Severity {
     Down,
 }
 
-/// What a health check found, before permissions are applied to the names of topics.
+/// What a health check found, before permissions are applied to the names in it.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
     /// The nodes that were considered alive when the check began.
@@ -49,6 +49,8 @@ pub(super) struct Findings {
     under_replicated: u32,
     /// The topics that cannot lose a node, by their fewest replicas.
     fragile_topics: BTreeMap<usize, Vec<Arc<TopicView>>>,
+    /// The transactions that have held readers back for long.
+    transactions: Vec<v1::TransactionDescription>,
 }
 
 /// The result of a health check.
@@ -174,10 +176,11 @@ impl Service {
         }
         let metadata_group = self.node.check_metadata_group().await;
         let view = self.node.shared_view();
-        let (nodes, quarantined, partitions) = futures::join!(
+        let (nodes, quarantined, partitions, transactions) = futures::join!(
             self.node.node_reports(),
             self.quarantined_metadata_replicas(),
-            self.all_partitions()
+            self.all_partitions(),
+            self.long_open_transactions()
         );
         let (dead, awaited) = (nodes.unreachable, self.node.awaited_nodes());
         for node in dead.iter().filter_map(|node| view.nodes.get(node)) {
@@ -204,6 +207,7 @@ impl Service {
         problems.extend(node_problems.map(|(node, why)| format!("node {node}: {why}")));
         self.examine_partitions(&view, &dead, partitions, &mut found);
         found.fragile_topics = fragile_topics(&view);
+        found.transactions = transactions;
         found
     }
 
@@ -259,6 +263,8 @@ impl Service {
         health.advice = fragile
             .map(|(replicas, topics)| fragile_topic_notice(&view, *replicas, topics, name))
             .collect();
+        let transactions = found.transactions.iter();
+        health.advice.extend(transactions.map(|it| self.long_open_notice(principal, it)));
         health.advice.extend(is_open(&view).then(|| OPEN_NOTICE.to_owned()));
         health
     }

@@ -47,6 +47,7 @@ mod leadership;
 mod message_sets;
 mod nearest;
 mod node_info;
+mod open_transactions;
 mod ordered;
 mod outages;
 mod partitioning;

@@ -1,17 +1,20 @@
 //! Collects the metrics that are computed at scrape time.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use litemap::LiteMap;
 
 use super::Service;
 use super::describe::DescribeFor;
 use crate::cluster::{GroupId, METADATA_GROUP};
-use crate::metrics::{ReplicaFigures, ScrapeFigures};
+use crate::metrics::{ReplicaFigures, ScrapeFigures, TransactionFigures};
 use crate::replica::PartitionHandle;
 
 /// The `topic` label of the metadata group's metrics.
 const METADATA_TOPIC: &str = "__metadata";
+/// How long a scrape waits for the transaction coordinators, before it reports none of theirs.
+const COORDINATORS_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A partition's metric labels, and its target number of replicas.
 #[derive(Clone, Copy)]
@@ -22,11 +25,13 @@ struct PartitionLabels<'a> {
 }
 
 impl Service {
-    /// Returns the current metrics of the node, its disk, its replicas and the consumer groups that
-    /// it coordinates.
+    /// Returns the current metrics of the node, its disk, its replicas, and the consumer groups and
+    /// transactions that it coordinates.
     pub(crate) async fn scrape_metrics(&self) -> ScrapeFigures {
         let view = self.node.shared_view();
-        let group_lags = self.group_lags().await;
+        let (group_lags, transactions) =
+            futures::join!(self.group_lags(), self.transaction_metrics());
+        self.metrics.set_transaction_figures(transactions);
         let (disk, is_disk_full) = self.node.disk();
         self.metrics.forget_topics(|name| view.topics.contains_key(name));
         self.metrics.set_access_unconfirmed(self.node.check_confirmed().is_err());
@@ -41,6 +46,24 @@ impl Service {
             is_disk_full,
             group_lags,
         }
+    }
+
+    async fn transaction_metrics(&self) -> TransactionFigures {
+        let open = tokio::time::timeout(COORDINATORS_WAIT_MAX, self.transactions.open_here()).await;
+        let open = open.unwrap_or_default().into_iter();
+        let open = open.map(|it| (it.name, Duration::from_millis(it.open_ms.unwrap_or_default())));
+        let unstable = |group: GroupId| {
+            let handle = self.node.replica(group)?;
+            // The stable offset is read last, so that an append in between adds no distance.
+            let distance = handle.high_watermark().saturating_sub(handle.stable_offset());
+            (distance > 0 && handle.status().is_leader).then_some(distance)
+        };
+        let view = self.node.shared_view();
+        let unstable_offsets = view.topics.values().filter_map(|topic| {
+            let offsets: u64 = topic.partitions.iter().filter_map(|it| unstable(it.group)).sum();
+            (offsets > 0).then(|| (topic.name.clone(), offsets))
+        });
+        TransactionFigures { open: open.collect(), unstable_offsets: unstable_offsets.collect() }
     }
 
     /// Returns the metrics of each replica on this node.

@@ -6,6 +6,7 @@ mod access;
 mod acl;
 mod backup;
 mod cluster;
+mod transaction;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -22,6 +23,7 @@ pub(crate) use access::{Auth, ClientArgs, ClientQuota, Key, Quota, RightArgs, Us
 pub(crate) use acl::Acl;
 pub(crate) use backup::{Backup, Prune, Restore, RunChoice};
 pub(crate) use cluster::Cluster;
+pub(crate) use transaction::{Transaction, TransactionFilterArgs};
 
 /// Administer a Highwater cluster, and produce and consume records.
 ///
@@ -120,6 +122,9 @@ pub(crate) enum Command {
     /// Inspect consumer groups, and reset or delete their committed offsets.
     #[command(subcommand)]
     Group(Group),
+    /// Inspect transactions, and abort an open one.
+    #[command(subcommand)]
+    Transaction(Transaction),
     /// Inspect and manage the cluster.
     #[command(subcommand)]
     Cluster(Cluster),

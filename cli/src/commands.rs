@@ -18,6 +18,7 @@ mod quota;
 mod recover;
 mod service;
 mod topic;
+mod transaction;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -190,6 +191,7 @@ pub(crate) async fn run(session: Session, command: Command) -> Result<(), Failur
         Command::Consume(consume) => consume::run(&session, consume).await,
         Command::Cluster(subcommand) => run_cluster(&session, subcommand).await,
         Command::Group(subcommand) => group::run(&session, subcommand).await,
+        Command::Transaction(subcommand) => transaction::run(&session, subcommand).await,
         Command::Auth(subcommand) => access::run_auth(&session, subcommand).await,
         Command::User(subcommand) => access::run_user(&session, subcommand).await,
         Command::Acl(subcommand) => acl::run(&session, subcommand).await,

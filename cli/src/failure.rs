@@ -130,6 +130,9 @@ fn exit_and_hint(reason_code: &str) -> (Exit, Option<&'static str>) {
             (Exit::NotFound, Some("'broker-cli topic describe TOPIC' shows the partitions"))
         }
         reason::UNKNOWN_GROUP => (Exit::NotFound, Some("'broker-cli group list' shows the groups")),
+        reason::UNKNOWN_TRANSACTION => {
+            (Exit::NotFound, Some("'broker-cli transaction list' shows the names in use"))
+        }
         "NOT_FOUND" => (Exit::NotFound, None),
         reason::NO_RESPONDERS => {
             (Exit::NotFound, Some("'broker-cli service list' shows the registered services"))

@@ -7,6 +7,7 @@ mod access;
 mod blocking;
 mod group;
 mod service;
+mod transaction;
 
 use std::collections::BTreeMap;
 
@@ -25,6 +26,7 @@ pub(crate) use access::{
 pub(crate) use blocking::BlockingView;
 pub(crate) use group::{GroupListView, GroupView, LagView, OffsetChangeView, ResetView};
 pub(crate) use service::{ChangeView, InstanceView, ResponseView, ServiceView};
+pub(crate) use transaction::{AbortView, TransactionListView, TransactionView};
 
 /// A key, a value or a header's value: text where it is UTF-8, else `{"base64": ...}`.
 #[derive(Debug, Serialize)]

@@ -111,6 +111,7 @@ mod stream_end;
 mod tasks;
 mod topic;
 mod transaction;
+mod transaction_admin;
 mod types;
 pub mod worker;
 
@@ -155,6 +156,10 @@ pub use tonic::Code;
 pub use transaction::{
     AbortCause, PendingAck, Transaction, TransactionBuilder, TransactionError,
     TransactionalProducer, UnresolvedCommit,
+};
+pub use transaction_admin::{
+    TransactionDescription, TransactionFilter, TransactionPage, TransactionPartition,
+    TransactionState,
 };
 pub use types::{
     BrokerDescription, ClusterHealth, ClusterInfo, ClusterMetadata, FetchOptions, Fetched,

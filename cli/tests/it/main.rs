@@ -20,6 +20,7 @@ mod online;
 mod positions;
 mod produce;
 mod secured;
+mod transaction_admin;
 mod unavailable;
 
 use std::net::TcpListener;

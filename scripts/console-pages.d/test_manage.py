@@ -10,6 +10,7 @@ from test_support import (
     eventually_shows,
     field,
     on_every_node,
+    open_transaction,
     shows,
     until,
 )
@@ -45,6 +46,17 @@ class Manage(BrowserTest):
         shows(page, "deletes 2 of 2 records")
         click(page, "Cancel")
         expect(field(page, "Keep events for")).to_have_value("")
+
+    def test_open_transaction_is_found_and_aborted(self) -> None:
+        create_topic("transfers")
+        with open_transaction("bank/1", "transfers"):
+            page = self.open("/transactions", java_script_enabled=False)
+            click(page, "bank/1")
+            click(page, "Abort…")
+            shows(page, "has written to 1 partition")
+            click(page, "Abort transaction")
+            shows(page, "The transaction was aborted.")
+        until("the outcome", lambda: "complete-abort" in cli("transaction", "describe", "bank/1"))
 
     def test_partitions_and_replicas_are_changed(self):
         create_topic("shipments")

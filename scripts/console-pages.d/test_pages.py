@@ -12,6 +12,7 @@ from test_support import (
     create_topic,
     dead_letter,
     on_every_node,
+    open_transaction,
 )
 
 PAGES = [
@@ -35,6 +36,9 @@ PAGES = [
     "/groups/billing",
     "/groups/billing/reset?topic=orders&to=start",
     "/groups/billing/delete",
+    "/transactions",
+    "/transactions/billing-1",
+    "/transactions/billing-1/abort",
     "/clients",
     "/nodes?without=1",
     "/rebalance",
@@ -51,6 +55,7 @@ class Pages(BrowserTest):
     def test_every_page_is_accessible_and_fits_its_window(self):
         orders = [{"order": it, "customer": f"customer-{it % 17}", "total": it * 7 % 500} for it in range(200)]
         create_topic("orders", partitions=3, values=orders)
+        create_topic("bills")
         create_topic("billing.dead-letter")
         dead_letter("billing", "orders", orders[0])
         cli("consume", "orders", "-g", "billing", "-n", "100")
@@ -61,8 +66,9 @@ class Pages(BrowserTest):
         page = self.open("/")
         # A hidden page does not refresh itself, so it stays as it is during a check.
         page.add_init_script("Object.defineProperty(document, 'hidden', { value: true })")
-        for path in PAGES:
-            self.check(page, path, 404 if path == "/nothing" else 400 if path.endswith(">") else 200)
+        with open_transaction("billing-1", "bills"):
+            for path in PAGES:
+                self.check(page, path, 404 if path == "/nothing" else 400 if path.endswith(">") else 200)
         with authorization():
             self.check(page, "/login", 200)
 

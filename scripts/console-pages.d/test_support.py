@@ -10,6 +10,7 @@ import subprocess
 import time
 import unittest
 import urllib.request
+from collections.abc import Iterator
 from pathlib import Path
 
 from playwright.sync_api import expect, sync_playwright
@@ -75,6 +76,18 @@ def dead_letter(group, topic, value, partition=0, offset=0):
     origin = {"topic": topic, "partition": partition, "offset": offset, "group": group}
     headers = {**origin, "reason": "no price for <it>", "attempts": 3}
     publish(f"{group}.dead-letter", [value], *(f"-Hdead-letter-{name}={it}" for name, it in headers.items()))
+
+
+@contextlib.contextmanager
+def open_transaction(name: str, topic: str) -> Iterator[None]:
+    """Keeps a transaction with one event open. It is committed at the end, unless it was aborted."""
+    options = ["--server", SERVERS, "--timeout", f"{TIMEOUT_S}s", "--transaction-timeout", "15m"]
+    command = [os.environ["BROKER_CLI"], "produce", topic, "--transaction", name, *options]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.DEVNULL, bufsize=0) as producer:
+        assert producer.stdin
+        producer.stdin.write(b"pending\n")
+        until(name, lambda: name in cli("transaction", "list", "--open"))
+        yield
 
 
 def add_user(name, *permissions):

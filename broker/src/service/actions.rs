@@ -8,7 +8,7 @@ use super::Service;
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource};
 
-/// Something that a user can see or change. Each holds the name of its topic or group.
+/// Something that a user can see or change. Each holds the name of its resource.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Action<'a> {
     SeeCluster,
@@ -27,6 +27,7 @@ pub(crate) enum Action<'a> {
     CommitOffsets(&'a str),
     ResetGroup(&'a str),
     DeleteGroup(&'a str),
+    AbortTransaction(&'a str),
 }
 
 impl Action<'_> {
@@ -40,7 +41,7 @@ impl Service {
     /// Whether `principal` has the permissions for `action`. Records nothing.
     pub(crate) fn permits(&self, principal: &Principal, action: Action<'_>) -> bool {
         use Operation as Op;
-        use Resource::{Cluster, Group, Topic};
+        use Resource::{Cluster, Group, Topic, Transaction};
         let has = |operation, resource| self.is_allowed(principal, operation, resource);
         match action {
             Action::SeeCluster => has(Op::DESCRIBE, Cluster),
@@ -62,6 +63,9 @@ impl Service {
             Action::CommitOffsets(group) => has(Op::READ, Group(group)),
             Action::ResetGroup(group) => has(Op::ALTER, Group(group)),
             Action::DeleteGroup(group) => has(Op::DELETE, Group(group)),
+            Action::AbortTransaction(name) => {
+                has(Op::ALTER, Transaction(name)) || has(Op::WRITE, Transaction(name))
+            }
         }
     }
 }

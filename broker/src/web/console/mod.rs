@@ -37,6 +37,8 @@ mod sub_path;
 mod text;
 mod topic;
 mod topics;
+mod transaction;
+mod transactions;
 mod typed_time;
 mod units;
 mod user;
@@ -96,6 +98,12 @@ pub(super) fn routes(web: &Arc<Web>) -> Router<Arc<Web>> {
         .route(
             "/groups/{group}/delete",
             get(group_changes::preview_deletion).merge(post(group_changes::delete)),
+        )
+        .route("/transactions", get(transactions::show))
+        .route("/transactions/{name}", get(transaction::show))
+        .route(
+            "/transactions/{name}/abort",
+            get(transaction::ask_to_abort).merge(post(transaction::abort)),
         )
         .route("/clients", get(clients::show))
         .route("/nodes", get(nodes::show))

@@ -24,5 +24,6 @@ mod quotas;
 mod tls;
 mod topic_acls;
 mod topics;
+mod transaction_access;
 mod user_changes;
 mod web;

@@ -74,12 +74,12 @@ async fn high_watermark(secured: &SecuredBroker) -> i64 {
 
 type Request<'a> = (&'static str, futures::future::LocalBoxFuture<'a, ()>);
 
-fn named<'a>(name: &'static str, request: impl Future<Output = ()> + 'a) -> Request<'a> {
+pub(crate) fn named<'a>(name: &'static str, request: impl Future<Output = ()> + 'a) -> Request<'a> {
     (name, Box::pin(request))
 }
 
 /// Asserts that no request completes before `release` has run, and that all do afterwards.
-async fn assert_held_until(requests: Vec<Request<'_>>, release: impl AsyncFnOnce()) {
+pub(crate) async fn assert_held_until(requests: Vec<Request<'_>>, release: impl AsyncFnOnce()) {
     let (names, mut requests): (Vec<_>, Vec<_>) = requests.into_iter().unzip();
     let first = futures::future::select_all(requests.iter_mut());
     if let Ok(((), index, _)) = tokio::time::timeout(GRACE, first).await {

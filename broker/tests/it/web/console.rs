@@ -5,6 +5,7 @@ mod events;
 mod groups;
 mod manage;
 pub(crate) mod sessions;
+mod transactions;
 mod watch;
 
 use highwater_client::{Client, NewTopic, Record};

@@ -212,9 +212,12 @@ impl AbortedIndex {
     fn load(&self, part: &mut Part, indexes: Range<u64>) -> Result<(), StorageError> {
         let is_unloaded = part.aborted.is_empty() && part.first_offset_min.is_some();
         if part.end_index == 0 || is_unloaded {
-            // A file from another log has a different term at its index.
+            // A file from another log has a different term at its last index.
+            let matches_log = |file: &AbortedIndexFile| {
+                file.first_index == indexes.start && self.log.term(file.index) == Some(file.term)
+            };
             let saved = self.files.load_aborted(indexes.start)?;
-            *part = match saved.filter(|saved| self.log.term(saved.index) == Some(saved.term)) {
+            *part = match saved.filter(matches_log) {
                 Some(saved) => Part::from(saved),
                 None => Part { end_index: indexes.start, ..Part::default() },
             };
@@ -237,8 +240,8 @@ impl AbortedIndex {
         // Without a term, the segment has left the log.
         if let Some(term) = self.log.term(index) {
             let (stable_offset, aborted) = (part.stable_offset, part.aborted.clone());
-            let file = AbortedIndexFile { index, term, stable_offset, aborted };
-            self.files.write_aborted_unsynced(first_index, &file)?;
+            let file = AbortedIndexFile { index, term, stable_offset, aborted, first_index };
+            self.files.write_aborted_unsynced(&file)?;
             part.saved_end_index = part.end_index;
         }
         Ok(())

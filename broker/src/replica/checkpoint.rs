@@ -184,14 +184,12 @@ impl ReplicaFiles {
         }
     }
 
-    /// Writes the aborted transactions of the segment that starts at `first_index`, without an
-    /// fsync.
+    /// Writes the aborted transactions of a segment without an fsync.
     pub(crate) fn write_aborted_unsynced(
         &self,
-        first_index: u64,
         aborted: &AbortedIndexFile,
     ) -> Result<(), StorageError> {
-        let path = self.dir.join(indexed_name(ABORTED_PREFIX, first_index));
+        let path = self.dir.join(indexed_name(ABORTED_PREFIX, aborted.first_index));
         StagedFile::write(&*self.disk, &path, ABORTED_MAGIC, VERSION, &aborted.encode_to_vec())?
             .rename_into_place(&*self.disk)
     }

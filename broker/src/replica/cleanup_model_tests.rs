@@ -113,7 +113,7 @@ impl Partition {
         let (mut effects, mut future) = (Effects::default(), FutureSegments::default());
         let old_start = self.log_start();
         let start =
-            retention::check(&mut self.core, &self.settings, now, &mut future, &mut effects);
+            retention::check(&mut self.core, &self.settings, 0, now, &mut future, &mut effects);
         if let Some(start) = start {
             let PartitionSettings { retention_ms, retention_bytes, .. } = self.settings;
             let mut deleted = self.read().into_iter().filter(|(offset, _)| *offset < start);

@@ -7,8 +7,8 @@
 //!
 //! This file has the entry points for drivers (the worker, the simulator, tests). In `core/`,
 //! `propose.rs` accepts proposals, `ready.rs` handles raft's `Ready`, `reads.rs` confirms
-//! leadership, `quiesce.rs` puts idle groups to sleep, `discard.rs` drops old segments, and
-//! `open.rs` creates and recovers a replica.
+//! leadership, `quiesce.rs` puts idle groups to sleep, `discard.rs` drops old segments,
+//! `transactions.rs` derives the stable offset, and `open.rs` creates and recovers a replica.
 
 mod discard;
 #[cfg(test)]
@@ -41,7 +41,13 @@ mod state;
 mod test_access;
 #[cfg(test)]
 mod test_group;
+#[cfg(test)]
+mod transaction_model;
+#[cfg(test)]
+mod transaction_model_tests;
 mod transactions;
+#[cfg(test)]
+mod transactions_tests;
 mod view;
 mod waiters;
 

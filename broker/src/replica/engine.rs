@@ -26,6 +26,7 @@ use super::compactor::{self, CompactorConfig};
 use super::convert;
 use super::core::{Core, CoreConfig, Quarantine, StateMachine, durable_floor};
 use super::delayed_commits::DelayedCommits;
+use super::deletion::TRANSACTION_WAIT_MS_DEFAULT;
 use super::file_tasks::{self, FileTasks, SharedJournal};
 use super::handle::PartitionHandle;
 use super::inbox::Inbox;
@@ -118,6 +119,8 @@ pub(super) struct Inner {
     /// The node's ID. It is 0 until assigned, and the node has no replicas until then.
     node: AtomicU64,
     feature_level: AtomicU32,
+    /// Written and copied to replicas only under the lock of `replicas`.
+    transaction_wait_ms: AtomicU32,
     workers: Vec<WorkerThread>,
     pub(super) journal: Arc<SharedJournal>,
     replicas: RankedLock<RwLock<HashMap<u64, PartitionHandle>>>,
@@ -200,6 +203,7 @@ impl Engine {
             scrubber: BackgroundThread::default(),
             compactor: BackgroundThread::default(),
             settings_source: SettingsSource::default(),
+            transaction_wait_ms: AtomicU32::new(TRANSACTION_WAIT_MS_DEFAULT),
             journal_flusher: BackgroundThread::default(),
         };
         let engine = Self { inner: Arc::new(inner) };
@@ -389,6 +393,8 @@ impl Engine {
         // Hold the lock across both steps: once the worker has the replica, it may become leader,
         // and lookups must then find it.
         let mut replicas = self.inner.replicas.write();
+        let wait_ms = self.inner.transaction_wait_ms.load(Ordering::Relaxed);
+        handle.shared.transaction_wait_ms.store(wait_ms, Ordering::Relaxed);
         handle.inbox.push(Input::Add(Box::new(replica)));
         replicas.insert(group, handle.clone());
         handle
@@ -440,6 +446,15 @@ impl Engine {
             for worker in &self.inner.workers {
                 worker.inbox.push(Input::FeatureLevel(level));
             }
+        }
+    }
+
+    /// Sets the longest that retention waits for an open transaction.
+    pub(crate) fn set_transaction_wait_ms(&self, wait_ms: u32) {
+        let replicas = self.inner.replicas.write();
+        self.inner.transaction_wait_ms.store(wait_ms, Ordering::Relaxed);
+        for replica in replicas.values() {
+            replica.shared.transaction_wait_ms.store(wait_ms, Ordering::Relaxed);
         }
     }
 

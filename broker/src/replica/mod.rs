@@ -34,6 +34,7 @@ mod core;
 mod create;
 mod deferral;
 mod delayed_commits;
+mod deletion;
 mod directories;
 pub mod engine;
 mod envelope;

@@ -13,6 +13,8 @@ use super::visibility::{Visibility, Visible, remove_aborted};
 
 /// Maximum attempts of a read whose entries keep moving to the compacted part.
 const ATTEMPTS_MAX: usize = 10;
+/// Bytes per read with which a lookup by time passes over aborted batches.
+const SKIP_BYTES: u64 = 64 << 10;
 
 /// Reads a partition. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -123,15 +125,17 @@ impl PartitionReader {
         let to = visibility.end_offset(view);
         while let Some(entry) = self.entry_at_time(timestamp_ms, from, to)? {
             from = entry.end_offset();
-            let may_be_aborted = visibility == Visibility::Committed
-                && view.aborted.overlaps(&(entry.base_offset..from));
-            let is_hidden = is_marker(&entry.meta)
-                || may_be_aborted && {
-                    let read = self.read_offsets(entry.base_offset, 0, visibility, view)?;
-                    read.entries.first().is_none_or(|it| it.base_offset != entry.base_offset)
-                };
-            if !is_hidden {
+            if is_marker(&entry.meta) {
+                continue;
+            }
+            let offsets = entry.base_offset..from;
+            if visibility != Visibility::Committed || !view.aborted.overlaps(&offsets) {
                 return Ok(Some(entry));
+            }
+            let read = self.read_offsets(offsets.start, SKIP_BYTES, visibility, view)?;
+            match read.entries.first().map(|visible| visible.base_offset) {
+                Some(visible) if visible == offsets.start => return Ok(Some(entry)),
+                visible => from = from.max(visible.unwrap_or(read.next_offset)),
             }
         }
         Ok(None)

@@ -1,7 +1,7 @@
 //! The per-replica state that a worker publishes, which handles read without waiting for the
 //! worker.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
@@ -26,6 +26,8 @@ pub(crate) struct SharedState {
     pub(crate) reader: PartitionReader,
     pub(crate) settings: RankedLock<Mutex<PartitionSettings>>,
     pub(crate) compaction_triggers: RankedLock<Mutex<CompactionTriggers>>,
+    /// The longest that retention waits for an open transaction.
+    pub(crate) transaction_wait_ms: AtomicU32,
     /// The last entry that is applied and durable here.
     pub(crate) durable_applied: AtomicU64,
     pub(crate) view: watch::Sender<ReplicaView>,

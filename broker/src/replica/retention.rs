@@ -8,6 +8,7 @@ use std::time::Duration;
 use highwater_storage::{CompactedSegment, SegmentInfo};
 
 use super::core::{Core, Effects};
+use super::deletion::{self, Demands, RetentionSegment};
 use super::options::PartitionSettings;
 use super::wall_clock::CLOCK_SKEW_MAX_MS;
 
@@ -45,10 +46,12 @@ impl FutureSegments {
 }
 
 /// Rolls an old active segment and discards the segments below the log start offset. On the leader,
-/// returns a new log start offset to propose, if any.
+/// returns a new log start offset to propose, if any. It waits for an open transaction for at most
+/// `transaction_wait_ms`.
 pub(crate) fn check(
     core: &mut Core,
     settings: &PartitionSettings,
+    transaction_wait_ms: u32,
     now: CheckTime,
     future_segments: &mut FutureSegments,
     effects: &mut Effects,
@@ -68,41 +71,21 @@ pub(crate) fn check(
         return None;
     }
     let segments = segments(core, view.log_start_offset);
-    let sealed = &segments[..segments.len().saturating_sub(1)];
-    let mut excess = match settings.retention_bytes {
-        Some(bytes_max) => {
-            segments.iter().map(|segment| segment.bytes).sum::<u64>().saturating_sub(bytes_max)
-        }
-        None => 0,
-    };
-    let mut is_too_old = |segment: &RetentionSegment| {
+    let is_too_old = |segment: &RetentionSegment| {
         let key = (segment.first_index, true);
         let has_expired = |(time_ms, age)| future_segments.has_expired(key, time_ms, age, now);
         segment.time_ms.zip(settings.retention_ms).is_some_and(has_expired)
     };
-    let mut start = view.log_start_offset;
-    for segment in sealed {
-        // Delete a segment for size only if the remainder still reaches the limit.
-        let is_over_size = excess >= segment.bytes;
-        if !(is_too_old(segment) || is_over_size) || segment.end_offset > view.stable_offset {
-            break;
-        }
-        excess = excess.saturating_sub(segment.bytes);
-        start = start.max(segment.end_offset);
-    }
+    let demands = Demands {
+        high_watermark: view.high_watermark,
+        transactions: core.unstable_transactions(),
+        transaction_wait_ms,
+        now_ms: now.wall_ms,
+    };
+    let start = deletion::deletable_to(&segments, settings.retention_bytes, is_too_old, &demands);
     let first = segments.first().map_or(0, |first| first.first_index);
     future_segments.0.retain(|(index, _), _| *index >= first);
     (start > view.log_start_offset).then_some(start)
-}
-
-/// A segment of the log or the compacted part, as the unit of deletion.
-#[derive(Debug)]
-struct RetentionSegment {
-    first_index: u64,
-    end_offset: u64,
-    bytes: u64,
-    /// The timestamp from which its age is measured, if known.
-    time_ms: Option<i64>,
 }
 
 /// Returns the retained segments in order: those of the compacted part, then those of the log,
@@ -212,7 +195,7 @@ pub(super) mod tests {
         monotonic: Duration,
     ) -> Option<u64> {
         let now = CheckTime { wall_ms, monotonic };
-        check(core, settings, now, &mut FutureSegments::default(), &mut Effects::default())
+        check(core, settings, 0, now, &mut FutureSegments::default(), &mut Effects::default())
     }
 
     #[test]
@@ -314,7 +297,7 @@ pub(super) mod tests {
         let mut future_segments = FutureSegments::default();
         let mut at = |core: &mut Core, days: u32, wall_ms: Option<i64>| {
             let now = CheckTime { wall_ms, monotonic: Duration::from_secs(24 * 3_600) * days };
-            check(core, &settings, now, &mut future_segments, &mut Effects::default())
+            check(core, &settings, 0, now, &mut future_segments, &mut Effects::default())
         };
         let day = |days: u32| Some(START_MS + i64::from(days) * DAY_MS);
         publish(&mut core, START_MS);

@@ -1,28 +1,27 @@
 //! Computes which records lie beyond proposed retention limits, without deleting anything.
 //!
-//! It follows the rules of [`super::retention`], except that age is judged per record. A segment
+//! It follows the rules of [`super::deletion`], except that age is judged per record. A segment
 //! is deleted only once its last record has expired, but a user must be warned about all of them.
+
+use std::sync::atomic::Ordering;
 
 use highwater_storage::{LogReader, SegmentInfo, StorageError};
 
 use super::PartitionHandle;
+use super::deletion::{self, Demands, RetentionSegment};
 use super::retention::compacted_time_ms;
 use crate::error::BrokerError;
 
 /// The size of a segment that holds only its header.
 const EMPTY_SEGMENT_BYTES: u64 = 128;
 
-/// A segment of either the compacted part or the log.
-struct Segment {
-    end_offset: u64,
-    bytes: u64,
-}
-
 impl PartitionHandle {
-    /// Returns the first offset that was appended at or after `cutoff_ms` and fits in `bytes_max`.
-    /// The result may lie outside the readable offsets. Reads from the disk.
+    /// Returns the first offset that was appended at or after `cutoff_ms` and fits in `bytes_max`,
+    /// or that an open transaction needs. The result may lie outside the readable offsets. Reads
+    /// from the disk.
     pub(crate) fn first_retained_offset(
         &self,
+        now_ms: i64,
         cutoff_ms: Option<i64>,
         bytes_max: Option<u64>,
     ) -> Result<u64, BrokerError> {
@@ -35,19 +34,26 @@ impl PartitionHandle {
         let mut log = reader.log.segments();
         log.retain(|segment| segment.end_index > compacted_to);
 
-        let by_size = bytes_max.map_or(0, |bytes_max| {
-            let compacted = compacted.iter().map(|segment| (segment.end_offset, segment.bytes));
-            let all =
-                compacted.chain(log.iter().map(|segment| (segment.end_offset, segment.bytes)));
-            let all: Vec<_> =
-                all.map(|(end_offset, bytes)| Segment { end_offset, bytes }).collect();
-            first_within_size(&all, bytes_max)
+        let demands = Demands {
+            high_watermark: self.high_watermark(),
+            transactions: self.shared.transactions.lock().clone(),
+            transaction_wait_ms: self.shared.transaction_wait_ms.load(Ordering::Relaxed),
+            now_ms: Some(now_ms),
+        };
+        // The active segment can be deleted too: once it is rolled, its empty successor alone
+        // satisfies a tiny limit.
+        let sizes = compacted.iter().map(|segment| (segment.end_offset, segment.bytes));
+        let sizes = sizes.chain(log.iter().map(|segment| (segment.end_offset, segment.bytes)));
+        let segments = sizes.chain([(u64::MAX, EMPTY_SEGMENT_BYTES)]).map(|(end_offset, bytes)| {
+            RetentionSegment { end_offset, bytes, ..RetentionSegment::default() }
         });
+        let segments: Vec<_> = segments.collect();
+        let by_size = deletion::deletable_to(&segments, bytes_max, |_| false, &demands);
         let Some(cutoff_ms) = cutoff_ms else { return Ok(by_size) };
         let mut by_age = 0;
         for segment in &compacted {
             if compacted_time_ms(segment, &log).is_none_or(|time_ms| time_ms >= cutoff_ms) {
-                return Ok(by_size.max(by_age));
+                return Ok(by_size.max(by_age.min(demands.first_offset())));
             }
             by_age = segment.end_offset;
         }
@@ -59,21 +65,8 @@ impl PartitionHandle {
             }
             by_age = segment.end_offset;
         }
-        Ok(by_size.max(by_age))
+        Ok(by_size.max(by_age.min(demands.first_offset())))
     }
-}
-
-/// Returns the first offset that a size limit of `bytes_max` retains.
-///
-/// A segment is deleted only if the rest still holds at least `bytes_max`. That includes the active
-/// segment: once it is rolled, its empty successor alone satisfies a tiny limit.
-fn first_within_size(segments: &[Segment], bytes_max: u64) -> u64 {
-    let mut rest = EMPTY_SEGMENT_BYTES + segments.iter().map(|segment| segment.bytes).sum::<u64>();
-    let deleted = segments.iter().take_while(|segment| {
-        rest -= segment.bytes;
-        rest >= bytes_max
-    });
-    deleted.last().map_or(0, |segment| segment.end_offset)
 }
 
 /// Finds the offset of a segment's first entry appended at or after `cutoff_ms`. Append times never

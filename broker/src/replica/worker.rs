@@ -498,6 +498,7 @@ impl Worker {
             let proposal = retention::check(
                 &mut replica.core,
                 &replica.settings,
+                replica.shared.transaction_wait_ms.load(Ordering::Relaxed),
                 now,
                 &mut replica.future_segments,
                 &mut replica.effects,

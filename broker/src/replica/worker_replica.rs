@@ -1,12 +1,13 @@
 //! A replica's Raft [`Core`], together with the state that its worker thread keeps for it.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use super::core::{Core, Effects, Proposal, WakeTimer};
+use super::deletion::TRANSACTION_WAIT_MS_DEFAULT;
 use super::options::PartitionSettings;
 use super::published::SharedState;
 use super::retention::FutureSegments;
@@ -46,6 +47,7 @@ impl Replica {
             reader: core.partition_reader(),
             settings: RankedLock::new(Rank::Leaf, Mutex::new(settings)),
             compaction_triggers: RankedLock::new(Rank::Leaf, Mutex::default()),
+            transaction_wait_ms: AtomicU32::new(TRANSACTION_WAIT_MS_DEFAULT),
             durable_applied: AtomicU64::new(core.durable_applied_index()),
             view: watch::Sender::new(core.view()),
             followers: RankedLock::new(Rank::Leaf, Mutex::default()),

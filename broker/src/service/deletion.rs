@@ -106,7 +106,8 @@ impl Service {
         &self,
         request: &PreviewRetentionRequest,
     ) -> PreviewRetentionResponse {
-        let horizon_ms = self.clock.wall_ms().saturating_add_unsigned(LOOKAHEAD_MS);
+        let now_ms = self.clock.wall_ms();
+        let horizon_ms = now_ms.saturating_add_unsigned(LOOKAHEAD_MS);
         let cutoff_ms = request.retention_ms.map(|age| horizon_ms.saturating_sub_unsigned(age));
         let bytes_max = request.retention_bytes;
         let previews = request.group_ids.iter().map(|&group_id| async move {
@@ -115,7 +116,7 @@ impl Service {
                 .await
                 .ok()?
                 .ok()?;
-            let find = move || handle.first_retained_offset(cutoff_ms, bytes_max);
+            let find = move || handle.first_retained_offset(now_ms, cutoff_ms, bytes_max);
             let first = self.run_blocking("previewing retention", find).await.ok()?;
             let (start, end) = (status.log_start_offset, status.high_watermark);
             let records_deleted = first.min(end).saturating_sub(start);

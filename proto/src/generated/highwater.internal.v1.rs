@@ -6256,6 +6256,9 @@ pub struct AbortedIndexFile {
     /// The transactions, in the order of their markers.
     #[prost(message, repeated, tag = "4")]
     pub aborted: ::prost::alloc::vec::Vec<AbortedRange>,
+    /// Index of the segment's first entry.
+    #[prost(uint64, tag = "5")]
+    pub first_index: u64,
 }
 /// An aborted transaction's records in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -20,6 +20,7 @@ use highwater_storage::{
 
 use super::{Core, Effects, Quarantine, rebuild};
 use crate::replica::checkpoint::ReplicaFiles;
+use crate::replica::deletion;
 
 /// The state that must be durable before segments are dropped.
 #[derive(Debug)]
@@ -175,21 +176,11 @@ impl Core {
         }
         let log_start = self.state.log_start_offset;
         let applied = self.raw.raft.raft_log.applied.max(self.state.applied_index);
-        let segments = self.log.segments();
-        let sealed = &segments[..segments.len().saturating_sub(1)];
         let compacted_to = self.compacted.end().map(|end| end.first_index);
-        let obsolete = sealed.iter().take_while(|s| {
-            // The log must continue where the compacted part ends, regardless of the log start
-            // offset. The next compaction moves that boundary.
-            let is_obsolete = match compacted_to {
-                Some(compacted_to) => s.end_index <= compacted_to,
-                None => s.end_offset <= log_start,
-            };
-            is_obsolete && s.end_index <= applied + 1
-        });
+        let first_index =
+            deletion::droppable_to(&self.log.segments(), log_start, compacted_to, applied);
         // A state machine's log is truncated when it is checkpointed instead.
-        let last = obsolete.last().filter(|_| self.machine.is_none());
-        let first_index = last.map(|last| last.end_index);
+        let first_index = first_index.filter(|_| self.machine.is_none());
         let start = first_index.and_then(|first_index| self.log.new_start(first_index));
         if start.is_none() && !self.state_unsaved {
             return;

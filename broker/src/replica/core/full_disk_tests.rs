@@ -10,8 +10,11 @@ use highwater_proto::v1::Acks;
 use highwater_storage::{Disk, DiskReserve, LogOptions, SimDisk};
 use raft::eraftpb::Message;
 
+use super::transaction_model::marker_proposal;
+use super::transactions_tests::{abort, batch};
 use super::{Conditions, Core, CoreConfig, CoreResponse, Effects, NewCore, Proposal, ProposalBody};
 use crate::error::BrokerError;
+use crate::replica::marker::TRANSACTIONS_LEVEL;
 
 const DIR: &str = "/data/groups/7";
 const SEGMENT_BYTES: u64 = 64 << 10;
@@ -347,5 +350,25 @@ fn a_snapshot_is_installed_on_a_full_disk() {
     group.ticks(60);
     assert_eq!(group.core(3).view().high_watermark, 14);
     assert_eq!(group.core(3).view().log_start_offset, 12);
+    group.assert_in_service();
+}
+
+#[test]
+fn marker_ends_a_transaction_on_full_disks() {
+    let mut group = Group::new(3, RESERVE_BYTES);
+    let propose = |group: &mut Group, token, body| {
+        group.call(1, |core, effects| {
+            core.set_feature_level(TRANSACTIONS_LEVEL);
+            core.propose(vec![Proposal { token, body }], 1, effects);
+        });
+        group.outcome(token)
+    };
+    assert_eq!(propose(&mut group, 1_001, batch(7, 0, 0, 1)), "ok");
+    (1..=3).for_each(|replica| group.fill_disk(replica, 0));
+    let rejected = group.publish(1, 1, 30_000)[0];
+    assert_eq!(group.outcome(rejected), "full");
+    assert_eq!(propose(&mut group, 1_002, batch(7, 0, 1, 1)), "full");
+    assert_eq!(propose(&mut group, 1_003, marker_proposal(abort(7, 0, 1), None)), "ok");
+    assert_eq!(group.core(1).view().stable_offset, 2);
     group.assert_in_service();
 }

@@ -108,7 +108,7 @@ impl PartitionState {
         }
     }
 
-    fn to_partial_checkpoint(&self) -> ReplicaCheckpoint {
+    pub(super) fn to_partial_checkpoint(&self) -> ReplicaCheckpoint {
         ReplicaCheckpoint {
             producers: self.producers.to_proto(),
             evicted_producer_id_max: self.producers.evicted_id_max(),

@@ -9,7 +9,9 @@ use bytes::Bytes;
 use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression};
 use highwater_proto::internal::Quiesce;
 use highwater_proto::v1::Acks;
-use highwater_storage::{Disk, DiskReserve, HardStateJournal, LogOptions, SimDisk};
+use highwater_storage::{
+    Disk, DiskReserve, HardStateJournal, LogOptions, SimDisk, StagedCompaction,
+};
 use raft::eraftpb::{Message, MessageType};
 
 use super::{Conditions, Core, CoreConfig, CoreResponse, Effects, NewCore, Proposal, ProposalBody};
@@ -38,6 +40,8 @@ pub(super) struct Group {
     pub(super) lose: Option<MessageType>,
     /// The types of all sent messages.
     pub(super) sent: Vec<MessageType>,
+    /// How many snapshots came with compacted segments.
+    pub(super) compacted_transfers: u64,
     /// Restarts so far.
     boots: u64,
     sleep_after_ticks: u32,
@@ -65,6 +69,7 @@ impl Group {
             acknowledged: 0,
             lose: None,
             sent: Vec::new(),
+            compacted_transfers: 0,
             boots: 0,
             sleep_after_ticks,
         };
@@ -131,6 +136,7 @@ impl Group {
             if self.cut.contains(&from) || self.cut.contains(&to) {
                 continue;
             }
+            let fetched = self.fetch_segments(from, to, &packet);
             let Some(member) = self.members.get_mut(&to) else { continue };
             let mut effects = Effects::default();
             member.core.check_sender_node(from, from).unwrap();
@@ -138,12 +144,30 @@ impl Group {
                 Packet::Raft(message) if self.lose == Some(message.get_msg_type()) => {}
                 Packet::Raft(message) => {
                     let message = convert::from_wire(convert::to_wire(*message)).unwrap();
-                    let _ = member.core.step(message, false, &mut effects);
+                    let _ = match fetched {
+                        Some(staged) => member.core.step_snapshot(message, staged, &mut effects),
+                        None => member.core.step(message, false, &mut effects),
+                    };
                 }
                 Packet::Quiesce(incoming) => member.core.step_quiesce(&incoming, &mut effects),
             }
             packets.extend(self.execute_effects(to, effects));
         }
+    }
+
+    /// Copies the compacted segments that `to` needs before it can step a snapshot.
+    fn fetch_segments(&mut self, from: u64, to: u64, packet: &Packet) -> Option<StagedCompaction> {
+        let Packet::Raft(message) = packet else { return None };
+        let core = &self.members.get(&to)?.core;
+        let mut receiver = core.compacted.reader().receiver(core.segments_to_fetch(message)?);
+        let source = self.core(from).compacted.reader();
+        while let Some(range) = receiver.wanted() {
+            receiver
+                .take(&source.read_file(range.file, range.from, range.bytes).unwrap()?)
+                .unwrap();
+        }
+        self.compacted_transfers += 1;
+        Some(receiver.finish().unwrap())
     }
 
     /// Executes `effects` and returns the packets to send as (from, to, packet).

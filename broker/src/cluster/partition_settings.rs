@@ -36,6 +36,11 @@ impl Node {
         }
     }
 
+    /// Sets the longest that retention waits for an open transaction.
+    pub(crate) fn set_transaction_wait_ms(&self, wait_ms: u32) {
+        self.engine().set_transaction_wait_ms(wait_ms);
+    }
+
     /// Responds to the compactor's requests from confirmed metadata, until the node stops.
     pub(super) async fn settings_loop(self, mut requests: mpsc::Receiver<SettingsRequest>) {
         let work = async {

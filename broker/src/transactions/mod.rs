@@ -75,6 +75,7 @@ impl Transactions {
         let TransactionOptions { partitions, replication_factor, limits } = options;
         let topic = InternalTopic { name: TRANSACTIONS_TOPIC, partitions, replication_factor };
         let Dependencies { node, clock, tasks, .. } = deps.clone();
+        node.set_transaction_wait_ms(limits.timeout_ms_max);
         let deps = Arc::new(deps);
         let shard_deps = Arc::clone(&deps);
         let new_shard = move |startup| Shard::new(Arc::clone(&shard_deps), limits, startup);

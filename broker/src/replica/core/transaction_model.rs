@@ -64,7 +64,7 @@ impl Write {
 }
 
 pub(super) fn marker_proposal(marker: Marker, orphan_at: Option<u64>) -> ProposalBody {
-    ProposalBody::Marker { marker, orphan_at }
+    ProposalBody::Marker { marker, orphan_at, leader_epoch: None }
 }
 
 #[derive(Clone, Debug, Default)]

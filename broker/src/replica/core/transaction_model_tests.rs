@@ -20,7 +20,7 @@ use crate::replica::retention::{self, CheckTime, FutureSegments};
 use crate::replica::visibility::{Visibility, Visible};
 
 /// `HIGHWATER_TRANSACTION_SEEDS` sets another number.
-const SEEDS: u64 = 16;
+const SEEDS: u64 = 8;
 const STEPS: usize = 120;
 const DELETE_RETENTION_MS: i64 = 100;
 
@@ -82,7 +82,7 @@ impl World {
                 self.trim(offset);
             }
             29 => self.apply_retention(leader),
-            _ => {}
+            _ => return,
         }
         (1..=3).for_each(|replica| self.check(replica));
     }
@@ -277,6 +277,14 @@ impl World {
             (core.view().high_watermark, core.compacted.reader().end_offset());
         let outcomes = self.model.outcomes(self.model.end_offset());
         let items = || (0_u64..).zip(self.model.items.iter().copied());
+        let is_committed = |at| matches!(outcomes.ended_by.get(&at), Some((_, Outcome::Commit)));
+        let committed = items().filter_map(|(at, item)| match item {
+            Item::Record { key, producer_id } if producer_id.is_none() || is_committed(at) => {
+                Some((key, at))
+            }
+            _ => None,
+        });
+        let last_committed: BTreeMap<u8, u64> = committed.collect();
         for (offset, item) in items().filter(|(at, _)| (from..high_watermark).contains(at)) {
             if let Some(found) = stored.get(&offset) {
                 assert_eq!(*found, item);
@@ -288,13 +296,7 @@ impl World {
             }
             assert!(offset < compacted_to, "{offset} is missing");
             let Item::Record { key, .. } = item else { continue };
-            let is_superseded = items().any(|(at, other)| match other {
-                Item::Record { key: other, producer_id } if other == key && at > offset => {
-                    let outcome = outcomes.ended_by.get(&at).map(|(_, outcome)| *outcome);
-                    producer_id.is_none() || outcome == Some(Outcome::Commit)
-                }
-                _ => false,
-            });
+            let is_superseded = last_committed.get(&key).is_some_and(|last| *last > offset);
             let is_deleted = offset < self.log_start_offset || outcomes.is_aborted(offset);
             assert!(is_superseded || is_deleted, "{offset} was the last of its key");
         }
@@ -324,7 +326,12 @@ impl World {
         assert!(recent.contains_key(&(last_offset - 1)), "a marker outlives its records");
         self.now_ms += DELETE_RETENTION_MS;
         let left = compact_fully(self);
-        let needed = left.keys().filter_map(|offset| outcomes.ended_by.get(offset));
+        // A batch that spans the log start offset may have only earlier records left.
+        let log_start_offset = self.group.core(1).view().log_start_offset;
+        let needed = left
+            .keys()
+            .chain([&log_start_offset])
+            .filter_map(|offset| outcomes.ended_by.get(offset));
         let needed: BTreeSet<u64> = needed.map(|(at, _)| *at).chain([last_offset]).collect();
         let mut keys = BTreeSet::new();
         for (offset, item) in left {

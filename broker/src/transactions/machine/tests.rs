@@ -71,7 +71,12 @@ impl Harness {
         self.call(Request::Enlist { producer, participants, mode, metadata_index: 3 })
     }
 
-    fn end(&mut self, producer: ProducerEpoch, outcome: Outcome, protocol: Protocol) -> Option<Reply> {
+    fn end(
+        &mut self,
+        producer: ProducerEpoch,
+        outcome: Outcome,
+        protocol: Protocol,
+    ) -> Option<Reply> {
         self.call(Request::End { producer, outcome, protocol })
     }
 
@@ -261,7 +266,8 @@ fn last_epoch_is_followed_by_a_new_producer_id() {
 #[test]
 fn forced_abort_spares_a_later_transaction() {
     let (mut it, producer) = Harness::ongoing();
-    let abort = |started_at_ms| Request::Abort { producer: None, started_at_ms: Some(started_at_ms) };
+    let abort =
+        |started_at_ms| Request::Abort { producer: None, started_at_ms: Some(started_at_ms) };
     let first = it.now.wall_ms;
     it.end(producer, Commit, Protocol::Tv1);
     assert_eq!(it.call(abort(first)), Some(Ok(Response::Aborted { was_open: false })));

@@ -55,7 +55,7 @@ pub use net::certificate_warnings;
 /// The former name of [`FaultPoint`]. A re-export, because variants cannot be imported through an
 /// alias.
 pub use service::FaultPoint as Call;
-pub use service::{FaultHook, FaultPoint};
+pub use service::{AFTER_TRANSACTION_COMMIT, BEFORE_TRANSACTION_COMMIT, FaultHook, FaultPoint};
 /// The former name of [`FaultHook`].
 #[deprecated(note = "it is called FaultHook")]
 pub type Screen = FaultHook;

@@ -3,14 +3,14 @@
 
 use highwater_proto::v1;
 
-use super::{FaultPoint, NodeId, NodeView, Service, is_internal};
+use super::{AFTER_TRANSACTION_COMMIT, FaultPoint, NodeId, NodeView, Service, is_internal};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::GroupId;
 use crate::error::{BrokerError, TransactionErrorKind};
 use crate::replica::{Outcome, ProducerDescription, ProducerEpoch};
 use crate::transactions::machine::{Request, Response};
-use crate::transactions::{Protocol, TRANSACTIONS_TOPIC, unexpected};
+use crate::transactions::{Protocol, unexpected};
 
 /// Why no partition was added to a transaction.
 #[derive(Debug)]
@@ -120,10 +120,16 @@ impl Service {
         protocol: Protocol,
     ) -> Result<ProducerEpoch, BrokerError> {
         self.authorize_transaction(principal, name)?;
-        if outcome == Outcome::Commit {
-            self.check_fault(FaultPoint::Commit, TRANSACTIONS_TOPIC)?;
+        let is_commit = outcome == Outcome::Commit;
+        if is_commit && self.injected_abort()?.is_some() {
+            // The commit then fails as it does after a timeout.
+            self.transactions.abort(name, Some(producer), None).await?;
         }
-        self.next_producer(name, Request::End { producer, outcome, protocol }).await
+        let next = self.next_producer(name, Request::End { producer, outcome, protocol }).await?;
+        if is_commit {
+            self.check_fault(FaultPoint::Commit, AFTER_TRANSACTION_COMMIT)?;
+        }
+        Ok(next)
     }
 
     async fn next_producer(

@@ -109,7 +109,7 @@ pub(crate) use decode::memory_bytes;
 pub(crate) use describe::{DescribeFor, offset_range, replication_factor};
 pub(crate) use epochs::EpochQuery;
 pub(crate) use error::{CallError, error_details, is_transient_error};
-pub use fault_hook::{FaultHook, FaultPoint};
+pub use fault_hook::{AFTER_TRANSACTION_COMMIT, BEFORE_TRANSACTION_COMMIT, FaultHook, FaultPoint};
 pub(crate) use features::{FeatureUpdateError, Features};
 pub(crate) use group_reports::{ConsumptionState, GroupReport, PartitionReport};
 pub(crate) use group_session::GroupSession;

@@ -5,14 +5,12 @@ use std::sync::Arc;
 use highwater_proto::v1;
 
 use super::audit_queue::AuditEvent;
-use super::{CallError, FaultPoint, Service, is_transient_error};
+use super::{AFTER_TRANSACTION_COMMIT, CallError, FaultPoint, Service, is_transient_error};
 use crate::access::rights::Operation;
 use crate::access::{AuthMethod, Principal, Resource, Right};
 use crate::error::{BrokerError, TransactionErrorKind};
 use crate::replica::{Outcome, ProducerEpoch};
-use crate::transactions::{
-    Enlist, PAGE_MAX, TRANSACTIONS_TOPIC, TransactionalWrite, Viewer, required_producer,
-};
+use crate::transactions::{Enlist, PAGE_MAX, TransactionalWrite, Viewer, required_producer};
 
 /// The permission to publish batches in a transaction. Their topics are authorized separately.
 #[derive(Clone, Debug)]
@@ -64,7 +62,9 @@ impl Service {
         let name = &request.name;
         self.authorize_transaction(principal, name)?;
         let producer = required_producer(request.producer)?;
-        self.check_fault(FaultPoint::Commit, TRANSACTIONS_TOPIC)?;
+        if let Some(error) = self.injected_abort()? {
+            self.abort_unless_committed(name, producer, error.into()).await?;
+        }
         for offsets in request.offsets {
             match self.commit_offsets_in_transaction(principal, name, producer, offsets).await {
                 Ok(()) => {}
@@ -76,6 +76,7 @@ impl Service {
             }
         }
         let next = self.transactions.end(name, producer, Outcome::Commit).await?;
+        self.check_fault(FaultPoint::Commit, AFTER_TRANSACTION_COMMIT)?;
         Ok(v1::TransactionServiceCommitResponse { producer: Some(next) })
     }
 

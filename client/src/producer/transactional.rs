@@ -77,10 +77,12 @@ impl TopicWriter {
 
     /// Queues an event, waiting while `unacked_bytes_max` is reached.
     pub(crate) async fn admit(&self, record: &Record) -> Result<Ticket, SendError> {
-        match self.shared.admit_if_ready(record) {
+        let admitted = match self.shared.admit_if_ready(record) {
             Some(admitted) => admitted,
             None => Box::pin(self.shared.admit_when_ready(record)).await,
-        }
+        };
+        // The cause may be stale metadata, so the next transaction must get a new writer.
+        admitted.inspect_err(|error| self.failures.record(error))
     }
 
     /// Waits until every event is resolved, and returns the first failure.

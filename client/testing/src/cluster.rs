@@ -16,7 +16,7 @@ use tokio::runtime::Runtime;
 
 use crate::env::{TestClock, soon, until};
 use crate::faults::Faults;
-use crate::injected_errors::{InjectedErrors, Refusal};
+use crate::injected_errors::{InjectedErrors, Injection, Refusal};
 use crate::node::Node;
 use crate::ports::free_address;
 
@@ -79,8 +79,9 @@ impl ClusterBuilder {
             let mut config = Config::in_process(dir.path());
             config.node.shutdown_ms_max = 2_000;
             config.raft.tick_ms = TICK_SINGLE_NODE_MS;
-            // One coordinator is enough for a test's groups, and is quick to find.
+            // One coordinator is enough for a test's groups and transactions, and is quick to find.
             config.groups.offsets_partitions = 1;
+            config.transactions.partitions = 1;
             if let Some(seed) = seeds.get(index) {
                 config.raft.tick_ms = TICK_CLUSTER_MS;
                 config.listen.internal = seed.clone();
@@ -124,7 +125,7 @@ impl ClusterBuilder {
 pub struct Cluster {
     nodes: Vec<Node>,
     clock: Arc<TestClock>,
-    injected_errors: Arc<InjectedErrors>,
+    pub(crate) injected_errors: Arc<InjectedErrors>,
     /// Number of events that `expect_published` has returned, by event type.
     returned_counts: Mutex<BTreeMap<String, usize>>,
     /// Runs the proxies between clients and brokers.
@@ -187,7 +188,8 @@ impl Cluster {
         }
     }
 
-    /// Returns all currently readable records of a topic, ordered by partition and then offset.
+    /// Returns all currently readable records of a topic, ordered by partition and then offset. In
+    /// each partition, these are the committed records before the first open transaction.
     pub async fn records(&self, topic: &str) -> Vec<Event> {
         let admin = self.client().await.admin();
         let described = soon("describing the topic", admin.get_topic(topic)).await;
@@ -201,10 +203,12 @@ impl Cluster {
                 let fetched = soon("fetching", fetching).await;
                 let fetched = fetched.unwrap_or_else(|error| panic!("topic '{topic}': {error}"));
                 records.extend(fetched.events);
-                if fetched.next_offset >= fetched.high_watermark {
+                let next = Start::Offset(fetched.next_offset);
+                // An open transaction stops the fetches before the high watermark.
+                if fetched.next_offset >= fetched.high_watermark || next == from {
                     break;
                 }
-                from = Start::Offset(fetched.next_offset);
+                from = next;
             }
         }
         records
@@ -342,7 +346,8 @@ impl Cluster {
     /// [`Cluster::clear_errors`].
     ///
     /// A rejected request writes nothing. The test's own requests fail too: [`Cluster::records`]
-    /// cannot read a topic whose reads are rejected.
+    /// cannot read a topic whose reads are rejected. The errors also apply to the events and
+    /// offsets in a transaction.
     ///
     /// ```
     /// # #[tokio::main]
@@ -359,13 +364,13 @@ impl Cluster {
     /// # Ok(()) }
     /// ```
     pub fn inject_error(&self, call: FaultPoint, topic: &str, error: Refusal) {
-        self.injected_errors.inject(call, topic, error, None);
+        self.injected_errors.inject(call, topic, Injection::Error(error), None);
     }
 
     /// Like [`Cluster::inject_error`], but fails only the next `times` calls. A published batch
     /// counts as one call regardless of its size, and so does a commit.
     pub fn inject_errors(&self, times: u32, call: FaultPoint, topic: &str, error: Refusal) {
-        self.injected_errors.inject(call, topic, error, Some(times));
+        self.injected_errors.inject(call, topic, Injection::Error(error), Some(times));
     }
 
     /// Removes all injected errors.

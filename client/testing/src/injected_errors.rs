@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_broker::error::BrokerError;
+use highwater_broker::error::{BrokerError, TransactionErrorKind};
 use highwater_broker::{FaultHook, FaultPoint};
 use parking_lot::Mutex;
 
@@ -29,9 +29,11 @@ pub enum Refusal {
 /// A descriptive name for [`Refusal`], which does not clash with the client's type of that name.
 pub type InjectedError = Refusal;
 
+/// The message of every injected error.
+const WHY: &str = "injected by the test";
+
 impl Refusal {
     fn to_broker_error(self) -> BrokerError {
-        const WHY: &str = "injected by the test";
         match self {
             Self::Overloaded => BrokerError::Overloaded { what: WHY, limit: "none".to_owned() },
             Self::DiskFull => BrokerError::DiskFull,
@@ -44,9 +46,28 @@ impl Refusal {
     }
 }
 
+/// What a rule makes the broker return.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Injection {
+    Error(Refusal),
+    TransactionAborted,
+}
+
+impl Injection {
+    fn to_broker_error(self) -> BrokerError {
+        match self {
+            Self::Error(error) => error.to_broker_error(),
+            Self::TransactionAborted => BrokerError::Transaction {
+                kind: TransactionErrorKind::Aborted,
+                why: WHY.to_owned(),
+            },
+        }
+    }
+}
+
 #[derive(Debug)]
 struct Rule {
-    error: Refusal,
+    error: Injection,
     /// Remaining failures; `None` means until cleared.
     times: Option<u32>,
 }
@@ -58,7 +79,13 @@ pub(crate) struct InjectedErrors {
 }
 
 impl InjectedErrors {
-    pub(crate) fn inject(&self, call: FaultPoint, topic: &str, error: Refusal, times: Option<u32>) {
+    pub(crate) fn inject(
+        &self,
+        call: FaultPoint,
+        topic: &str,
+        error: Injection,
+        times: Option<u32>,
+    ) {
         self.rules.lock().insert((call, topic.to_owned()), Rule { error, times });
     }
 

@@ -24,6 +24,8 @@
 //!   [`Cluster::start_empty`];
 //! - the network between clients and a broker: [`Faults`];
 //! - the errors that brokers return: [`Cluster::inject_error`];
+//! - transactions: [`Cluster::fail_commits`], [`Cluster::abort_transactions`],
+//!   [`Cluster::fence_transactions`];
 //! - duplicate events: [`Cluster::publish_again`];
 //! - the brokers' clocks: [`Cluster::advance`].
 //!
@@ -37,6 +39,7 @@ mod faults;
 mod injected_errors;
 mod node;
 mod ports;
+mod transactions;
 
 pub use cluster::{Broker, Cluster, ClusterBuilder};
 pub use env::{soon, until};
@@ -50,3 +53,4 @@ pub use highwater_broker::FaultPoint as Call;
 pub use highwater_broker::config::Config;
 pub use injected_errors::{InjectedError, Refusal};
 pub use ports::free_address;
+pub use transactions::CommitFault;

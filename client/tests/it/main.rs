@@ -1,13 +1,15 @@
 //! The client's integration tests, in one binary.
 //!
 //! - `produce` and `consume` run against `fake`, a minimal broker with fault injection.
-//! - `real`, `compacted`, `worker` and `registry` run against in-process brokers.
+//! - `real`, `compacted`, `worker`, `transactions`, `exactly_once` and `registry` run against
+//!   in-process brokers.
 //! - `services` covers recovery from the loss of brokers, topics and runtimes.
 //! - `transport` covers proxies and HTTP/2 errors.
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod compacted;
 mod consume;
+mod exactly_once;
 mod fake;
 mod fake_streams;
 mod produce;
@@ -15,5 +17,6 @@ mod real;
 mod registry;
 mod send_futures;
 mod services;
+mod transactions;
 mod transport;
 mod worker;

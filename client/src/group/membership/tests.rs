@@ -255,3 +255,39 @@ fn counting_waker() -> (Waker, Arc<WakeCounter>) {
     let woken = Arc::new(WakeCounter(AtomicUsize::new(0)));
     (Waker::from(Arc::clone(&woken)), woken)
 }
+
+#[test]
+fn transactional_member_commits_nothing_itself_and_releases_once_its_events_are_done() {
+    let membership = membership().with_transactions(true);
+    membership.apply_assignment(&[assigned(7, false)]);
+    let events = [4, 6].map(|offset| deliver(&membership, offset).unwrap());
+    membership.apply_assignment(&[assigned(7, true)]);
+    assert_eq!(membership.begin_commit(events[1], &[6]), Err(OffsetError::Skips(4)));
+    let prepared = membership.begin_commit(events[1], &[4, 6]).unwrap();
+    assert_eq!(membership.begin_commit(events[0], &[4]), Err(OffsetError::Busy));
+    assert_eq!((prepared.offset, membership.take_released().len()), (7, 0));
+    events.into_iter().for_each(|event| membership.done(event));
+    membership.end_commit(&prepared, true);
+    assert_eq!((membership.take_commit().len(), membership.take_released().len()), (0, 1));
+}
+
+/// The coordinator would accept the same events a second time, because the epoch is unchanged.
+#[test]
+fn partition_that_is_regained_around_a_commit_continues_after_that_commit() {
+    for is_regained_first in [true, false] {
+        let membership = membership().with_transactions(true);
+        let assignment =
+            [v1::AssignedPartition { committed_offset: Some(4), ..assigned(7, false) }];
+        membership.apply_assignment(&assignment);
+        let event = deliver(&membership, 4).unwrap();
+        let prepared = membership.begin_commit(event, &[4]).unwrap();
+        membership.drop_all_partitions();
+        if is_regained_first {
+            membership.apply_assignment(&assignment);
+        }
+        membership.end_commit(&prepared, true);
+        membership.apply_assignment(&assignment);
+        assert_eq!(membership.read_states.lock()[&0].position, Some(5));
+        assert_eq!(membership.begin_commit(event, &[4]), Err(OffsetError::Stale));
+    }
+}

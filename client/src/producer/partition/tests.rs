@@ -303,3 +303,21 @@ fn exhausted_epochs_fail_instead_of_wrapping() {
     fixture.fail(0, reason::INVALID_BATCH);
     assert!(fixture.partition.end_recovery().is_err());
 }
+
+#[test]
+fn transaction_restarts_the_sequence_but_never_bumps_the_epoch() {
+    let mut fixture = Fixture::new(true);
+    let next = ProducerIdentity { epoch: 1, ..IDENTITY };
+    fixture.partition.join_transaction(IDENTITY);
+    fixture.send_new(4);
+    fixture.ack(0);
+    fixture.partition.join_transaction(IDENTITY);
+    assert_eq!(fixture.partition.stamp(IDENTITY), (IDENTITY, 4));
+    fixture.partition.join_transaction(next);
+    assert_eq!(fixture.partition.stamp(IDENTITY), (next, 0));
+    let id = fixture.send_new(1);
+    fixture.fail(id, reason::OUT_OF_ORDER_SEQUENCE);
+    let refusal = fixture.partition.end_recovery().unwrap_err();
+    assert_eq!(refusal.reason(), reason::OUT_OF_ORDER_SEQUENCE);
+    assert!(!fixture.partition.can_send_new_batch());
+}

@@ -11,7 +11,7 @@ use futures::StreamExt;
 use highwater_client::ask::ServiceError;
 use highwater_client::event::Event;
 use highwater_client::worker::{Context, MemoryInbox, Worker};
-use highwater_client::{Client, Delivery, NewInstance, Producer, SendError};
+use highwater_client::{Client, Delivery, NewInstance, Producer, SendError, TransactionError};
 use highwater_testing::{Broker, soon};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -119,6 +119,71 @@ async fn group_member_reads_without_a_worker() -> TestResult {
     events.close().await;                        // commits, and leaves
     assert_eq!(handled, 2);
     Ok(())
+}
+
+/// Starts a broker with one order, and the topics that bill it.
+async fn broker_for_billing() -> (Broker, Client) {
+    let (broker, client) = broker_with_order().await;
+    broker.create_topic("bills", 1).await;
+    broker.create_topic("ledger", 1).await;
+    (broker, client)
+}
+
+#[rustfmt::skip]
+#[tokio::test]
+async fn transaction_publishes_to_two_topics() -> TestResult {
+    let (broker, client) = broker_for_billing().await;
+    let billed = OrderBilled { order_id: "o-1".into() };
+    let transaction = client.transaction("billing-1").begin().await?;
+    transaction.publish("bills", &billed).await?;            // a typed event
+    transaction.send("ledger", ("o-1", "1250")).await?;      // a record
+    transaction.commit().await?;                             // readers now find both
+    assert_eq!((broker.records("bills").await.len(), broker.records("ledger").await.len()), (1, 1));
+    Ok(())
+}
+
+#[rustfmt::skip]
+#[tokio::test]
+async fn exactly_once_worker_runs_an_ordinary_handler() -> TestResult {
+    let (broker, client) = broker_for_billing().await;
+    let bills = client.producer("bills").build();
+    let worker = client.worker("billing", bills).topic("orders").on(bill).exactly_once().start().await?;
+    assert_eq!(broker.expect_published::<OrderBilled>().await.order_id, "o-1");
+    worker.shutdown(Duration::from_secs(5)).await?;
+    Ok(())
+}
+
+#[rustfmt::skip]
+#[tokio::test]
+async fn offsets_commit_with_a_transaction() -> TestResult {
+    let (broker, client) = broker_for_billing().await;
+    broker.fail_commits(1, highwater_testing::CommitFault::Abort);
+    let billing = client.transaction("billing-1").build();
+    let mut orders = client.consumer("orders").group("billing").subscribe_transactional().await?;
+    while let Some(events) = orders.next_batch(100).await {
+        let events = events?;
+        let outcome: Result<(), TransactionError> = async {
+            let transaction = billing.begin().await?;
+            for event in &events {
+                transaction.send("ledger", entry_for(event)).await?;
+            }
+            transaction.send_offsets(&events);
+            transaction.commit().await
+        }.await;
+        match outcome {
+            Err(error) if error.is_retriable() => continue,  // the dropped events are read again
+            outcome => outcome?,
+        }
+        if !broker.records("ledger").await.is_empty() {
+            break;
+        }
+    }
+    assert_eq!(broker.records("ledger").await.len(), 1);
+    Ok(())
+}
+
+fn entry_for(event: &Delivery) -> String {
+    format!("order at offset {}", event.offset)
 }
 
 #[rustfmt::skip]

@@ -76,7 +76,8 @@ impl<T> Machine<T> {
         };
         // The previous producer is retrying, or recovering from an abort. Nobody else has been
         // given the current epoch, so it can have that.
-        let is_previous = current.is_some_and(|it| identity.change_of(it).is_some());
+        let previous_change = current.and_then(|it| identity.change_of(it));
+        let is_previous = previous_change.is_some();
         if let Some(stale) = current.filter(|it| !is_previous && !identity.is_current(*it)) {
             return Err(identity.fenced_error(name, stale));
         }
@@ -88,7 +89,9 @@ impl<T> Machine<T> {
                 let why = format!("the open transaction '{name}' is being aborted; retry");
                 return Err(Kind::Concurrent.error(why));
             }
-            Phase::Complete if is_previous => {}
+            // A retry of the previous producer's EndTxn still needs the outcome.
+            Phase::Complete if previous_change == Some(EpochChange::Ended) => {}
+            Phase::Complete if is_previous => identity.last_outcome = None,
             Phase::Complete => {
                 identity.bump_epoch(change);
                 identity.last_outcome = None;

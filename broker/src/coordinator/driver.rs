@@ -251,7 +251,7 @@ impl<M: StateMachine> Driver<M> {
 
 /// Waits for the appends of one transactional write. Fails unless the partition took all of them or
 /// none.
-async fn outcome_of(appends: Vec<AppendTicket>) -> Result<WriteOutcome, BrokerError> {
+pub(super) async fn outcome_of(appends: Vec<AppendTicket>) -> Result<WriteOutcome, BrokerError> {
     let (mut has_appended, mut rejection) = (false, None);
     for append in appends {
         match append.await {

@@ -7,6 +7,8 @@ mod driver;
 mod machine;
 mod queue;
 mod set;
+#[cfg(test)]
+pub(crate) mod simulation;
 mod write;
 
 pub(crate) use machine::{EncodedRecord, Now, Output, Startup, StateMachine, StoredRecord};

@@ -23,6 +23,8 @@ mod records;
 mod rejected_joins;
 mod returned;
 mod shard;
+#[cfg(test)]
+pub(crate) mod simulation;
 mod state;
 mod transactions;
 

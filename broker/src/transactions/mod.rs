@@ -12,6 +12,8 @@ mod markers;
 mod orphans;
 mod routing;
 mod shard;
+#[cfg(test)]
+mod simulation;
 mod wire;
 
 use std::sync::Arc;

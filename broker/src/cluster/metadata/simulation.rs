@@ -460,7 +460,7 @@ const METADATA: Runs = Runs {
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    METADATA.check_traces();
+    METADATA.check_traces(30);
 }
 
 #[test]

@@ -1,10 +1,12 @@
 //! Test-only accessors, and hooks through which the simulator injects bugs.
 
 use bytes::Bytes;
+use highwater_proto::internal::TransactionsImage;
 
 use super::open::INITIAL_INDEX;
 use super::{Core, DiscardedSegments, Effects};
 use crate::replica::producers::Producers;
+use crate::replica::transactions::Transactions;
 
 impl Core {
     /// The index of a group's bootstrap snapshot.
@@ -47,6 +49,11 @@ impl Core {
         self.machine.is_none().then_some(&self.derived.producers)
     }
 
+    /// Returns the transaction state, for comparing replicas.
+    pub(crate) fn transactions(&self) -> &Transactions {
+        &self.derived.transactions
+    }
+
     /// Returns the last index that this replica considers durable.
     pub(crate) fn durable_index(&self) -> u64 {
         self.log.durable_index()
@@ -70,6 +77,14 @@ impl Core {
     /// Injects a bug: the replica can vote again in the same term.
     pub(crate) fn forget_vote(&mut self) {
         self.raw.raft.vote = 0;
+    }
+
+    /// Injects a bug: changes the transaction state regardless of the log.
+    pub(crate) fn edit_transactions(&mut self, edit: fn(&mut TransactionsImage)) {
+        if let Some(mut image) = self.derived.transactions.to_proto() {
+            edit(&mut image);
+            self.derived.transactions = Transactions::from_proto(&image);
+        }
     }
 
     /// Injects a bug: overwrites the producer states regardless of the log.

@@ -1,11 +1,26 @@
 //! Injects faults: at random times, and at the step boundaries that a feature marks.
 
+use std::collections::BTreeMap;
+
 use rand::Rng;
 
 use super::World;
 use super::groups::{MAIN_GROUP, replica_in};
 use super::plan::{FaultEvent, GroupKind};
 use crate::replica::core::{Proposal, ProposalBody};
+
+/// The time between two faults at step boundaries, in slices.
+const BOUNDARY_INTERVAL: std::ops::Range<u64> = 100..500;
+/// How much longer a boundary waits for each fault that it has had more than another, in slices.
+const BOUNDARY_BACKOFF: u64 = 60;
+
+/// Spreads faults evenly over a feature's step boundaries, however often each is reached.
+#[derive(Debug, Default)]
+pub(super) struct Boundaries {
+    /// The number of faults at each boundary that has been reached.
+    faults: BTreeMap<&'static str, u64>,
+    next_at: u64,
+}
 
 impl World {
     /// Picks a node for a fault, choosing a group's leader half of the time.
@@ -35,6 +50,25 @@ impl World {
         let node = self.pick_fault_node();
         let until = self.now + self.random.random_range(50..1_500);
         self.inject(fault, node, until);
+    }
+
+    /// Returns whether the boundary `label`, which has just been reached, gets the next fault.
+    pub(super) fn is_boundary_fault_due(&mut self, label: &'static str) -> bool {
+        let Boundaries { faults, next_at } = &mut self.boundaries;
+        let own = *faults.entry(label).or_default();
+        if self.faults.mean_interval_slices.is_none() || self.now < *next_at {
+            return false;
+        }
+        let fewest = faults.values().copied().fold(own, u64::min);
+        // One in four, so that the fault does not always go to the first boundary of a slice.
+        if self.now < *next_at + (own - fewest) * BOUNDARY_BACKOFF
+            || !self.random.random_ratio(1, 4)
+        {
+            return false;
+        }
+        faults.insert(label, own + 1);
+        *next_at = self.now + self.random.random_range(BOUNDARY_INTERVAL);
+        true
     }
 
     /// Injects a fault at a step boundary on `node`. It is short, so that the run reaches many

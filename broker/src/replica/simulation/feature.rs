@@ -6,15 +6,21 @@
 //! process: it must be dropped when [`Cluster::process`] changes, and must not be used unless
 //! [`Cluster::is_running`].
 
+use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use highwater_storage::StoredEntry;
 use rand::Rng;
 use rand::rngs::SmallRng;
+use tokio::sync::oneshot;
 
 use super::World;
 use super::machine::SLICE_MS;
+use super::process::Process;
+use crate::error::BrokerError;
+use crate::replica::core::Core;
+use crate::replica::input::Input;
 use crate::replica::{PartitionHandle, PartitionSettings};
 
 /// A feature under test. Violations of its invariants panic.
@@ -49,6 +55,9 @@ pub(crate) enum Phase {
     Draining,
 }
 
+/// An operation in progress, which [`poll_now`] completes.
+pub(crate) type Pending<T> = Pin<Box<dyn Future<Output = Result<T, BrokerError>>>>;
+
 /// A feature's access to the simulated machines.
 pub(crate) struct Cluster<'a>(pub(super) &'a mut World);
 
@@ -61,6 +70,11 @@ impl Cluster<'_> {
     /// Returns a node's wall clock, which may jump.
     pub(crate) fn wall_ms(&self, node: u64) -> i64 {
         self.0.machines[&node].wall_ms(self.0.now)
+    }
+
+    /// Returns whether no wall clock has jumped so far.
+    pub(crate) fn are_clocks_right(&self) -> bool {
+        self.0.machines.values().all(|machine| machine.clock_offset_ms == 0)
     }
 
     pub(crate) fn phase(&self) -> Phase {
@@ -111,6 +125,37 @@ impl Cluster<'_> {
         self.0.machines[&node].running.as_ref().map(|running| running.handle(group))
     }
 
+    /// Confirms that a running node leads `group`, with a ReadIndex round.
+    pub(crate) fn confirm_leadership(&mut self, node: u64, group: u64) -> Pending<()> {
+        let (response, confirmed) = oneshot::channel();
+        self.running(node).worker.inbox.push(Input::ReadIndex { group, response });
+        let stopped = BrokerError::NotLeader { leader: None };
+        Box::pin(async { confirmed.await.unwrap_or(Err(stopped)).map(drop) })
+    }
+
+    /// Saves a replica's next index file, as a background thread does.
+    pub(crate) fn save_index(&mut self, node: u64, group: u64) {
+        if !self.is_running(node) {
+            return;
+        }
+        let core = self.running(node).core(group);
+        let view = core.view();
+        match core.partition_reader().aborted.save_next(view.aborted, view.committed_index) {
+            Ok(true) => self.count("index files saved"),
+            Ok(false) => {}
+            Err(error) => assert!(error.is_disk_full(), "node {node}, group {group}: {error}"),
+        }
+    }
+
+    /// Returns the core of a running node's replica, to inject a bug into it.
+    pub(crate) fn core_mut(&mut self, node: u64, group: u64) -> &mut Core {
+        self.running(node).core_mut(group)
+    }
+
+    fn running(&mut self, node: u64) -> &mut Process {
+        self.0.machine(node).running.as_mut().expect("the node is running")
+    }
+
     /// Picks the node for a request to `group`: usually its newest leader, sometimes a stale leader
     /// or any node.
     pub(crate) fn route(&mut self, group: u64) -> Option<u64> {
@@ -132,11 +177,10 @@ impl Cluster<'_> {
         self.0.trim(group);
     }
 
-    /// Marks the boundary between two steps of a protocol on `node`, and injects a fault there
-    /// `per_thousand` times in a thousand. `label` counts these faults. Returns whether the process
-    /// still runs.
-    pub(crate) fn boundary(&mut self, node: u64, label: &'static str, per_thousand: u32) -> bool {
-        if self.is_running(node) && self.fault_chance(per_thousand) {
+    /// Marks a boundary between two steps of a protocol on `node`, at which a fault may be injected.
+    /// `label` names the boundary and counts its faults. Returns whether the process still runs.
+    pub(crate) fn boundary(&mut self, node: u64, label: &'static str) -> bool {
+        if self.is_running(node) && self.0.is_boundary_fault_due(label) {
             self.count(label);
             self.log(format_args!("{label} on {node}"));
             self.0.interrupt(node);
@@ -147,7 +191,7 @@ impl Cluster<'_> {
 
 /// Returns the result of a future, such as an append's ticket, if it is ready.
 pub(crate) fn poll_now<F: Future + Unpin>(future: &mut F) -> Option<F::Output> {
-    match std::pin::Pin::new(future).poll(&mut Context::from_waker(Waker::noop())) {
+    match Pin::new(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(output) => Some(output),
         Poll::Pending => None,
     }

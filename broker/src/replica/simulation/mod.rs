@@ -33,6 +33,7 @@ use rand::{Rng, SeedableRng};
 
 use self::clients::Clients;
 use self::end_offsets::EndRequests;
+use self::faults::Boundaries;
 use self::groups::{Group, MAIN_GROUP, PerGroup};
 use self::machine::{IterationEffects, Machine, RunConfig, SLICES_PER_TICK};
 use self::members::Placement;
@@ -41,7 +42,7 @@ use self::oracle::{Oracle, is_quorum};
 use self::plan::{Counters, Faults, GroupKind};
 use super::options::PartitionSettings;
 
-pub(crate) use feature::{Cluster, Feature, Phase, poll_now};
+pub(crate) use feature::{Cluster, Feature, Pending, Phase, poll_now};
 pub(crate) use history::Subject;
 pub(crate) use rpcs::{Address, Delivery, Rpcs};
 pub(crate) use runs::{Runs, Workload};
@@ -63,6 +64,7 @@ pub(super) struct World {
     /// The current time, in slices.
     now: u64,
     next_fault_at: u64,
+    boundaries: Boundaries,
     machines: BTreeMap<u64, Machine>,
     placement: Placement,
     network: Network,
@@ -97,7 +99,11 @@ impl World {
             Workload::Feature(feature) => (None, Some(feature)),
         };
         let kind = if subject.is_some() { GroupKind::Machine } else { GroupKind::Partition };
-        let faults = faults(&mut random);
+        let mut faults = faults(&mut random);
+        if feature.is_some() {
+            // Leave room for the faults at step boundaries.
+            faults.mean_interval_slices = faults.mean_interval_slices.map(|mean| 2 * mean);
+        }
         let segment_bytes = [4 << 10, 8 << 10, 16 << 10][random.random_range(0..3)];
         let partition = PartitionSettings {
             retention_ms: [None, Some(20_000), Some(3_600_000)][random.random_range(0..3)],
@@ -135,6 +141,7 @@ impl World {
             faults,
             now: 0,
             next_fault_at: 500,
+            boundaries: Boundaries::default(),
             machines,
             placement,
             network: Network::default(),

@@ -505,6 +505,7 @@ impl Oracle {
                 pair[1].replica()
             );
             assert!(pair[0].producers() == pair[1].producers(), "producer states differ");
+            assert_eq!(pair[0].transactions(), pair[1].transactions());
         }
     }
 

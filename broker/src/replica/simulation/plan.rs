@@ -224,6 +224,15 @@ impl Counters {
             })
             .collect()
     }
+
+    /// Returns the events that occurred less often than their minimum per hour.
+    pub(super) fn below_minimum(&self, minimums: &[(&str, u64)]) -> Vec<String> {
+        let seconds = self.get("simulated seconds");
+        let below = minimums
+            .iter()
+            .filter(|(label, per_hour)| self.get(label) * 3_600 < per_hour * seconds);
+        below.map(|(label, _)| format!("{label}: {} in {seconds} s", self.get(label))).collect()
+    }
 }
 
 impl std::fmt::Display for Counters {

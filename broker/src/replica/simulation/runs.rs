@@ -31,7 +31,8 @@ pub(crate) struct Runs {
     /// The value for `scripts/simulate --group`.
     pub(crate) group: &'static str,
     pub(crate) workload: fn() -> Workload,
-    /// Expected events per simulated hour, in addition to `EXPECTED` unless it is a feature.
+    /// Expected events per simulated hour, in addition to `EXPECTED`. For a feature, whose few runs
+    /// vary more, these are lower bounds.
     pub(crate) expected: &'static [(&'static str, u64)],
 }
 
@@ -43,12 +44,10 @@ impl Runs {
     /// Runs the seeds selected by the environment, and prints the event counts.
     pub(crate) fn check_seeds(&self) {
         let first = env_or("HIGHWATER_SIMULATION_FIRST", 1);
-        let (seeds, common) = match (self.workload)() {
-            // Faults at step boundaries change the frequencies of the common events.
-            Workload::Feature(_) => {
-                (env_or("HIGHWATER_SIMULATION_FEATURE_SEEDS", FEATURE_SEEDS), &[][..])
-            }
-            _ => (env_or("HIGHWATER_SIMULATION_SEEDS", SEEDS), EXPECTED),
+        let is_feature = matches!((self.workload)(), Workload::Feature(_));
+        let (seeds, seeds_to_check_frequencies) = match is_feature {
+            true => (env_or("HIGHWATER_SIMULATION_FEATURE_SEEDS", FEATURE_SEEDS), FEATURE_SEEDS),
+            false => (env_or("HIGHWATER_SIMULATION_SEEDS", SEEDS), FREQUENCY_CHECK_RUNS_MIN),
         };
         let seconds = env_or("HIGHWATER_SIMULATION_SECONDS", SECONDS);
         let group = self.group;
@@ -67,14 +66,20 @@ impl Runs {
         }
         println!("group {group}, seeds {first} to {}\n{sum}", first + seeds - 1);
         assert!(failed.is_empty(), "failing seeds of group {group}: {failed:?}");
-        let too_rare = sum.too_rare(common, self.expected);
-        assert!(seeds < FREQUENCY_CHECK_RUNS_MIN || too_rare.is_empty(), "too rare: {too_rare:#?}");
+        let too_rare = match is_feature {
+            true => sum.below_minimum(self.expected),
+            false => sum.too_rare(EXPECTED, self.expected),
+        };
+        assert!(
+            seeds < seeds_to_check_frequencies || too_rare.is_empty(),
+            "too rare: {too_rare:#?}"
+        );
     }
 
     /// Checks that the same seed gives an identical trace, and another seed a different one.
-    pub(crate) fn check_traces(&self) {
+    pub(crate) fn check_traces(&self, seconds: u64) {
         let trace = |seed| {
-            let world = run(self.world(seed, None), 30).unwrap_or_else(|why| panic!("{why}"));
+            let world = run(self.world(seed, None), seconds).unwrap_or_else(|why| panic!("{why}"));
             (world.trace, world.digest, world.counters)
         };
         let (a, b) = (trace(42), trace(42));
@@ -83,7 +88,25 @@ impl Runs {
         assert_ne!(a.0, trace(43).0);
     }
 
-    /// Checks that a bug injected by the workload fails one of `seeds` runs with a message that
+    /// Runs one seed without faults, and returns its event counts by name.
+    pub(crate) fn run_without_faults(&self, seconds: u64) -> impl Fn(&str) -> u64 {
+        let world = World::new(1, (self.workload)(), |_| Faults::NONE);
+        let counters = run(world, seconds).unwrap_or_else(|why| panic!("{why}")).counters;
+        move |label| counters.get(label)
+    }
+
+    /// Checks that a workload with an injected bug fails one of `seeds` runs, with a message that
+    /// contains `expected_text`.
+    pub(crate) fn assert_fails(
+        bug: &str,
+        expected_text: &str,
+        seeds: u64,
+        workload: impl Fn() -> Workload,
+    ) {
+        find_failure(bug, expected_text, seeds, |seed| World::new(seed, workload(), Faults::all));
+    }
+
+    /// Checks that a bug injected by the subject fails one of `seeds` runs with a message that
     /// contains `expected_text`. Unless `checks_internal_state`, only client-visible behaviour is
     /// checked.
     pub(crate) fn assert_detects_bug(
@@ -98,8 +121,7 @@ impl Runs {
             world.groups[MAIN_GROUP].oracle.checks_internal_state = checks_internal_state;
             world
         };
-        let why = first_failure(bug, seeds, world);
-        assert!(why.contains(expected_text), "{why}");
+        find_failure(bug, expected_text, seeds, world);
     }
 
     /// Checks that a bug injected into the replication layer is detected from client-visible
@@ -116,23 +138,26 @@ impl Runs {
             world.faults.only = only;
             world
         };
-        first_failure(&format!("{injected_bug:?}"), seeds, world);
+        find_failure(&format!("{injected_bug:?}"), "", seeds, world);
     }
 }
 
-/// Returns the first failure among the seeds, and panics if all pass.
-fn first_failure(bug: &str, seeds: u64, world: impl Fn(u64) -> World) -> String {
+/// Runs the seeds until one fails with a message that contains `expected_text`, and panics if none
+/// does. A bug may break other things first.
+fn find_failure(bug: &str, expected_text: &str, seeds: u64, world: impl Fn(u64) -> World) {
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
-    let found = (1..=seeds).find_map(|seed| run(world(seed), SECONDS).err().map(|why| (seed, why)));
+    let found = (1..=seeds).find_map(|seed| {
+        let why = run(world(seed), SECONDS).err()?;
+        println!("{bug} fails seed {seed}: {}", why.lines().last().unwrap_or_default());
+        why.contains(expected_text).then_some(seed)
+    });
     std::panic::set_hook(hook);
-    let (seed, why) = found.unwrap_or_else(|| panic!("{seeds} runs with {bug} passed"));
-    println!("{bug} was detected with seed {seed}: {}", why.lines().last().unwrap_or_default());
-    why
+    assert!(found.is_some(), "none of {seeds} runs with {bug} failed with '{expected_text}'");
 }
 
 /// Runs a world. On failure, returns the end of the trace and the panic message.
-pub(super) fn run(mut world: World, seconds: u64) -> Result<World, String> {
+fn run(mut world: World, seconds: u64) -> Result<World, String> {
     match catch_unwind(AssertUnwindSafe(|| world.run(seconds))) {
         Ok(()) => Ok(world),
         Err(panic) => {

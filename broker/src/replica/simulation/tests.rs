@@ -1,8 +1,7 @@
 //! Simulation tests of a partition's Raft group.
 
-use super::World;
-use super::plan::{EXPECTED_FOR_PARTITIONS, FaultEvent, Faults, InjectedBug};
-use super::runs::{Runs, Workload, run};
+use super::plan::{EXPECTED_FOR_PARTITIONS, FaultEvent, InjectedBug};
+use super::runs::{Runs, Workload};
 
 const PARTITION: Runs = Runs {
     group: "partition",
@@ -12,15 +11,14 @@ const PARTITION: Runs = Runs {
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    PARTITION.check_traces();
+    PARTITION.check_traces(30);
 }
 
 #[test]
 fn without_faults_one_leader_acknowledges_everything() {
-    let world = World::new(1, Workload::Partition, |_| Faults::NONE);
-    let world = run(world, 30).unwrap_or_else(|why| panic!("{why}"));
-    assert!(world.counters.get("acknowledged: synced by a majority") > 100, "{}", world.counters);
-    assert_eq!(world.counters.get("leaders elected"), 1, "{}", world.counters);
+    let count = PARTITION.run_without_faults(30);
+    assert!(count("acknowledged: synced by a majority") > 100);
+    assert_eq!(count("leaders elected"), 1);
 }
 
 #[test]

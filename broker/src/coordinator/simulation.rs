@@ -1,0 +1,153 @@
+//! The simulator's synchronous stand-in for [`driver`](super::driver). It takes the same steps on
+//! the same partition handle, but is polled instead of awaited.
+
+use bytes::Bytes;
+use highwater_proto::batch::BatchView;
+use highwater_proto::v1::Acks;
+use highwater_storage::StoredEntry;
+
+use super::driver::outcome_of;
+use super::write::encode_batches;
+use super::{EncodedRecord, Now, StoredRecord, TransactionalWrite, WriteOutcome};
+use crate::error::BrokerError;
+use crate::replica::simulation::{Cluster, Pending, poll_now};
+use crate::replica::{
+    AppendTicket, Conditions, MaySync, PartitionHandle, ProducerEpoch, Source, Verification,
+    Visibility,
+};
+
+/// Connects a state machine to its partition for one leader epoch. After an error, the caller must
+/// drop it together with the state machine.
+pub(crate) struct SimulatedDriver {
+    node: u64,
+    handle: PartitionHandle,
+    leader_epoch: u64,
+    /// The commit or leadership check in progress.
+    pending: Option<Pending<Vec<WriteOutcome>>>,
+    /// The outcomes of the last commit's transactional writes, once it is complete.
+    outcomes: Vec<WriteOutcome>,
+}
+
+impl SimulatedDriver {
+    /// Starts a driver if `node` leads `group`. Once the leadership record is committed, the state
+    /// machine can be loaded from [`Self::stored_batches`].
+    pub(crate) fn start(
+        cluster: &mut Cluster<'_>,
+        node: u64,
+        group: u64,
+        leadership_record: EncodedRecord,
+    ) -> Option<Self> {
+        let handle = cluster.partition(node, group).filter(PartitionHandle::is_leader)?;
+        let leader_epoch = handle.leader_epoch();
+        let mut driver = Self { node, handle, leader_epoch, pending: None, outcomes: Vec::new() };
+        driver.commit(cluster, vec![leadership_record], Vec::new()).ok()?;
+        Some(driver)
+    }
+
+    pub(crate) fn leader_epoch(&self) -> u64 {
+        self.leader_epoch
+    }
+
+    pub(crate) fn now(&self, cluster: &Cluster<'_>) -> Now {
+        Now { monotonic: cluster.now(), wall_ms: cluster.wall_ms(self.node) }
+    }
+
+    /// Starts to commit an iteration's records and writes. Without any, it confirms leadership.
+    pub(crate) fn commit(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        records: Vec<EncodedRecord>,
+        writes: Vec<TransactionalWrite>,
+    ) -> Result<(), BrokerError> {
+        let (now, group) = (self.now(cluster), self.handle.group());
+        let is_read_only = records.is_empty() && writes.is_empty();
+        let confirmation = is_read_only.then(|| cluster.confirm_leadership(self.node, group));
+        let appends = self.append(records, now, None)?;
+        let writes = writes.into_iter().map(|write| match write {
+            TransactionalWrite::Records { producer, verification, records } => {
+                self.append(records, now, Some((producer, verification)))
+            }
+            TransactionalWrite::Marker(marker) => {
+                Ok(vec![self.handle.append_marker_in_epoch(marker, self.leader_epoch)?])
+            }
+            TransactionalWrite::AbortOrphan(open) => {
+                Ok(vec![self.handle.abort_orphan_in_epoch(open, self.leader_epoch)?])
+            }
+        });
+        let writes = writes.collect::<Result<Vec<_>, _>>()?;
+        self.pending = Some(Box::pin(async {
+            if let Some(confirmation) = confirmation {
+                confirmation.await?;
+            }
+            for append in appends {
+                append.await?;
+            }
+            let mut outcomes = Vec::new();
+            for appends in writes {
+                outcomes.push(outcome_of(appends).await?);
+            }
+            Ok(outcomes)
+        }));
+        Ok(())
+    }
+
+    fn append(
+        &self,
+        records: Vec<EncodedRecord>,
+        now: Now,
+        transaction: Option<(ProducerEpoch, Verification)>,
+    ) -> Result<Vec<AppendTicket>, BrokerError> {
+        let (producer, verification) = transaction.unzip();
+        let leader_epoch = Some(self.leader_epoch);
+        let conditions = Conditions { leader_epoch, verification, ..Conditions::default() };
+        let batches = encode_batches(records, now.wall_ms, producer).expect("the records fit");
+        let append = |(batch, header)| {
+            self.handle.append_with(batch, &header, Acks::QuorumFsync, conditions, MaySync::No)
+        };
+        batches.into_iter().map(append).collect()
+    }
+
+    /// Returns whether the last commit is complete.
+    pub(crate) fn is_committed(&mut self) -> Result<bool, BrokerError> {
+        if let Some(pending) = &mut self.pending {
+            let Some(result) = poll_now(pending) else { return Ok(false) };
+            self.pending = None;
+            self.outcomes = result?;
+        }
+        match self.handle.is_leader() && self.handle.leader_epoch() == self.leader_epoch {
+            true => Ok(true),
+            false => Err(BrokerError::NotCoordinator { leader: None }),
+        }
+    }
+
+    /// Takes the outcomes of the completed commit's writes, in order.
+    pub(crate) fn take_outcomes(&mut self) -> Vec<WriteOutcome> {
+        std::mem::take(&mut self.outcomes)
+    }
+
+    /// Reads the partition's committed batches and markers.
+    pub(crate) fn stored_batches(&self) -> Result<Vec<StoredEntry>, BrokerError> {
+        let handle = &self.handle;
+        let (mut batches, mut from) = (Vec::new(), handle.log_start_offset());
+        while from < handle.high_watermark() {
+            let read = handle.read_visible(
+                from,
+                u64::MAX,
+                Source::Leader,
+                Visibility::KafkaUncommitted,
+            )?;
+            assert!(read.next_offset > from, "loading is stuck at offset {from}");
+            from = read.next_offset;
+            batches.extend(read.entries);
+        }
+        Ok(batches)
+    }
+}
+
+/// Returns the records of a stored batch.
+pub(crate) fn decode_records(batch: Bytes) -> Vec<StoredRecord> {
+    let batch = BatchView::parse(batch).expect("a stored batch is valid");
+    let records = batch.records().expect("a stored batch is valid");
+    let records = records.map(|record| record.expect("a stored record is valid"));
+    records.map(|record| StoredRecord { key: record.key, value: record.value }).collect()
+}

@@ -161,7 +161,8 @@ impl<M: StateMachine> Driver<M> {
 
     /// Commits this iteration's records and writes, then reports their outcomes and runs its actions.
     async fn flush(&mut self) -> Result<(), BrokerError> {
-        let Output { records, writes, actions } = self.machine.take_output();
+        let Output { records, writes, actions, must_confirm_leadership } =
+            self.machine.take_output();
         let started = self.now();
         let (mut appends, mut in_flight) = (Vec::new(), Vec::new());
         let (mut records, mut position) = (records.into_iter(), 0);
@@ -186,7 +187,8 @@ impl<M: StateMachine> Driver<M> {
         if has_committed {
             self.leadership_confirmed_at = started.monotonic;
         } else if !outcomes.is_empty() || !actions.is_empty() {
-            self.renew_lease().await?;
+            let lease = if must_confirm_leadership { Duration::ZERO } else { M::LEADERSHIP_LEASE };
+            self.renew_lease(lease).await?;
         }
 
         for (outcome, on_outcome) in outcomes {
@@ -233,11 +235,11 @@ impl<M: StateMachine> Driver<M> {
         Ok(vec![marker?])
     }
 
-    /// Confirms leadership if half of the lease has passed, since this node may have been deposed.
+    /// Confirms leadership if half of `lease` has passed, since this node may have been deposed.
     /// ReadIndex writes nothing, so requests that change nothing do not grow the log.
-    async fn renew_lease(&mut self) -> Result<(), BrokerError> {
+    async fn renew_lease(&mut self, lease: Duration) -> Result<(), BrokerError> {
         let started = self.clock.monotonic();
-        if started.saturating_sub(self.leadership_confirmed_at) < M::LEADERSHIP_LEASE / 2 {
+        if started.saturating_sub(self.leadership_confirmed_at) < lease / 2 {
             return Ok(());
         }
         self.handle.read_index().await?;

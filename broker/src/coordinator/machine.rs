@@ -94,11 +94,18 @@ pub(crate) struct Output<M> {
     /// In log order.
     pub(crate) writes: Vec<QueuedWrite<M>>,
     pub(super) actions: Vec<Action<M>>,
+    /// Whether the actions need leadership to be confirmed even while the lease is valid.
+    pub(crate) must_confirm_leadership: bool,
 }
 
 impl<M> Default for Output<M> {
     fn default() -> Self {
-        Self { records: Vec::new(), writes: Vec::new(), actions: Vec::new() }
+        Self {
+            records: Vec::new(),
+            writes: Vec::new(),
+            actions: Vec::new(),
+            must_confirm_leadership: false,
+        }
     }
 }
 

@@ -63,6 +63,9 @@ pub(super) struct Shard {
     /// The current iteration's transactional writes.
     writes: Vec<QueuedWrite<Self>>,
     last_write_id: WriteId,
+    /// Whether the current iteration returns offsets that a consumer starts from. The lease is not
+    /// enough for those: a successor may already have committed a transaction's offsets.
+    returns_offsets: bool,
     /// The time at which the current iteration began.
     time: Now,
     /// The view for the current iteration, fixed so that all of its commands see the same topics.
@@ -114,6 +117,7 @@ impl StateMachine for Shard {
 
     fn handle(&mut self, command: Command) {
         let affected = command.affected_group().map(str::to_owned);
+        self.returns_offsets |= matches!(command, Command::Fetch { .. } | Command::Join { .. });
         self.handle_command(command);
         if let Some(state) = affected.and_then(|name| self.groups.get_mut(&name)) {
             state.due = Duration::ZERO;
@@ -137,6 +141,7 @@ impl StateMachine for Shard {
             std::mem::take(&mut self.output);
         let mut output = Output::<Self>::default();
         output.records = records;
+        output.must_confirm_leadership = std::mem::take(&mut self.returns_offsets);
         output.writes = std::mem::take(&mut self.writes);
         for TransactionId { name, producer } in aborts {
             let request = AbortRequest { name: name.to_string(), producer };
@@ -167,6 +172,7 @@ impl Shard {
             output: PendingOutput::default(),
             writes: Vec::new(),
             last_write_id: 0,
+            returns_offsets: false,
             time: Now::default(),
             view: Arc::default(),
             applied_index: 0,

@@ -6,6 +6,7 @@ pub(crate) mod client;
 mod clock;
 mod errors;
 mod offsets;
+mod pending_offsets;
 pub(crate) mod producer;
 mod protocols;
 pub(crate) mod reader;

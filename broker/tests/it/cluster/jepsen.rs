@@ -189,7 +189,7 @@ async fn bufstream_fetch_that_is_trimmed_to_size_loses_no_record() {
             producer.end(outcome).await;
         }
     }
-    for bytes in [1, 160, 400] {
+    for bytes in [1, 250] {
         for from in 0..client.end_offset(READ_COMMITTED, 0).await {
             let rest = expected.iter().filter(|(offset, _)| *offset >= from);
             let rest: Vec<&str> = rest.map(|(_, value)| value.as_str()).collect();

@@ -174,7 +174,7 @@ async fn requests_without_a_coordinator_get_only_errors_that_clients_retry() {
     let (mut conn, commit) = (cluster.connect(survivor).await, committing.end_request(COMMIT));
     let (code, _) =
         tokio::join!(conn.try_call(5, &commit), client.expect(12, &first, NOT_ENOUGH_REPLICAS));
-    assert!([COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR].contains(&code), "{code}");
+    assert!(COORDINATOR_RETRIES.contains(&code), "{code}");
     cluster.nodes.run_all().await;
     committing.end(COMMIT).await;
     client.expect(12, &first, OK).await;

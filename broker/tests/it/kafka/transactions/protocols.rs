@@ -34,7 +34,7 @@ async fn every_advertised_version_takes_part_in_a_transaction() {
     }
     for (version, produce_version) in (0..=5).zip([3, 5, 7, 9, 11, 12]) {
         let name = format!("version-{version}");
-        client.expect(version + 1, &find_request(version + 1, &name), OK).await;
+        client.expect(version.max(1), &find_request(version, &name), OK).await;
         let request = init_request(&name, HOUR_MS);
         let mut producer = Producer::init_with(&client, version, &request, Protocol::Tv1).await;
         assert_eq!(producer.epoch, 0);

@@ -1,5 +1,6 @@
 """Topics and their configuration, and what must not be done to them."""
 
+import time
 import uuid
 
 from groups import find
@@ -140,6 +141,12 @@ def clusters(side, create, id_of):
         side.send("look", "InitProducerId", 1, transactional_id=None, transaction_timeout_ms=1000)
         if side.connections["look"].receive()["error_code"] == 0:
             break
+    # Kafka creates the topic of its transaction coordinators after the first request.
+    for _ in range(300):
+        side.send("look", "FindCoordinator", 4, key_type=1, coordinator_keys=["some", ""])
+        if all(it["error_code"] != 15 for it in side.connections["look"].receive()["coordinators"]):
+            break
+        time.sleep(0.1)
     for version in (0, 1):
         asked = {"include_cluster_authorized_operations": False}
         side.ask(f"the cluster, {version}", "DescribeCluster", version, **asked)

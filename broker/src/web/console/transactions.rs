@@ -94,7 +94,7 @@ fn rows(transactions: &[v1::TransactionDescription]) -> Markup {
                 @for it in transactions {
                     tr {
                         th scope="row" { a href=(path(&it.name, "")) { (it.name) } }
-                        td data-label="State" { (state(it.state())) }
+                        td.unbroken data-label="State" { (state(it.state())) }
                         td.number data-label="Open for" { (open_for(it)) }
                         td.number data-label="Timeout" { (timeout(it)) }
                         td.number data-label="Partitions" { (number(it.partition_count)) }

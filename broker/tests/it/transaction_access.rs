@@ -154,11 +154,12 @@ async fn denials_and_operators_aborts_are_audited() {
 async fn publish_quota_holds_transactional_batches() {
     let (secured, _) = start().await;
     let key = user(&secured, "shop", &["publish transaction *", "publish topic orders"]).await;
+    let mut producer = Producer::new(&secured.broker, "t", Some(&key)).open(ORDERS).await;
     let (admin, mut quota) = (secured.local.admin(), Quota::new("shop"));
     quota.publish_bytes_per_s = Some(1);
     admin.set_quota(&quota).await.unwrap();
     // This batch puts the user in debt for more than a minute.
-    let mut producer = Producer::new(&secured.broker, "t", Some(&key)).open(ORDERS).await;
+    producer.publish(ORDERS).await.unwrap();
     let next = named("the next batch", async { producer.publish(ORDERS).await.unwrap() });
     assert_held_until(vec![next], async || admin.set_quota(&Quota::new("shop")).await.unwrap())
         .await;

@@ -177,6 +177,7 @@ fn exit_and_hint(reason_code: &str) -> (Exit, Option<&'static str>) {
             (Exit::Error, Some("'topic describe' shows the topic's max.message.bytes"))
         }
         reason::OFFSET_OUT_OF_RANGE => (Exit::Error, None),
+        "UNIMPLEMENTED" => (Exit::Error, Some("the broker is older than this command: upgrade it")),
         reason::DISK_FULL => (Exit::Error, Some("free space on the brokers or lower retention")),
         reason::OVERLOADED => (
             Exit::Error,

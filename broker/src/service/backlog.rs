@@ -151,8 +151,8 @@ impl Service {
         };
         let ranges: Vec<_> = request.ranges.into_iter().map(route).collect();
         let clock = Arc::clone(&self.clock);
-        let count_until = clock.monotonic() + COUNT_TIME_MAX;
         let measure_all = move || {
+            let count_until = clock.monotonic() + COUNT_TIME_MAX;
             let measure_one = |led: Option<(PartitionHandle, Range<u64>)>| {
                 let (handle, range) = led?;
                 measure_range(&handle, range, visibility, clock.monotonic() < count_until).ok()

@@ -44,6 +44,26 @@ impl Orders {
         })
     }
 
+    /// Opens the transaction "slow", and waits until every coordinator responds to a name lookup.
+    fn hold_back(&self) -> Transaction {
+        let open = self.begin("slow", &["e"]);
+        let admin = self.client.admin();
+        let named = async {
+            loop {
+                let backlogs = admin.backlogs_with_names("orders", &[(0, 0..0)]).await;
+                let backlog = backlogs.expect("backlogs").remove(0);
+                if backlog.and_then(|it| it.held_by?.name).is_some() {
+                    return;
+                }
+                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+            }
+        };
+        let limit = std::time::Duration::from_secs(60);
+        let waiting = async { tokio::time::timeout(limit, named).await };
+        self.cluster.runtime.block_on(waiting).expect("the transaction's name");
+        open
+    }
+
     fn commit(&self, transaction: Transaction) {
         self.cluster.runtime.block_on(transaction.commit()).expect("a commit");
     }
@@ -80,7 +100,7 @@ fn consume_prints_committed_records_and_stops_at_the_end() {
         assert_eq!(orders.consume("orders", &["-o", "end"]), "");
     };
     check_committed();
-    let open = orders.begin("slow", &["e"]);
+    let open = orders.hold_back();
     check_committed();
     assert_eq!(orders.consume("orders", &["--uncommitted"]), "0x 1x 3a 4b 6c 8x 10d 12x 13x 15e ");
     assert_eq!(orders.consume("orders", &["--uncommitted", "-o", "-2"]), "13x 15e ");
@@ -96,7 +116,7 @@ fn describe_names_the_transaction_that_holds_readers_back() {
         orders.cluster.json(&["topic", "describe", "orders", "-o", "json"])["partitions"][0].clone()
     };
     orders.commit_offset("billing", 11);
-    let open = orders.begin("slow", &["e"]);
+    let open = orders.hold_back();
     let held = partition();
     assert_eq!((&held["stable_offset"], &held["high_watermark"]), (&15.into(), &16.into()));
     let group = orders.group_partition("billing", "orders");
@@ -117,7 +137,7 @@ fn backup_copies_committed_records_up_to_the_open_transaction() {
     let cluster = &orders.cluster;
     let path = cluster.dir.path().join("backup");
     let path = path.to_str().expect("a UTF-8 path");
-    let open = orders.begin("slow", &["e"]);
+    let open = orders.hold_back();
     for (group, offset) in [("behind", 4), ("done", 11), ("uncommitted", 16)] {
         orders.commit_offset(group, offset);
     }

@@ -63,6 +63,12 @@ impl Fixture {
     pub(super) async fn hold_back(&mut self) -> Transaction {
         let open = self.begin(OPEN, 2).await;
         self.publish().await;
+        let admin = self.client.admin();
+        until("every coordinator to list its transactions", async || {
+            let backlogs = admin.backlogs_with_names(TOPIC, &[(0, 0..0)]).await.unwrap_or_default();
+            backlogs.into_iter().flatten().any(|it| it.held_by.is_some_and(|it| it.name.is_some()))
+        })
+        .await;
         open
     }
 

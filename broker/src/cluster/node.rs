@@ -315,7 +315,12 @@ impl Node {
     /// Returns the disk space, if known, and whether it is so low that publishing is rejected.
     pub(crate) fn disk(&self) -> (Option<DiskSpace>, bool) {
         let Inner { deps, config, .. } = &*self.inner;
-        (deps.disk.space(&config.data_dir).ok().flatten(), self.engine().is_disk_full())
+        (deps.disk.space(&config.data_dir).ok().flatten(), self.is_disk_full())
+    }
+
+    /// Whether the disk is so full that publishing is rejected.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.engine().is_disk_full()
     }
 
     /// Whether a message from `node` arrived within twice the minimum election timeout. Always true

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_proto::batch::{BatchHeader, BatchView, MarkerBatch};
+use highwater_proto::v1::Acks;
 use tokio::sync::mpsc;
 
 use super::write::encode_batches;
@@ -21,7 +22,8 @@ use crate::cluster::Node;
 use crate::env::Clock;
 use crate::error::BrokerError;
 use crate::replica::{
-    AppendTicket, Outcome, PartitionHandle, ProducerEpoch, Source, Verification, Visibility,
+    AppendTicket, Conditions, MaySync, Outcome, PartitionHandle, ProducerEpoch, Source,
+    Verification, Visibility,
 };
 
 /// Maximum number of commands per iteration.
@@ -210,8 +212,14 @@ impl<M: StateMachine> Driver<M> {
         let (producer, verification) = transaction.unzip();
         let batches =
             encode_batches(records, now.wall_ms, producer).map_err(BrokerError::InvalidBatch)?;
+        let conditions = Conditions {
+            leader_epoch: Some(self.leader_epoch),
+            verification,
+            may_use_reserve: M::MAY_USE_DISK_RESERVE,
+            ..Conditions::default()
+        };
         let append = |(batch, header)| {
-            self.handle.append_in_epoch(batch, &header, self.leader_epoch, verification)
+            self.handle.append_with(batch, &header, Acks::QuorumFsync, conditions, MaySync::Yes)
         };
         batches.into_iter().map(append).collect()
     }

@@ -50,6 +50,10 @@ pub(crate) trait StateMachine: Send + Sized + 'static {
     /// With zero, every iteration that has actions but no records confirms it.
     const LEADERSHIP_LEASE: Duration;
 
+    /// Whether the machine's records are written on a full disk too (ADR 7). It must then accept no
+    /// request that starts new work.
+    const MAY_USE_DISK_RESERVE: bool = false;
+
     /// Returns the record that is committed before loading, to find the end of the earlier leaders'
     /// writes. It is passed to `restore` too.
     fn leadership_record() -> EncodedRecord;

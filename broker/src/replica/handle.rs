@@ -18,7 +18,6 @@ use super::core::{Appended, Conditions, CoreResponse, ProposalBody, Quarantine, 
 use super::epochs::EpochEnd;
 use super::inbox::Inbox;
 use super::input::{Input, MaySync, Queue};
-use super::marker::Verification;
 use super::members::{Follower, Members, Step};
 use super::partition_reader::Stored;
 use super::published::SharedState;
@@ -150,21 +149,6 @@ impl PartitionHandle {
     ) -> Result<AppendTicket, BrokerError> {
         self.check_is_leader()?;
         Ok(AppendTicket { response: self.propose(body, may_sync) })
-    }
-
-    /// Appends a batch with `quorum-fsync`, only while this replica leads in `leader_epoch`. In any
-    /// other epoch it fails with `NotLeader`, because another leader may have written in between.
-    /// A transactional batch needs a `verification`.
-    pub(crate) fn append_in_epoch(
-        &self,
-        batch: Bytes,
-        header: &BatchHeader,
-        leader_epoch: u64,
-        verification: Option<Verification>,
-    ) -> Result<AppendTicket, BrokerError> {
-        let conditions =
-            Conditions { leader_epoch: Some(leader_epoch), verification, ..Conditions::default() };
-        self.append_with(batch, header, v1::Acks::QuorumFsync, conditions, MaySync::Yes)
     }
 
     /// Proposes a state machine command and returns its result once it is applied locally.

@@ -121,6 +121,13 @@ impl Transactions {
         request: Request,
     ) -> Result<Response, BrokerError> {
         self.check_usable(name)?;
+        let starts_work = matches!(
+            request,
+            Request::Initialize { .. } | Request::Enlist { mode: Enlist::Add, .. }
+        );
+        if starts_work && self.deps.node.is_disk_full() {
+            return Err(BrokerError::DiskFull);
+        }
         let mut needs_producer_id = matches!(request, Request::Initialize { .. });
         loop {
             let spare_producer_id = match needs_producer_id {

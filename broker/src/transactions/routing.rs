@@ -125,7 +125,10 @@ impl Transactions {
             Some(PeerRequest::List(list)) => {
                 return Ok(described(self.list_partition_here(call.partition, list).await?));
             }
-            None => return Err(BrokerError::Unimplemented { what: "this coordinator request" }),
+            None => {
+                let why = "is missing, or its type is unknown to this broker version".to_owned();
+                return Err(BrokerError::InvalidArgument { field: "request".to_owned(), why });
+            }
         };
         wire::peer_response(self.call_here(&call.name, request).await?)
     }

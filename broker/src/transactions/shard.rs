@@ -81,6 +81,9 @@ impl StateMachine for Shard {
     /// be final for the client.
     const LEADERSHIP_LEASE: Duration = Duration::ZERO;
 
+    /// An open transaction holds back readers and retention, so it must be able to end.
+    const MAY_USE_DISK_RESERVE: bool = true;
+
     fn leadership_record() -> EncodedRecord {
         (Bytes::from_static(LEADERSHIP_KEY), Some(Bytes::new()))
     }

@@ -47,6 +47,8 @@ pub(crate) struct Conditions {
     pub(crate) base_offset: Option<u64>,
     /// Whether the append time replaces the records' timestamps.
     pub(crate) stamps_append_time: bool,
+    /// Whether the batch may draw on the reserve when the disk is full.
+    pub(crate) may_use_reserve: bool,
     /// Lets a transactional batch open its transaction in this partition.
     pub(crate) verification: Option<Verification>,
 }

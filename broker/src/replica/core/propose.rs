@@ -42,7 +42,7 @@ impl Core {
             next_offset: self.log.next_offset(),
             append_time_ms: now_ms.max(self.derived.append_time_ms),
             bytes: 0,
-            has_batches: false,
+            has_ordinary_batches: false,
         };
         // Each draft must fit in one segment, so that its space can be reserved before raft accepts
         // it. A batch above this size starts a draft, because it may need a segment of its own.
@@ -125,7 +125,9 @@ impl Core {
                     self.respond_as_duplicate(token, original, acks, draft, effects);
                     return Ok(());
                 }
-                if !self.reserve.is_intact() {
+                let may_draw =
+                    || conditions.may_use_reserve && self.reserve.draw(batch.len() as u64);
+                if !self.reserve.is_intact() && !may_draw() {
                     return Err(BrokerError::DiskFull);
                 }
                 let uncommitted = self.raw.raft.uncommitted_size() as u64;
@@ -139,6 +141,7 @@ impl Core {
                     false => batch,
                 };
                 self.stage(&header, draft);
+                draft.has_ordinary_batches |= !conditions.may_use_reserve;
                 draft.push(EntryKind::Batch, batch, header.offset_span());
                 let waiter = Waiter {
                     token,
@@ -437,7 +440,8 @@ struct Draft {
     next_offset: u64,
     append_time_ms: i64,
     bytes: u64,
-    has_batches: bool,
+    /// Whether it has a batch that must not use the disk reserve.
+    has_ordinary_batches: bool,
 }
 
 impl Draft {
@@ -447,7 +451,7 @@ impl Draft {
             entries: Vec::new(),
             waiters: Vec::new(),
             bytes: 0,
-            has_batches: false,
+            has_ordinary_batches: false,
             ..*self
         };
         std::mem::replace(self, rest)
@@ -459,7 +463,7 @@ impl Draft {
     }
 
     fn append_kind(&self) -> AppendKind {
-        if self.has_batches { AppendKind::OwnBatches } else { AppendKind::Control }
+        if self.has_ordinary_batches { AppendKind::OwnBatches } else { AppendKind::Control }
     }
 
     fn check_uncommitted_limit(&self, bytes: u64, uncommitted: u64) -> Result<(), BrokerError> {
@@ -476,7 +480,6 @@ impl Draft {
     fn push(&mut self, kind: EntryKind, data: Bytes, span: u32) {
         let envelope =
             Envelope { kind, append_time_ms: self.append_time_ms, base_offset: self.next_offset };
-        self.has_batches |= kind == EntryKind::Batch;
         self.bytes += data.len() as u64;
         let entry_type = match kind {
             EntryKind::Members => EntryType::EntryConfChangeV2,

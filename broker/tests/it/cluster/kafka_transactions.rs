@@ -1,8 +1,12 @@
 //! Kafka's transaction API on three nodes, while coordinators and participants fail.
 
+use std::sync::Arc;
+
 use highwater_broker::cluster::FEATURE_LEVEL;
+use highwater_broker::{Broker, BrokerOptions};
 use highwater_proto::v1;
 use highwater_proto::v1::transaction_service_client::TransactionServiceClient;
+use highwater_storage::SimDisk;
 use kafka_protocol::messages::ProduceRequest;
 
 use super::nodes::*;
@@ -94,6 +98,36 @@ async fn open_transaction_survives_the_loss_of_its_coordinator_and_leaders() {
     assert_eq!(client.committed(1).await, ["new after"]);
     assert_eq!(client.group_offset(true).await, (OK, 7));
     cluster.nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn open_transactions_end_on_a_full_disk() {
+    let (dir, disk) = (tempfile::tempdir().unwrap(), SimDisk::new(1));
+    let mut config = quick_config(&dir);
+    configure(&mut config);
+    config.storage.reserve_bytes = 8 << 20;
+    let options = BrokerOptions { disk: Arc::new(disk.clone()), ..BrokerOptions::default() };
+    let broker = Broker::start_with(config, options).await.unwrap();
+    soon("readiness", broker.wait_ready()).await;
+    let clients = Clients::connect(broker.client_addr());
+    clients.create_topic(TOPIC, 1).await;
+    let client = KafkaClient::new(vec![broker.kafka_addr().unwrap()]);
+    let mut committing = Producer::init(&client, "committing", Protocol::Tv2).await;
+    let mut aborting = Producer::init(&client, "aborting", Protocol::Tv1).await;
+    aborting.write(0, "aborted").await;
+    committing.write(0, "committed").await;
+
+    // The freed reserve is then too little to allocate it again.
+    disk.set_capacity(Some(disk.used_bytes() - (1 << 20)));
+    let records = vec![record(&"x".repeat(900 << 10))];
+    let request = v1::ProduceRequest { topic: TOPIC.into(), records, ..Default::default() };
+    assert_eq!(reason(&clients.producer().produce(request).await.unwrap_err()), "DISK_FULL");
+    committing.end(COMMIT).await;
+    aborting.end(ABORT).await;
+    committing.wait_for("CompleteCommit").await;
+    aborting.wait_for("CompleteAbort").await;
+    assert_eq!(client.committed(0).await, ["committed"]);
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

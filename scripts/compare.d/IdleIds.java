@@ -52,6 +52,9 @@ public final class IdleIds {
     public static void main(String[] args) throws Exception {
         String[] address = args[0].split(":");
         int count = Integer.parseInt(args[2]);
+        // Encoded before connecting: the node closes a connection that stays silent while Java loads classes.
+        byte[] findCoordinator = encode(new FindCoordinatorRequest.Builder(
+            new FindCoordinatorRequestData().setKeyType(CoordinatorType.TRANSACTION.id()).setKey(args[1])));
         var connections = new ArrayList<Callable<Void>>();
         for (int connection = 0; connection < Math.min(CONNECTIONS, count); connection++) {
             var ids = new ArrayDeque<String>();
@@ -60,7 +63,11 @@ public final class IdleIds {
             }
             connections.add(() -> {
                 try (var socket = new Socket(address[0], Integer.parseInt(address[1]))) {
-                    new IdleIds(socket).initialize(ids, Short.parseShort(args[3]));
+                    var client = new IdleIds(socket);
+                    // The first such request creates the transaction log. Its response can only name this node.
+                    client.output.write(findCoordinator);
+                    client.receive();
+                    client.initialize(ids, Short.parseShort(args[3]));
                 }
                 return null;
             });
@@ -72,16 +79,12 @@ public final class IdleIds {
     }
 
     private void initialize(ArrayDeque<String> ids, short epoch) throws Exception {
-        // The first such request creates the transaction log. Its response can only name this node.
-        send(new FindCoordinatorRequest.Builder(
-            new FindCoordinatorRequestData().setKeyType(CoordinatorType.TRANSACTION.id()).setKey(ids.peek())));
-        receive();
         for (int retries = 0; !ids.isEmpty(); ) {
             var inFlight = new ArrayList<String>();
             while (inFlight.size() < IN_FLIGHT_MAX && !ids.isEmpty()) inFlight.add(ids.remove());
             for (var id : inFlight) {
-                send(new InitProducerIdRequest.Builder(new InitProducerIdRequestData()
-                    .setTransactionalId(id).setTransactionTimeoutMs((int) TRANSACTION_TIMEOUT.toMillis())));
+                output.write(encode(new InitProducerIdRequest.Builder(new InitProducerIdRequestData()
+                    .setTransactionalId(id).setTransactionTimeoutMs((int) TRANSACTION_TIMEOUT.toMillis()))));
             }
             int unsent = ids.size();
             for (var id : inFlight) {
@@ -99,9 +102,9 @@ public final class IdleIds {
         }
     }
 
-    private void send(AbstractRequest.Builder<?> builder) throws IOException {
+    private static byte[] encode(AbstractRequest.Builder<?> builder) {
         var bytes = builder.build(VERSION).serializeWithHeader(new RequestHeader(builder.apiKey(), VERSION, "idle-ids", 0));
-        output.write(ByteBuffer.allocate(Integer.BYTES + bytes.remaining()).putInt(bytes.remaining()).put(bytes).array());
+        return ByteBuffer.allocate(Integer.BYTES + bytes.remaining()).putInt(bytes.remaining()).put(bytes).array();
     }
 
     /** Sends the buffered requests, and returns the body of the next response. */

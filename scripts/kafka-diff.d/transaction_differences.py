@@ -48,6 +48,16 @@ INTENDED = [
         reason="a fenced producer must not abort its successor's transaction; Kafka aborts it, then rejects the request",
         changes_state=True,
     ),
+    *(
+        Intended(
+            f"InitProducerId * bump, previous epoch, {state}.error_code",
+            kafka=(0,),
+            highwater=(47, 90),
+            reason="once the new epoch has started a transaction, a request with the previous one is not a retry",
+            changes_state=True,
+        )
+        for state in ("Ongoing", "Complete*")
+    ),
     Intended(
         "Produce * first gap, current epoch, *.error_code",
         kafka=(0,),

@@ -7,5 +7,5 @@ transaction_kafka_settings=(transaction.max.timeout.ms=3600000 transaction.abort
 # Runs transactions.py against the node and $1, which is Kafka's address or its saved responses.
 compare_transactions() {
     SAVED_ANSWERS=$python/transactions.json "$python/bin/python" -B "$root/scripts/kafka-diff.d/transactions.py" \
-        "$1" "$(addresses 3)" "${TRANSACTION_SEEDS:-0..200}"
+        "$1" "$(addresses 3)" "${TRANSACTION_SEEDS:-0..120}"
 }

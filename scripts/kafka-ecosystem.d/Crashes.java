@@ -69,11 +69,18 @@ final class Crashes {
     /** Waits for the output of every event that has been sent, and of the next ones while the load runs. */
     private void awaitCatchUp(String after) throws Exception {
         long events = deliveries.sent() + (sending ? EVENTS_AFTER_CRASH : 0);
-        boolean caughtUp = Wait.until(() -> {
-            programs.forEach(Program::requireAlive);
-            return deliveries.hasFirst(events);
-        });
-        if (!caughtUp) throw new IllegalStateException("after " + after + ", events are missing from the output; " + scenario.faults());
+        // The deadline applies to each step, so that a slow machine is not mistaken for a lost event.
+        while (deliveries.firstMissing() < events) {
+            long missing = deliveries.firstMissing();
+            boolean arrived = Wait.until(() -> {
+                programs.forEach(Program::requireAlive);
+                return deliveries.firstMissing() > missing;
+            });
+            if (!arrived) {
+                throw new IllegalStateException("after %s, event %d does not reach the output; %d of %d are missing; %s"
+                    .formatted(after, missing, deliveries.missing(), deliveries.sent(), scenario.faults()));
+            }
+        }
     }
 
     /** Prints the figures, and returns the faults that they show. */

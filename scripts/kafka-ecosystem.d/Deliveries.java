@@ -45,9 +45,9 @@ final class Deliveries {
         return sent;
     }
 
-    /** Returns whether each of the first {@code events} events has arrived. */
-    synchronized boolean hasFirst(long events) {
-        return arrived.nextClearBit(0) >= events;
+    /** Returns the lowest event number that has not arrived. */
+    synchronized long firstMissing() {
+        return arrived.nextClearBit(0);
     }
 
     synchronized long missing() {

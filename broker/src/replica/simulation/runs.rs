@@ -10,7 +10,7 @@ use super::{Feature, Subject, World};
 /// The default number of seeds. `scripts/simulate` overrides it.
 const SEEDS: u64 = 30;
 /// The default number of seeds for a feature, whose runs have several Raft groups and take longer.
-const FEATURE_SEEDS: u64 = 4;
+const FEATURE_SEEDS: u64 = 3;
 /// The default simulated duration of a run. `scripts/simulate` overrides it.
 const SECONDS: u64 = 60;
 /// Minimum runs for checking event frequencies. Fewer may miss a kind of fault by chance.

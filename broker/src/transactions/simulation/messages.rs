@@ -44,6 +44,8 @@ pub(super) struct Write {
     /// The ownership epoch at which an offset is committed. Without one, only the transactional ID
     /// fences a zombie.
     pub(super) ownership_epoch: Option<u64>,
+    /// An injected fault: the leader stalls between the verification and the append.
+    pub(super) is_slow: bool,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -1,7 +1,8 @@
 //! A simulated node's handling of requests: it verifies and appends batches, appends markers, and
 //! runs the coordinators of the partitions that it leads.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression};
 use highwater_proto::v1::Acks;
@@ -42,7 +43,8 @@ pub(super) struct Node {
     /// Batches that wait for their coordinator, by request ID. They wait indefinitely, which is the
     /// worst case for a partition.
     verifying: BTreeMap<u64, QueuedWrite>,
-    verified: VecDeque<(QueuedWrite, Verification)>,
+    /// Batches to propose, by the time at which they are due and their request ID.
+    verified: BTreeMap<(Duration, u64), (QueuedWrite, Verification)>,
     appends: Vec<Append>,
     /// The oracle's readers of this node's replicas, by Raft group.
     pub(super) readers: BTreeMap<u64, Reader>,
@@ -56,7 +58,7 @@ impl Node {
             coordinators: BTreeMap::new(),
             group_coordinator: None,
             verifying: BTreeMap::new(),
-            verified: VecDeque::new(),
+            verified: BTreeMap::new(),
             appends: Vec::new(),
             readers: BTreeMap::new(),
         }
@@ -83,7 +85,8 @@ impl Node {
                 ) => {
                     let requested_at_offset = queued.requested_at_offset;
                     let verification = Verification { transaction_number, requested_at_offset };
-                    self.verified.push_back((queued, verification));
+                    let due = cluster.after(if queued.write.is_slow { 200..1_200 } else { 0..1 });
+                    self.verified.insert((due, id), (queued, verification));
                 }
                 (Some(queued), result) => {
                     let error = result.expect_err("a verification succeeds with `Enlisted`");
@@ -193,9 +196,10 @@ impl Node {
                 self.step_coordinator(cluster, context, context.topology.coordinators[index]);
             }
         }
-        while !self.verified.is_empty() && cluster.boundary(self.id, "faults: after a verification")
+        while self.verified.keys().next().is_some_and(|(due, _)| *due <= cluster.now())
+            && cluster.boundary(self.id, "faults: after a verification")
         {
-            let (queued, verification) = self.verified.pop_front().expect("it is not empty");
+            let (_, (queued, verification)) = self.verified.pop_first().expect("it is not empty");
             let reply_to = queued.reply_to;
             if let Err(error) = self.append_verified(context, queued, verification) {
                 context.respond(cluster, self.id, reply_to, Err(error));

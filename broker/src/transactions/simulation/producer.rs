@@ -13,7 +13,7 @@ use rand::seq::IndexedRandom;
 
 use super::log_model::Payload;
 use super::messages::{Body, Reply, Write};
-use super::{CONSUMER_GROUPS, Context, PROTOCOLS, RETRY_MS};
+use super::{Bug, CONSUMER_GROUPS, Context, PROTOCOLS, RETRY_MS};
 use crate::error::{BrokerError, TransactionErrorKind as Kind};
 use crate::replica::simulation::{Address, Cluster, Phase};
 use crate::replica::{Outcome, ProducerEpoch};
@@ -74,6 +74,8 @@ pub(super) struct Producer {
     transaction: Transaction,
     /// The requests without a response, by ID.
     pending: BTreeMap<u64, Pending>,
+    /// The last request that ended a transaction, with its ID.
+    last_end: Option<(u64, Pending)>,
     commits_since_healing: u32,
 }
 
@@ -95,6 +97,7 @@ impl Producer {
             ownership_epoch: 0,
             transaction: Transaction::default(),
             pending: BTreeMap::new(),
+            last_end: None,
             commits_since_healing: 0,
         }
     }
@@ -204,7 +207,15 @@ impl Producer {
             let base_sequence = *sequence;
             *sequence += i32::try_from(records.len()).expect("batches are small");
             let ownership_epoch = (!shares_name(consumer_group)).then_some(self.ownership_epoch);
-            let write = Write { name, producer, enlist, base_sequence, records, ownership_epoch };
+            let write = Write {
+                name,
+                producer,
+                enlist,
+                base_sequence,
+                records,
+                ownership_epoch,
+                is_slow: false,
+            };
             writes.insert(group, write);
         }
         cluster.log(format_args!("client {} begins {id}: {producer:?}, {inputs:?}", self.index));
@@ -221,6 +232,9 @@ impl Producer {
     fn write(&mut self, cluster: &mut Cluster<'_>, context: &mut Context) {
         // An abort at this point races with the batches and their verifications.
         self.transaction.abort_at = cluster.fault_chance(150).then(|| cluster.after(0..80));
+        for write in self.transaction.writes.values_mut() {
+            write.is_slow = self.transaction.abort_at.is_some() && cluster.fault_chance(700);
+        }
         let writes = self.transaction.writes.iter();
         let requests = writes.map(|(group, write)| (*group, Body::Write(write.clone()))).collect();
         self.enter(context, State::Writing, requests);
@@ -248,7 +262,10 @@ impl Producer {
             return;
         }
         let group = pending.group;
-        self.pending.remove(&id);
+        let request = self.pending.remove(&id);
+        if matches!(self.state, State::Ending(_)) {
+            self.last_end = request.map(|request| (id, request));
+        }
         context.awaited.remove(&id);
         cluster.log(format_args!(
             "client {} in {:?}, from {group}: {result:?}",
@@ -290,6 +307,12 @@ impl Producer {
             (State::Writing, Reply::Stored(offset)) => {
                 context.oracle.check_acknowledgement(self.transaction.id, group, offset);
                 self.transaction.writes.remove(&group);
+                // The worst time for a copy of the previous transaction's last request to arrive.
+                if let Some((id, Pending { group, body, .. })) = self.last_end.take()
+                    && (context.bug == Some(Bug::LateTv1End) || cluster.fault_chance(300))
+                {
+                    context.request(cluster, Address::Client(self.index), id, group, body);
+                }
             }
             (State::Ending(outcome), Reply::Coordinator(Response::Producer(next))) => {
                 self.ended(cluster, context, outcome, next);

@@ -4,8 +4,49 @@ use super::oracle::Invariant;
 use super::{Bug, Simulation};
 use crate::replica::simulation::{Runs, Workload};
 
-/// Expected events per simulated hour.
-const EXPECTED: &[(&str, u64)] = &[("transactions committed: TV1", 1)];
+/// The fewest events per simulated hour, several times below the usual rates. An event with a
+/// minimum of 1 must occur at all.
+const EXPECTED: &[(&str, u64)] = &[
+    ("transactions committed: TV1", 200),
+    ("transactions committed: TV2", 200),
+    ("transactions committed: native", 200),
+    ("transactions aborted by their producer", 400),
+    ("transactions timed out", 60),
+    ("transactions resumed after loading", 200),
+    ("producers fenced", 150),
+    ("producers crashed", 1),
+    ("producers stalled", 1),
+    ("late requests to end a transaction", 50),
+    ("batches rejected by the coordinator", 400),
+    ("batches rejected: old epoch", 1),
+    ("batches rejected: transaction ended", 1),
+    ("duplicate markers", 200),
+    ("markers without a batch", 300),
+    ("offset fetches rejected: pending", 200),
+    ("offsets rejected: not the owner", 100),
+    ("coordinators loaded", 150),
+    ("group coordinators loaded", 100),
+    ("reads from leaders", 10_000),
+    ("reads from followers", 10_000),
+    ("aborted transactions listed by reads", 3_000),
+    ("index files saved", 1_000),
+    ("log start offset advances", 500),
+    ("power losses", 100),
+    ("power losses of all machines", 1),
+    ("faults: while a coordinator stores a change", 1),
+    ("faults: while a coordinator stores an outcome", 1),
+    ("faults: after a coordinator stored a change", 1),
+    ("faults: after a coordinator stored an outcome", 1),
+    ("faults: between two markers", 1),
+    ("faults: after the last marker", 1),
+    ("faults: after a verification", 1),
+    ("faults: while a batch is replicated", 1),
+    ("faults: before a batch is acknowledged", 1),
+    ("faults: while a marker is replicated", 1),
+    ("faults: before a marker is acknowledged", 1),
+    ("faults: while a group coordinator writes", 1),
+    ("faults: after a group coordinator wrote", 1),
+];
 
 const TRANSACTIONS: Runs = Runs {
     group: "transactions",

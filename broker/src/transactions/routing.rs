@@ -39,15 +39,22 @@ impl Transactions {
         name: &str,
         request: PeerRequest,
     ) -> Result<PeerResponse, BrokerError> {
+        let is_commit = matches!(&request, PeerRequest::End(end) if end.commit);
         let (name, request) = (name.to_owned(), Some(request));
         let call = internal::CallTransactionCoordinatorRequest { partition, name, request };
         let give_up_at = self.deps.clock.monotonic() + RETRY_MAX;
-        let mut backoff = BACKOFF_MIN;
+        let (mut backoff, mut may_have_committed) = (BACKOFF_MIN, false);
         loop {
             let error = match self.attempt(&call).await {
                 Err(error) if error.is_retriable() => error,
+                // A client takes this error to mean "not committed", unless it has repeated the
+                // request itself.
+                Err(error) if may_have_committed && is_taken_over(&error) => {
+                    return Err(unavailable(&"the outcome of an earlier attempt is unknown"));
+                }
                 done => return done,
             };
+            may_have_committed = is_commit;
             if self.deps.clock.monotonic() >= give_up_at || self.deps.node.is_stopping() {
                 return Err(match error {
                     BrokerError::Transaction { .. } => error,
@@ -132,6 +139,12 @@ impl Transactions {
         };
         wire::peer_response(self.call_here(&call.name, request).await?)
     }
+}
+
+/// Whether the name belongs to another producer now, whose commits replace the stored outcome.
+fn is_taken_over(error: &BrokerError) -> bool {
+    let kind = TransactionErrorKind::from_error(error);
+    matches!(kind, Some(TransactionErrorKind::Fenced | TransactionErrorKind::Unknown))
 }
 
 fn unavailable(cause: &impl std::fmt::Display) -> BrokerError {

@@ -1,6 +1,8 @@
 //! The requests of `kafka-transactions` (KIP-664): DescribeTransactions, ListTransactions,
 //! DescribeProducers and WriteTxnMarkers.
 
+use std::collections::{HashMap, HashSet};
+
 use highwater_proto::v1::{self, TransactionState};
 
 use super::transactions::{
@@ -151,8 +153,12 @@ impl Kafka {
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
+        let mut transactional_ids = body.list(Reader::string)?;
+        // Repeating an ID would multiply the size of the response.
+        let mut seen = HashSet::new();
+        transactional_ids.retain(|name| seen.insert(name.clone()));
         let mut described = Vec::new();
-        for transactional_id in body.list(Reader::string)? {
+        for transactional_id in transactional_ids {
             let found = self.service.describe_transaction_here(&self.caller, &transactional_id);
             let found =
                 found.await.map_err(|error| match TransactionErrorKind::from_error(&error) {
@@ -213,7 +219,11 @@ impl Kafka {
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
         let mut topics = Vec::new();
-        for (topic, indexes) in read_partitions(body)? {
+        let mut seen: HashMap<String, HashSet<i32>> = HashMap::new();
+        for (topic, mut indexes) in read_partitions(body)? {
+            // Repeating a partition would multiply the size of the response.
+            let seen_in_topic = seen.entry(topic.clone()).or_default();
+            indexes.retain(|index| seen_in_topic.insert(*index));
             let mut partitions = Vec::with_capacity(indexes.len());
             for index in indexes {
                 let producers =

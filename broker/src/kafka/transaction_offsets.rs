@@ -1,6 +1,7 @@
 //! TxnOffsetCommit, which adds a consumer group's offsets to a transaction.
 
 use super::committed_offsets::{Topics, commit_codes, write_codes};
+use super::transactions::read_topic_name;
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::error::{BrokerError, TransactionErrorKind};
@@ -29,7 +30,7 @@ struct TxnOffsetCommitRequest {
 impl TxnOffsetCommitRequest {
     fn decode(kafka: &Kafka, version: i16, body: &mut Reader) -> Result<Self, ProtocolError> {
         let read_topic = |body: &mut Reader| {
-            let topic = kafka.read_topic_key(false, body)?;
+            let topic = kafka.topic_key(false, read_topic_name(body)?);
             let partitions = body.list(|body| {
                 let (index, offset) = (body.i32()?, body.i64()?);
                 let leader_epoch = if version >= 2 { body.i32()? } else { -1 };

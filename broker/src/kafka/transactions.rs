@@ -16,14 +16,27 @@ const FENCED_VERSION: i16 = 2;
 /// The first version of EndTxn that belongs to TV2.
 const END_TV2_VERSION: i16 = 5;
 
+/// The longest topic name that is read. It exceeds every valid name, so that a mistake still gets
+/// an error code.
+const TOPIC_NAME_READ_BYTES_MAX: usize = 512;
+
 pub(super) fn read_producer(body: &mut Reader) -> Result<ProducerEpoch, ProtocolError> {
     Ok(ProducerEpoch { id: body.i64()?, epoch: body.i16()? })
+}
+
+/// Reads a topic's name. Its length is limited, because each partition's offset or error copies it.
+pub(super) fn read_topic_name(body: &mut Reader) -> Result<String, ProtocolError> {
+    let name = body.string()?;
+    if name.len() > TOPIC_NAME_READ_BYTES_MAX {
+        return Err(ProtocolError("a topic's name is too long"));
+    }
+    Ok(name)
 }
 
 /// Reads partition numbers by topic.
 pub(super) fn read_partitions(body: &mut Reader) -> Result<Vec<(String, Vec<i32>)>, ProtocolError> {
     body.list(|body| {
-        let topic = (body.string()?, body.list(Reader::i32)?);
+        let topic = (read_topic_name(body)?, body.list(Reader::i32)?);
         body.tags().map(|()| topic)
     })
 }

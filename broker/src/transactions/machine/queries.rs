@@ -1,5 +1,6 @@
 //! Describes and lists a coordinator's transactional IDs.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use highwater_proto::v1::{self, TransactionState};
@@ -41,7 +42,10 @@ impl<T> Machine<T> {
         let range = (start, Bound::Unbounded);
         let wants_only_unfinished = query.open_ms_min.is_some()
             || (!query.states.is_empty() && query.states().all(is_unfinished));
-        let has_producer = |id| query.producer_ids.is_empty() || query.producer_ids.contains(&id);
+        // The client chooses the length of these filters, and every ID is tested against them.
+        let producer_ids: BTreeSet<i64> = query.producer_ids.iter().copied().collect();
+        let states: BTreeSet<i32> = query.states.iter().copied().collect();
+        let has_producer = |id: i64| producer_ids.is_empty() || producer_ids.contains(&id);
         // Most IDs are idle, so avoid visiting them.
         let candidates: Box<dyn Iterator<Item = (&str, i64)>> = if wants_only_unfinished {
             let names = self.unfinished.range::<str, _>(range).map(|(name, _)| &**name);
@@ -54,7 +58,7 @@ impl<T> Machine<T> {
             .take_while(|(name, _)| name.starts_with(&query.prefix))
             .filter(|(name, producer_id)| has_producer(*producer_id) && is_visible(name))
             .filter_map(|(name, _)| self.summary(now, name))
-            .filter(|it| query.states.is_empty() || query.states.contains(&it.state))
+            .filter(|it| states.is_empty() || states.contains(&it.state))
             .filter(|it| it.open_ms >= query.open_ms_min)
             .take(query.count_max as usize)
             .collect()

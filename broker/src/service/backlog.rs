@@ -17,11 +17,10 @@ use crate::cluster::{GroupId, NodeId};
 use crate::error::BrokerError;
 use crate::join::join_all;
 use crate::replica::{PartitionHandle, TRANSACTIONS_LEVEL, Visibility};
+use crate::transactions::{PAGE_MAX, UNFINISHED_STATES};
 
 /// The most ranges in a client's request.
 const RANGES_MAX: usize = 1_000;
-/// The most transactions that one request names: one page of the list.
-const NAMES_MAX: usize = 1_000;
 /// Maximum reads to count the records of one range.
 const COUNT_READS_MAX: u32 = 8;
 /// After this time, a leader only finds the last record of each remaining range of a request.
@@ -172,10 +171,9 @@ impl Service {
         if producer_ids.is_empty() {
             return;
         }
-        use v1::TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
         let request = v1::TransactionServiceListRequest {
-            producer_ids: producer_ids.into_iter().take(NAMES_MAX).collect(),
-            states: [Ongoing, PrepareCommit, PrepareAbort].map(i32::from).into(),
+            producer_ids: producer_ids.into_iter().take(PAGE_MAX as usize).collect(),
+            states: UNFINISHED_STATES.map(i32::from).into(),
             ..Default::default()
         };
         let listing = self.list_transactions(principal, request);

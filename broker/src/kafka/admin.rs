@@ -1,6 +1,7 @@
 //! DescribeCluster, DescribeLogDirs and ElectLeaders.
 
 use super::metadata::OPERATIONS_OMITTED;
+use super::topic_key::read_topic_name;
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors, wire_id};
 use crate::error::BrokerError;
@@ -57,7 +58,7 @@ impl Kafka {
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
         let requested = body.nullable_list(|body| {
-            let topic = (body.string()?, body.list(Reader::i32)?);
+            let topic = (read_topic_name(body)?, body.list(Reader::i32)?);
             body.tags().map(|()| topic)
         })?;
         let is_requested = |topic: &str, index: i32| {
@@ -108,7 +109,7 @@ impl Kafka {
     ) -> Result<(), ProtocolError> {
         let election_type = if version >= 1 { body.i8()? } else { PREFERRED };
         let requested = body.nullable_list(|body| {
-            let topic = (body.string()?, body.list(Reader::i32)?);
+            let topic = (read_topic_name(body)?, body.list(Reader::i32)?);
             body.tags().map(|()| topic)
         })?;
         let _timeout = body.i32()?;

@@ -1,5 +1,6 @@
 //! OffsetForLeaderEpoch (KIP-320): a consumer validates its position after a leader change.
 
+use super::topic_key::read_topic_name;
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::service::{EpochEnd, EpochQuery, wire_offset};
@@ -33,7 +34,7 @@ impl Kafka {
             let _replica_id = body.i32()?;
         }
         let topics = body.list(|body| {
-            let topic = body.string()?;
+            let topic = read_topic_name(body)?;
             let partitions = body.list(|body| {
                 let (index, current_leader_epoch) = (body.i32()?, body.i32()?);
                 let request =

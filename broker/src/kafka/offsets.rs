@@ -1,6 +1,7 @@
 //! ListOffsets.
 
 use super::fetch::read_isolation;
+use super::topic_key::read_topic_name;
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::join::join_all;
@@ -59,7 +60,7 @@ impl Kafka {
         let _replica_id = body.i32()?;
         let isolation = if version >= 2 { read_isolation(body)? } else { Isolation::Uncommitted };
         let topics = body.list(|body| {
-            let topic = body.string()?;
+            let topic = read_topic_name(body)?;
             let partitions = body.list(|body| {
                 let index = body.i32()?;
                 let known_epoch = if version >= 4 { body.i32()? } else { -1 };

@@ -1,5 +1,6 @@
 //! AlterPartitionReassignments and ListPartitionReassignments (KIP-455).
 
+use super::topic_key::read_topic_name;
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors, node_id, write_node_ids};
 use crate::service::{MovingTopic, ReassignError, Reassignment};
@@ -20,7 +21,7 @@ impl AlterRequest {
         let _timeout_ms = body.i32()?;
         let allow_replication_factor_change = version < 1 || body.boolean()?;
         let topics = body.list(|body| {
-            let name = body.string()?;
+            let name = read_topic_name(body)?;
             let partitions = body.list(|body| {
                 let (index, replicas) = (body.i32()?, body.nullable_list(Reader::i32)?);
                 body.tags().map(|()| PartitionRequest { index, replicas })
@@ -109,7 +110,7 @@ impl ListRequest {
     fn read(body: &mut Reader) -> Result<Self, ProtocolError> {
         let _timeout_ms = body.i32()?;
         let topics = body.nullable_list(|body| {
-            let (name, partition_indexes) = (body.string()?, body.list(Reader::i32)?);
+            let (name, partition_indexes) = (read_topic_name(body)?, body.list(Reader::i32)?);
             body.tags().map(|()| (name, partition_indexes))
         })?;
         Ok(Self { topics })

@@ -8,6 +8,10 @@ use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::service::TopicIdError;
 
+/// The longest topic name that is read. It exceeds every valid name, so that a mistake still gets
+/// an error code.
+const TOPIC_NAME_READ_BYTES_MAX: usize = 512;
+
 /// A topic's name or ID in a request. The response must use the same form.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct TopicKey {
@@ -38,6 +42,15 @@ pub(super) fn code_of(error: TopicIdError) -> i16 {
     }
 }
 
+/// Reads a topic's name. Its length is limited, because each partition's offset or error copies it.
+pub(super) fn read_topic_name(body: &mut Reader) -> Result<String, ProtocolError> {
+    let name = body.string()?;
+    if name.len() > TOPIC_NAME_READ_BYTES_MAX {
+        return Err(ProtocolError("a topic's name is too long"));
+    }
+    Ok(name)
+}
+
 impl Kafka {
     /// Reads a topic's name or ID.
     pub(super) fn read_topic_key(
@@ -46,7 +59,7 @@ impl Kafka {
         body: &mut Reader,
     ) -> Result<TopicKey, ProtocolError> {
         if !by_id {
-            return Ok(TopicKey { name: body.string()?, ..TopicKey::default() });
+            return Ok(TopicKey { name: read_topic_name(body)?, ..TopicKey::default() });
         }
         let id = body.uuid()?;
         Ok(match self.service.topic_name_by_id(&self.caller, id) {

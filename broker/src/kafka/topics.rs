@@ -6,6 +6,7 @@ use highwater_proto::v1;
 use uuid::Uuid;
 use v1::position::{At, End};
 
+use super::topic_key::read_topic_name;
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors, node_id};
 use crate::error::BrokerError;
@@ -351,7 +352,7 @@ impl Kafka {
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
         let topics = body.list(|body| {
-            let topic = body.string()?;
+            let topic = read_topic_name(body)?;
             let partitions = body.list(|body| {
                 let partition = (body.i32()?, body.i64()?);
                 body.tags().map(|()| partition)

@@ -1,7 +1,7 @@
 //! TxnOffsetCommit, which adds a consumer group's offsets to a transaction.
 
 use super::committed_offsets::{Topics, commit_codes, write_codes};
-use super::transactions::read_topic_name;
+use super::topic_key::read_topic_name;
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::error::{BrokerError, TransactionErrorKind};

@@ -1,6 +1,7 @@
 //! A producer's requests to its transaction coordinator (KIP-98, KIP-360, KIP-890): InitProducerId,
 //! AddPartitionsToTxn, AddOffsetsToTxn and EndTxn.
 
+use super::topic_key::read_topic_name;
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::error::BrokerError;
@@ -16,21 +17,8 @@ const FENCED_VERSION: i16 = 2;
 /// The first version of EndTxn that belongs to TV2.
 const END_TV2_VERSION: i16 = 5;
 
-/// The longest topic name that is read. It exceeds every valid name, so that a mistake still gets
-/// an error code.
-const TOPIC_NAME_READ_BYTES_MAX: usize = 512;
-
 pub(super) fn read_producer(body: &mut Reader) -> Result<ProducerEpoch, ProtocolError> {
     Ok(ProducerEpoch { id: body.i64()?, epoch: body.i16()? })
-}
-
-/// Reads a topic's name. Its length is limited, because each partition's offset or error copies it.
-pub(super) fn read_topic_name(body: &mut Reader) -> Result<String, ProtocolError> {
-    let name = body.string()?;
-    if name.len() > TOPIC_NAME_READ_BYTES_MAX {
-        return Err(ProtocolError("a topic's name is too long"));
-    }
-    Ok(name)
 }
 
 /// Reads partition numbers by topic.

@@ -2,7 +2,7 @@
 
 use highwater_proto::internal::call_transaction_coordinator_request::Request as PeerRequest;
 use highwater_proto::internal::call_transaction_coordinator_response::Response as PeerResponse;
-use highwater_proto::v1::{TransactionDescription, TransactionState};
+use highwater_proto::v1::TransactionDescription;
 use highwater_proto::{internal, v1};
 use tokio::sync::mpsc;
 
@@ -18,10 +18,6 @@ use crate::join::join_all;
 
 /// The most IDs in one page of a list.
 pub(crate) const PAGE_MAX: u32 = 1_000;
-
-/// The states of a transaction that holds readers back.
-pub(crate) const UNFINISHED_STATES: [TransactionState; 3] =
-    [TransactionState::Ongoing, TransactionState::PrepareCommit, TransactionState::PrepareAbort];
 
 /// The user for whom a list is made. Each coordinator skips the IDs that the user may not see, so
 /// that pages are full; the caller must still authorize the result.

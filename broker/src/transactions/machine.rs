@@ -25,7 +25,7 @@ use self::identity::Identity;
 pub(crate) use self::messages::{
     Call, Ending, Enlist, MarkerOrder, Output, Protocol, Request, Response,
 };
-pub(crate) use self::queries::Snapshot;
+pub(crate) use self::queries::{Snapshot, UNFINISHED_STATES};
 use self::transitions::Step;
 pub(crate) use self::transitions::unknown_name;
 use crate::cluster::GroupId;

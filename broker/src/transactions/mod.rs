@@ -26,9 +26,9 @@ use tokio::sync::mpsc;
 
 use self::append_queue::AppendQueues;
 pub(crate) use self::append_queue::{QueuedAppend, TransactionalWrite};
-pub(crate) use self::listing::{PAGE_MAX, UNFINISHED_STATES, Viewer};
+pub(crate) use self::listing::{PAGE_MAX, Viewer};
 use self::machine::{Call, Request, Response};
-pub(crate) use self::machine::{Enlist, Limits, Protocol};
+pub(crate) use self::machine::{Enlist, Limits, Protocol, UNFINISHED_STATES};
 use self::markers::MarkerWriter;
 use self::shard::{Command, Shard};
 pub(crate) use self::wire::{required_producer, unexpected};

@@ -137,8 +137,6 @@ impl Session {
         };
         match refusal.reason() {
             reason::PRODUCER_FENCED => self.stage = Stage::Fenced(refusal),
-            // The name expired while it was idle.
-            reason::UNKNOWN_TRANSACTION if self.producer.is_some() => self.producer = None,
             _ if refusal.code == Code::Unimplemented => {
                 let text = "the broker does not support transactions; upgrade the cluster";
                 return Err(Refusal::local(reason::UNIMPLEMENTED, Code::Unimplemented, text));

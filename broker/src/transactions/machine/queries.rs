@@ -9,6 +9,10 @@ use super::{Machine, Now, millis};
 use crate::cluster::GroupId;
 use crate::replica::Outcome;
 
+/// The states of a transaction that holds readers back.
+pub(crate) const UNFINISHED_STATES: [TransactionState; 3] =
+    [TransactionState::Ongoing, TransactionState::PrepareCommit, TransactionState::PrepareAbort];
+
 /// An ID's description, whose `partitions` and coordinator are left to the caller.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
@@ -41,7 +45,8 @@ impl<T> Machine<T> {
         };
         let range = (start, Bound::Unbounded);
         let wants_only_unfinished = query.open_ms_min.is_some()
-            || (!query.states.is_empty() && query.states().all(is_unfinished));
+            || (!query.states.is_empty()
+                && query.states().all(|it| UNFINISHED_STATES.contains(&it)));
         // The client chooses the length of these filters, and every ID is tested against them.
         let producer_ids: BTreeSet<i64> = query.producer_ids.iter().copied().collect();
         let states: BTreeSet<i32> = query.states.iter().copied().collect();
@@ -96,9 +101,4 @@ impl<T> Machine<T> {
             ..v1::TransactionDescription::default()
         })
     }
-}
-
-fn is_unfinished(state: TransactionState) -> bool {
-    use TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
-    matches!(state, Ongoing | PrepareCommit | PrepareAbort)
 }

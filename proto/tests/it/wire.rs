@@ -512,6 +512,7 @@ fn samples() -> Vec<Sample> {
         committed_at_ms: 1_700_000_000_000,
         leader_epoch: None,
         recovery_epoch: 0,
+        transaction: None,
     };
     let mut all: Vec<Sample> =
         commands().into_iter().map(|(name, command)| sample(name, command)).collect();

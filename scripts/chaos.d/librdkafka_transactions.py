@@ -52,37 +52,39 @@ class TransactionalProducer:
     def __init__(self, settings: Mapping[str, object], transactional_id: str):
         timeout_ms = TRANSACTION_TIMEOUT_S * 1000
         self.client = Producer({**settings, "transactional.id": transactional_id, "transaction.timeout.ms": timeout_ms})
-        self.may_have_resent = False
+        self.reason_to_replace = ""
         retry(self.client.init_transactions)
 
     def transact(self, write: Callable[[Producer], bool]) -> bool:
         """Runs a transaction, in which `write` returns whether to commit. Returns whether it did."""
-        if self.may_have_resent:
-            raise NeedsNewProducer("a late EndTxn could end the next transaction (KAFKA-17754)")
+        if self.reason_to_replace:
+            raise NeedsNewProducer(self.reason_to_replace)
         started, wants_commit = time.monotonic(), False
         self.client.begin_transaction()
         try:
             if wants_commit := write(self.client):
                 retry(self.client.commit_transaction)
             else:
-                self.abort(is_deliberate=True)
+                self.abort()
         except KafkaException as error:
             print(error, file=sys.stderr)
             if error.args[0].fatal():
                 raise
             wants_commit = False
-            self.abort(is_deliberate=False)
-        self.may_have_resent = time.monotonic() - started >= REQUEST_TIMEOUT_S
+            self.abort()
+        if time.monotonic() - started >= REQUEST_TIMEOUT_S:
+            self.reason_to_replace = "a late EndTxn could end the next transaction (KAFKA-17754)"
         return wants_commit
 
-    def abort(self, is_deliberate: bool) -> None:
+    def abort(self) -> None:
         try:
             retry(self.client.abort_transaction)
         except KafkaException as error:
             # librdkafka sends EndTxn once it has tried to add a partition, even without success.
-            if is_deliberate and error.args[0].code() == KafkaError.INVALID_TXN_STATE:
-                raise NeedsNewProducer("the abort overtook the start of its transaction") from error
-            raise
+            # The transfer counts as aborted, so the oracle still checks that it did not commit.
+            if error.args[0].code() != KafkaError.INVALID_TXN_STATE:
+                raise
+            self.reason_to_replace = "the abort overtook the start of its transaction"
 
 
 class Worker:

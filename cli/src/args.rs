@@ -409,7 +409,7 @@ pub(crate) struct Produce {
     #[arg(long, value_name = "NAME")]
     pub(crate) transaction: Option<String>,
     /// How long the transaction may stay open, from its first record. Default: 60s.
-    #[arg(long, value_name = "TIME", requires = "transaction", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", requires = "transaction", value_parser = transaction::parse_timeout)]
     pub(crate) transaction_timeout: Option<Duration>,
     /// With json or yaml, print each record's partition and offset.
     #[command(flatten)]

@@ -60,6 +60,15 @@ pub(crate) struct TransactionFilterArgs {
     pub(crate) producer_ids: Vec<i64>,
 }
 
+/// Parses `--transaction-timeout`. The brokers' own limit is usually lower.
+pub(super) fn parse_timeout(text: &str) -> Result<Duration, String> {
+    let timeout = parse_duration(text)?;
+    match i32::try_from(timeout.as_millis()) {
+        Ok(1..) => Ok(timeout),
+        _ => Err("must be from 1ms to the brokers' transactions.timeout_ms_max".to_owned()),
+    }
+}
+
 fn state_parser() -> impl TypedValueParser<Value = TransactionState> {
     let states = || TransactionState::VALUES.iter().copied();
     PossibleValuesParser::new(states().map(TransactionState::as_str))

@@ -30,8 +30,11 @@ fn only_complete_and_valid_input_is_committed() {
     assert!(message.contains("line 3") && message.contains("no record was published"), "{message}");
     assert!(!message.contains("tail -n"), "{message}");
 
-    let output = cluster.produce(&[&PRODUCE[..], &["--acks", "leader"]].concat(), b"a:lost\n");
-    assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
+    let timeouts = ["0s", "2h", "2000h"].map(|time| ["--transaction-timeout", time]);
+    for option in [["--acks", "leader"]].iter().chain(&timeouts) {
+        let output = cluster.produce(&[&PRODUCE[..], &option[..]].concat(), b"");
+        assert_eq!(output.status.code(), Some(2), "{option:?}: {}", stderr(&output));
+    }
 
     for (input, report) in [("", "published 0 records"), ("a:1\nb:2\nc:3\n", "published 3 records")]
     {

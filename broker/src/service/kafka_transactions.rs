@@ -27,7 +27,9 @@ impl Service {
         principal: &Principal,
         name: &str,
     ) -> Result<(NodeId, Option<NodeView>), BrokerError> {
-        self.authorize(principal, Right::See, Resource::Transaction(name))?;
+        // DESCRIBE suffices, but this is a producer's first request: suggest what it needs next.
+        let resource = Resource::Transaction(name);
+        self.authorize_operation(principal, Operation::DESCRIBE, resource, Right::Publish)?;
         let coordinator = self.transactions.find(name).await?;
         Ok((coordinator, self.node_view(coordinator)))
     }

@@ -27,12 +27,14 @@ pub(crate) async fn run(session: &Session, subcommand: Transaction) -> Result<()
             output::show(session.format(out), &view, description)
         }
         Transaction::Abort { name, out } => {
-            let aborted = abort(session, &admin, &name).await?;
+            let transaction = describe(session, &admin, &name).await?;
+            let state = transaction.state;
+            let aborted = abort(session, &admin, transaction).await?;
             match session.format(out) {
                 Format::Table if aborted => notice(&format!("aborted transaction '{name}'")),
-                Format::Table => notice(&format!(
-                    "nothing was aborted: transaction '{name}' has already ended, or has not begun"
-                )),
+                Format::Table => {
+                    notice(&format!("nothing was aborted: {}", why_not_aborted(&name, state)))
+                }
                 format => output::show(format, &AbortView { name, aborted }, |_| String::new())?,
             }
             Ok(())
@@ -78,10 +80,14 @@ async fn describe(
 }
 
 /// Aborts the ongoing transaction, and returns whether there was one.
-async fn abort(session: &Session, admin: &Admin, name: &str) -> Result<bool, Failure> {
-    let transaction = describe(session, admin, name).await?;
+async fn abort(
+    session: &Session,
+    admin: &Admin,
+    transaction: TransactionDescription,
+) -> Result<bool, Failure> {
     let is_ongoing = transaction.state == TransactionState::Ongoing;
     let summary = TransactionListView::from(transaction);
+    let name = &summary.name;
     let Some(started_at_ms) = summary.started_at_ms.filter(|_| is_ongoing) else {
         return Ok(false);
     };
@@ -95,6 +101,18 @@ async fn abort(session: &Session, admin: &Admin, name: &str) -> Result<bool, Fai
     // The producer may have begun another transaction while the prompt was waiting.
     let aborted = admin.abort_transaction_started_at(name, started_at_ms);
     session.with_timeout(&format!("aborting transaction '{name}'"), aborted).await
+}
+
+fn why_not_aborted(name: &str, state: TransactionState) -> String {
+    let outcome = match state {
+        TransactionState::PrepareCommit => "commits",
+        TransactionState::PrepareAbort => "aborts",
+        _ => return format!("transaction '{name}' has already ended, or has not begun"),
+    };
+    format!(
+        "the outcome of transaction '{name}' is already decided: it {outcome}, and stays open until \
+         each of its partitions has stored that. If this takes long, check 'broker-cli cluster health'"
+    )
 }
 
 fn list_table(transactions: &[TransactionListView]) -> String {

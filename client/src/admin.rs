@@ -509,6 +509,7 @@ impl Admin {
         let shared = &self.client.shared;
         let deadline = shared.env.now() + timeout;
         let mut backoff = Backoff::default();
+        let mut not_ready = None;
         loop {
             let mut last_error = None;
             let candidates = shared.metadata.candidates(NodeOrder::Sticky);
@@ -532,8 +533,14 @@ impl Admin {
                     Err(refusal) => refusal,
                 };
                 shared.metadata.record_reachability(&address, refusal.is_broker_response());
-                if !should_retry(&refusal, retry_mode) || shared.env.now() >= deadline {
+                if !should_retry(&refusal, retry_mode) {
                     return Err(AdminError::Refused(refusal));
+                }
+                if shared.env.now() >= deadline {
+                    return Err(AdminError::Refused(refusal.explained_by(not_ready)));
+                }
+                if refusal.reason() == reason::NOT_READY {
+                    not_ready = Some(refusal.clone());
                 }
                 last_error = Some(refusal);
             }
@@ -541,7 +548,7 @@ impl Admin {
             if next >= deadline {
                 let refusal =
                     last_error.unwrap_or_else(|| Refusal::connection("no broker address is known"));
-                return Err(AdminError::Refused(refusal));
+                return Err(AdminError::Refused(refusal.explained_by(not_ready)));
             }
             tokio::time::sleep_until(next).await;
         }
@@ -565,6 +572,16 @@ mod tests {
         assert!(!should_retry(&unknown, RetryMode::IfNotApplied));
         assert!(should_retry(&certain, RetryMode::IfNotApplied));
         assert!(!should_retry(&never, RetryMode::Always));
+    }
+
+    #[test]
+    fn broker_that_was_not_ready_explains_a_later_connection_error() {
+        let not_ready = || Some(Refusal::local(reason::NOT_READY, Code::Unavailable, "loading"));
+        let explained = Refusal::connection("no response").explained_by(not_ready());
+        assert_eq!(explained.reason(), reason::NOT_READY);
+        assert!(explained.may_have_been_written());
+        let response = Refusal::local(reason::NOT_LEADER, Code::Unavailable, "moved");
+        assert_eq!(response.explained_by(not_ready()).reason(), reason::NOT_LEADER);
     }
 
     #[test]

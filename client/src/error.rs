@@ -253,6 +253,14 @@ impl Refusal {
         matches!(self.reason(), reason::NOT_AUTHENTICATED | reason::NOT_ALLOWED)
     }
 
+    /// Replaces a failure to reach a broker with an `earlier` response to the same call. The last
+    /// attempt often goes to a node that is down, or has too little time left.
+    pub(crate) fn explained_by(self, earlier: Option<Self>) -> Self {
+        let Some(mut earlier) = earlier.filter(|_| !self.is_broker_response()) else { return self };
+        earlier.may_have_been_written |= self.may_have_been_written;
+        earlier
+    }
+
     /// Returns false if the broker could not be reached.
     pub(crate) fn is_broker_response(&self) -> bool {
         !matches!(self.reason(), reason::CONNECTION | reason::CIRCUIT_OPEN)

@@ -176,7 +176,7 @@ impl Service {
             states: UNFINISHED_STATES.map(i32::from).into(),
             ..Default::default()
         };
-        let listing = self.list_transactions(principal, request);
+        let listing = self.list_transactions(principal, request, None);
         // The producer ID still identifies a transaction if a coordinator does not respond.
         let Ok(Ok(listed)) = tokio::time::timeout(RESPONSE_TIMEOUT, listing).await else { return };
         let names: HashMap<i64, String> = listed

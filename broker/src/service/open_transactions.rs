@@ -27,7 +27,7 @@ impl Service {
         count: usize,
     ) -> Result<Vec<v1::TransactionDescription>, BrokerError> {
         let mut search = OldestSearch::new(prefix, count);
-        while search.add(self.list_transactions(principal, search.request.clone()).await?) {}
+        while search.add(self.list_transactions(principal, search.request.clone(), None).await?) {}
         Ok(search.found)
     }
 

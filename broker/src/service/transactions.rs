@@ -1,6 +1,9 @@
 //! Transactions for native clients, the CLI and the console. Any node accepts these requests.
+//!
+//! A `timeout` parameter is how long the caller waits for the response, if that is known.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_proto::v1;
 
@@ -42,11 +45,12 @@ impl Service {
         &self,
         principal: &Principal,
         request: v1::TransactionServiceBeginRequest,
+        timeout: Option<Duration>,
     ) -> Result<v1::TransactionServiceBeginResponse, BrokerError> {
         self.authorize_transaction(principal, &request.name)?;
         let (name, is_takeover) = (request.name.clone(), request.current.is_none());
         request.current.map(ProducerEpoch::try_from).transpose()?;
-        let producer = self.transactions.begin(request).await?;
+        let producer = self.transactions.within(timeout).begin(request).await?;
         if is_takeover {
             self.audit_takeover(principal, &name, producer.try_into()?);
         }
@@ -58,6 +62,7 @@ impl Service {
         &self,
         principal: &Principal,
         request: v1::TransactionServiceCommitRequest,
+        timeout: Option<Duration>,
     ) -> Result<v1::TransactionServiceCommitResponse, CallError> {
         let name = &request.name;
         self.authorize_transaction(principal, name)?;
@@ -75,7 +80,7 @@ impl Service {
                 }
             }
         }
-        let next = self.transactions.end(name, producer, Outcome::Commit).await?;
+        let next = self.transactions.within(timeout).end(name, producer, Outcome::Commit).await?;
         self.check_fault(FaultPoint::Commit, AFTER_TRANSACTION_COMMIT)?;
         Ok(v1::TransactionServiceCommitResponse { producer: Some(next) })
     }
@@ -107,11 +112,13 @@ impl Service {
         &self,
         principal: &Principal,
         request: v1::TransactionServiceAbortRequest,
+        timeout: Option<Duration>,
     ) -> Result<v1::TransactionServiceAbortResponse, BrokerError> {
         let (name, resource) = (&request.name, Resource::Transaction(&request.name));
+        let transactions = self.transactions.within(timeout);
         if let Some(producer) = request.producer {
             self.authorize_transaction(principal, name)?;
-            let next = self.transactions.end(name, producer.try_into()?, Outcome::Abort).await?;
+            let next = transactions.end(name, producer.try_into()?, Outcome::Abort).await?;
             return Ok(v1::TransactionServiceAbortResponse {
                 producer: Some(next),
                 was_open: false,
@@ -124,8 +131,8 @@ impl Service {
         };
         self.authorize_admin(principal, operation, resource).await?;
         // Unlike an abort, this does not create the coordinators' topic for a mistyped name.
-        self.transactions.describe(name).await?;
-        let was_open = self.transactions.abort(name, None, request.started_at_ms).await?;
+        transactions.describe(name).await?;
+        let was_open = transactions.abort(name, None, request.started_at_ms).await?;
         if was_open {
             tracing::info!(transaction = name, user = principal.name(), "aborted a transaction");
             self.audit_transaction(
@@ -142,9 +149,11 @@ impl Service {
         &self,
         principal: &Principal,
         name: &str,
+        timeout: Option<Duration>,
     ) -> Result<v1::TransactionDescription, BrokerError> {
         self.authorize(principal, Right::See, Resource::Transaction(name))?;
-        Ok(self.with_visible_partitions(principal, self.transactions.describe(name).await?))
+        let description = self.transactions.within(timeout).describe(name).await?;
+        Ok(self.with_visible_partitions(principal, description))
     }
 
     pub(super) fn with_visible_partitions(
@@ -160,6 +169,7 @@ impl Service {
         &self,
         principal: &Principal,
         request: v1::TransactionServiceListRequest,
+        timeout: Option<Duration>,
     ) -> Result<v1::TransactionServiceListResponse, BrokerError> {
         self.check_authenticated(principal)?;
         if request.producer_ids.len() > PAGE_MAX as usize {
@@ -172,7 +182,7 @@ impl Service {
             true => Viewer::default(),
             false => Viewer { principal: principal.qualified_name(), host: principal.host() },
         };
-        let mut page = self.transactions.list(request, viewer).await?;
+        let mut page = self.transactions.within(timeout).list(request, viewer).await?;
         page.transactions.retain(|it| self.may_see(principal, Resource::Transaction(&it.name)));
         Ok(page)
     }

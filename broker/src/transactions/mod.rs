@@ -17,6 +17,7 @@ mod simulation;
 mod wire;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_proto::internal::call_transaction_coordinator_request::Request as PeerRequest;
 use highwater_proto::internal::call_transaction_coordinator_response::Response as PeerResponse;
@@ -70,6 +71,8 @@ pub(crate) struct Transactions {
     coordinators: Arc<Coordinators<Shard>>,
     append_queues: Arc<AppendQueues>,
     limits: Limits,
+    /// How long a request to a coordinator is retried.
+    retry_for: Duration,
 }
 
 impl Transactions {
@@ -82,7 +85,13 @@ impl Transactions {
         let shard_deps = Arc::clone(&deps);
         let new_shard = move |startup| Shard::new(Arc::clone(&shard_deps), limits, startup);
         let coordinators = Coordinators::start(topic, node, clock, tasks.clone(), new_shard);
-        let transactions = Self { deps, coordinators, append_queues: Arc::default(), limits };
+        let transactions = Self {
+            deps,
+            coordinators,
+            append_queues: Arc::default(),
+            limits,
+            retry_for: routing::RETRY_MAX,
+        };
         if let Some(requests) = transactions.deps.groups.take_abort_requests() {
             tasks.spawn(transactions.clone().abort_for_groups(requests));
         }

@@ -9,12 +9,15 @@ use highwater_proto::transaction::TIMEOUT_MS_DEFAULT;
 
 use super::machine::{MARKER_WAIT_MAX, Request};
 use super::wire::{self, required_producer};
-use super::{Enlist, Protocol, Transactions};
+use super::{Enlist, Protocol, TRANSACTIONS_TOPIC, Transactions};
 use crate::error::{BrokerError, TransactionErrorKind};
 use crate::replica::Outcome;
 
 /// How long a request is retried before the client gets a retriable error.
-const RETRY_MAX: Duration = Duration::from_secs(5);
+pub(super) const RETRY_MAX: Duration = Duration::from_secs(5);
+/// Retries use at most this fraction of a caller's timeout. The rest is for the last attempt, which
+/// may wait for markers.
+const RETRY_SHARE_DIVISOR: u32 = 4;
 /// How long to wait for another node, which may have stalled and been replaced.
 const FORWARD_TIMEOUT: Duration = MARKER_WAIT_MAX.saturating_mul(3);
 /// The first and the longest backoff between attempts.
@@ -22,6 +25,13 @@ const BACKOFF_MIN: Duration = Duration::from_millis(2);
 const BACKOFF_MAX: Duration = Duration::from_millis(100);
 
 impl Transactions {
+    /// Returns a handle that stops retrying early enough for a caller with this timeout to receive
+    /// the error. Otherwise the caller could not tell an unavailable coordinator from a dead node.
+    pub(crate) fn within(&self, timeout: Option<Duration>) -> Self {
+        let retry_for = timeout.map_or(RETRY_MAX, |it| RETRY_MAX.min(it / RETRY_SHARE_DIVISOR));
+        Self { retry_for, ..self.clone() }
+    }
+
     /// Calls the coordinator of `name`. Every request is safe to repeat.
     pub(super) async fn call(
         &self,
@@ -42,7 +52,7 @@ impl Transactions {
         let is_commit = matches!(&request, PeerRequest::End(end) if end.commit);
         let (name, request) = (name.to_owned(), Some(request));
         let call = internal::CallTransactionCoordinatorRequest { partition, name, request };
-        let give_up_at = self.deps.clock.monotonic() + RETRY_MAX;
+        let give_up_at = self.deps.clock.monotonic() + self.retry_for;
         let (mut backoff, mut may_have_committed) = (BACKOFF_MIN, false);
         loop {
             let error = match self.attempt(&call).await {
@@ -50,7 +60,10 @@ impl Transactions {
                 // A client takes this error to mean "not committed", unless it has repeated the
                 // request itself.
                 Err(error) if may_have_committed && is_taken_over(&error) => {
-                    return Err(unavailable(&"the outcome of an earlier attempt is unknown"));
+                    return Err(unavailable(
+                        partition,
+                        &"the outcome of an earlier attempt is unknown",
+                    ));
                 }
                 done => return done,
             };
@@ -58,7 +71,7 @@ impl Transactions {
             if self.deps.clock.monotonic() >= give_up_at || self.deps.node.is_stopping() {
                 return Err(match error {
                     BrokerError::Transaction { .. } => error,
-                    _ => unavailable(&error),
+                    _ => unavailable(partition, &error),
                 });
             }
             tokio::time::sleep(backoff).await;
@@ -73,15 +86,16 @@ impl Transactions {
         let leader = match self.coordinators.queue(call.partition) {
             Ok(_) => return self.serve(call.clone()).await,
             Err(BrokerError::NotCoordinator { leader: Some(leader) }) => leader,
-            Err(error) => return Err(unavailable(&error)),
+            Err(error) => return Err(unavailable(call.partition, &error)),
         };
         let view = self.deps.node.shared_view();
         let leader = view.nodes.get(&leader).ok_or(BrokerError::NotCoordinator { leader: None })?;
         let address = &leader.internal_address;
         let forwarded = self.deps.calls.call_transaction_coordinator(address, call.clone());
         let response = tokio::time::timeout(FORWARD_TIMEOUT, forwarded).await;
-        let response = response.map_err(|_| unavailable(&"it did not respond in time"))?;
-        match response.map_err(|error| unavailable(&error))?.response {
+        let response =
+            response.map_err(|_| unavailable(call.partition, &"it did not respond in time"))?;
+        match response.map_err(|error| unavailable(call.partition, &error))?.response {
             Some(PeerResponse::Failure(failure)) => Err(wire::decode_failure(failure)),
             response => response.ok_or_else(|| wire::unexpected(&"nothing")),
         }
@@ -147,7 +161,10 @@ fn is_taken_over(error: &BrokerError) -> bool {
     matches!(kind, Some(TransactionErrorKind::Fenced | TransactionErrorKind::Unknown))
 }
 
-fn unavailable(cause: &impl std::fmt::Display) -> BrokerError {
-    let why = format!("the transaction coordinator is not available: {cause}");
+fn unavailable(partition: u32, cause: &impl std::fmt::Display) -> BrokerError {
+    let why = format!(
+        "the transaction coordinator (partition {partition} of {TRANSACTIONS_TOPIC}) is not \
+         available: {cause}"
+    );
     TransactionErrorKind::CoordinatorUnavailable.error(why)
 }

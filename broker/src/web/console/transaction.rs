@@ -63,7 +63,7 @@ pub(super) async fn show(
     uri: Uri,
 ) -> PageResult {
     let outcome = done(&uri, &OUTCOMES)?;
-    let transaction = web.service.describe_transaction(&caller.principal, &name).await?;
+    let transaction = web.service.describe_transaction(&caller.principal, &name, None).await?;
     let producer = transaction.producer.unwrap_or_default();
     let may_abort = web.may(&caller, Action::AbortTransaction(&name));
     let main = html! {
@@ -138,31 +138,36 @@ pub(super) async fn ask_to_abort(
     PathParams(name): PathParams<String>,
     caller: Caller,
 ) -> Result<Response, HttpError> {
-    let transaction = web.service.describe_transaction(&caller.principal, &name).await?;
+    let transaction = web.service.describe_transaction(&caller.principal, &name, None).await?;
     let Some(started_at_ms) = abortable_since(&transaction) else {
         return Ok(redirect(&path(&name, "?done=ended")));
     };
     let title = format!("Abort {name}?");
     let separator = if name.starts_with('-') { "-- " } else { "" };
+    let question = Confirmation {
+        effect: html! {
+            p {
+                "This discards the events and offsets that the transaction has written to "
+                strong { (count(transaction.partition_count.into(), "partition")) }
+                ". It has been open for " (open_for(&transaction)) "."
+            }
+            p { "Its producer gets an error, and readers that wait for it continue." }
+        },
+        is_destructive: true,
+        action: &path(&name, "/abort"),
+        fields: &[(CONFIRMED, &started_at_ms.to_string())],
+        button: "Abort transaction",
+        cancel: &path(&name, ""),
+    };
     let main = html! {
         p.crumbs { a href=(path(&name, "")) { (name) } }
         h1 { (title) }
-        (confirm(&Confirmation {
-            effect: html! {
-                p {
-                    "This discards the events and offsets that the transaction has written to "
-                    strong { (count(transaction.partition_count.into(), "partition")) }
-                    ". It has been open for " (open_for(&transaction)) "."
-                }
-                p { "Its producer gets an error, and readers that wait for it continue." }
-            },
-            is_destructive: true,
-            action: &path(&name, "/abort"),
-            fields: &[(CONFIRMED, &started_at_ms.to_string())],
-            button: "Abort transaction",
-            cancel: &path(&name, ""),
-        }))
-        (command(&format!("broker-cli transaction abort {separator}{}", shell_quote(&name))))
+        @if web.may(&caller, Action::AbortTransaction(&name)) {
+            (confirm(&question))
+            (command(&format!("broker-cli transaction abort {separator}{}", shell_quote(&name))))
+        } @else {
+            p.notice role="status" { "You may not abort this transaction here." }
+        }
         (partitions(&transaction))
     };
     Ok(web.page(&caller, "/transactions", &title, main).into_response())
@@ -181,6 +186,6 @@ pub(super) async fn abort(
     }
     let request =
         v1::TransactionServiceAbortRequest { name: name.clone(), producer: None, started_at_ms };
-    let was_open = web.service.abort_transaction(&caller.principal, request).await?.was_open;
+    let was_open = web.service.abort_transaction(&caller.principal, request, None).await?.was_open;
     Ok(redirect(&path(&name, if was_open { "?done=aborted" } else { "?done=ended" })))
 }

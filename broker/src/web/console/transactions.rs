@@ -37,7 +37,7 @@ pub(super) async fn show(
         count_max: NAMES_PER_PAGE,
         ..Default::default()
     };
-    let page = web.service.list_transactions(&caller.principal, request).await?;
+    let page = web.service.list_transactions(&caller.principal, request, None).await?;
     let open = match after {
         "" => Some(web.service.oldest_transactions(&caller.principal, prefix, OPEN_MAX).await?),
         _ => None,

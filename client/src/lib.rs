@@ -129,8 +129,9 @@ pub use error::{
     AdminError, ConnectError, ConsumeError, LeaderHint, Refusal, RequestError, SendError, reason,
 };
 pub use group::{
-    Delivery, GroupConsumerBuilder, GroupDescription, GroupEvents, GroupList, GroupListing,
-    GroupMember, GroupOffset, GroupPartition, GroupState, PartitionFlow, TransactionalEvents,
+    Delivery, GroupConsumerBuilder, GroupDescription, GroupEvents, GroupHold, GroupList,
+    GroupListing, GroupMember, GroupOffset, GroupPartition, GroupState, PartitionFlow,
+    PendingOffset, TransactionalEvents,
 };
 /// Shared with `broker-cli`, which depends only on this crate.
 #[doc(hidden)]

@@ -175,6 +175,15 @@ pub trait PeerCalls: Send + Sync + 'static {
         let why = "MeasureBacklogs is not implemented".to_owned();
         Err(PeerError::Unreachable { address: address.to_owned(), why })
     }
+    /// NodeService.ListPendingOffsets. By default it fails, as it does on an older node.
+    async fn list_pending_offsets(
+        &self,
+        address: &str,
+        _request: v1::ListPendingOffsetsRequest,
+    ) -> Result<v1::ListPendingOffsetsResponse, PeerError> {
+        let why = "ListPendingOffsets is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
     /// NodeService.ForwardFindEpoch. The default implementation, for transports that predate this
     /// call, fails.
     async fn forward_find_epoch(

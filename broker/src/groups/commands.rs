@@ -165,6 +165,14 @@ pub(crate) struct DescribedPartition {
     pub(crate) is_moving: bool,
     pub(crate) activity: Activity,
     pub(crate) committed: Option<CommittedOffset>,
+    pub(crate) pending: Option<DescribedPending>,
+}
+
+/// The oldest offset of a partition that an open transaction may still commit.
+#[derive(Debug)]
+pub(crate) struct DescribedPending {
+    pub(crate) transaction: TransactionId,
+    pub(crate) sent_at_ms: i64,
 }
 
 impl DescribedPartition {
@@ -178,6 +186,7 @@ impl DescribedPartition {
             is_moving: false,
             activity: Activity::default(),
             committed: None,
+            pending: None,
         }
     }
 }

@@ -15,6 +15,7 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.ConsumerService/Fetch", context, fetch);
     calls.stream(grpc::SUBSCRIBE, context, subscribe);
     calls.unary("/highwater.v1.BacklogService/Measure", context, measure);
+    calls.unary("/highwater.v1.BacklogService/ListPendingOffsets", context, list_pending_offsets);
     calls.unary("/highwater.v1.EpochService/FindEpoch", context, find_epoch);
 }
 
@@ -57,6 +58,15 @@ async fn measure(
     let isolation = isolation_of(&context, &request)?;
     let backlogs = context.measure_topic(&caller, request.get_ref(), isolation).await;
     context.respond(backlogs.map(|backlogs| v1::BacklogServiceMeasureResponse { backlogs }))
+}
+
+async fn list_pending_offsets(
+    context: ListenerContext,
+    request: Request<v1::ListPendingOffsetsRequest>,
+) -> Result<Response<v1::ListPendingOffsetsResponse>, Status> {
+    let caller = caller_of(&request)?;
+    let offsets = context.list_pending_offsets(&caller, &request.get_ref().group).await;
+    context.respond(offsets.map(|offsets| v1::ListPendingOffsetsResponse { offsets }))
 }
 
 async fn find_epoch(

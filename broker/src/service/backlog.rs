@@ -28,7 +28,7 @@ const COUNT_TIME_MAX: Duration = Duration::from_millis(300);
 /// Maximum reads to find that record.
 const LATE_END_READS_MAX: u32 = 4;
 /// Timeout for a leader's response, and for the names of transactions.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Offsets of a partition, which its Raft group identifies.
 pub(super) type OffsetRange = (GroupId, Range<i64>);

@@ -97,11 +97,13 @@ impl Service {
         let described = self.describe_groups(vec![group.to_owned()], "").await?;
         let GatheredResults { mut items, failures } =
             self.visible_reports(principal, described).await;
-        items.pop().ok_or_else(|| match failures.into_iter().next() {
+        let mut report = items.pop().ok_or_else(|| match failures.into_iter().next() {
             // The coordinator that did not respond may have the group.
             Some(why) => BrokerError::NotReady { why },
             None => BrokerError::UnknownGroup { group: group.to_owned() },
-        })
+        })?;
+        self.add_pending_offsets(principal, &mut report).await;
+        Ok(report)
     }
 
     /// Describes each group in `groups` that exists and is visible, with its lag.

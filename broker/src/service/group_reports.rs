@@ -62,6 +62,7 @@ pub(crate) struct GroupReport {
     pub(crate) state: v1::GroupState,
     pub(crate) coordinator: u64,
     pub(crate) members: Vec<v1::GroupMember>,
+    /// Sorted by topic and partition.
     pub(crate) partitions: Vec<PartitionReport>,
 }
 
@@ -85,6 +86,8 @@ pub(crate) struct PartitionReport {
     pub(crate) stuck_since_ms: Option<i64>,
     /// The open transaction at which the group will have to stop.
     pub(crate) held_by: Option<v1::BlockingTransaction>,
+    /// The offset that a new owner has to wait for. Only [`Service::group_report`] looks it up.
+    pub(crate) pending: Option<v1::PendingOffset>,
     pub(crate) flow: ConsumptionState,
 }
 
@@ -236,6 +239,7 @@ fn partition_report(
         lag_ms: None,
         stuck_since_ms: None,
         held_by: None,
+        pending: None,
         flow: ConsumptionState::Reading,
     }
 }

@@ -52,6 +52,7 @@ mod ordered;
 mod outages;
 mod partitioning;
 mod passwords;
+mod pending_offsets;
 mod permissions;
 mod poll;
 mod positions;

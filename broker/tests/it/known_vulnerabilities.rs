@@ -54,12 +54,20 @@ const ALLOWED_METHODS: [(&str, &[&str]); 9] = [
             "TopicService/Update",
         ],
     ),
-    ("see group *", &["GroupService/Describe", "GroupService/FetchOffsets"]),
+    (
+        "see group *",
+        &[
+            "BacklogService/ListPendingOffsets",
+            "GroupService/Describe",
+            "GroupService/FetchOffsets",
+        ],
+    ),
     (
         "consume group *",
         &[
             "AskService/Ask",
             "AskService/AskAll",
+            "BacklogService/ListPendingOffsets",
             "GroupService/CommitOffsets",
             "GroupService/Describe",
             "GroupService/FetchOffsets",
@@ -70,7 +78,12 @@ const ALLOWED_METHODS: [(&str, &[&str]); 9] = [
     ),
     (
         "admin group *",
-        &["GroupService/Delete", "GroupService/Describe", "GroupService/FetchOffsets"],
+        &[
+            "BacklogService/ListPendingOffsets",
+            "GroupService/Delete",
+            "GroupService/Describe",
+            "GroupService/FetchOffsets",
+        ],
     ),
     (
         "see cluster",

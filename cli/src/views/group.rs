@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_client::{
-    BlockingTransaction, GroupDescription, GroupListing, GroupMember, GroupPartition,
-};
+use highwater_client::{GroupDescription, GroupHold, GroupListing, GroupMember, GroupPartition};
 use serde::Serialize;
 
 use super::BlockingView;
@@ -110,11 +108,8 @@ impl From<GroupDescription> for GroupView {
 }
 
 impl GroupView {
-    /// Adds the transactions at which the group has to stop, given by topic and partition.
-    pub(crate) fn held_by(
-        mut self,
-        mut blocking: BTreeMap<(String, u32), BlockingTransaction>,
-    ) -> Self {
+    /// Adds the transactions that the group has to wait for, given by topic and partition.
+    pub(crate) fn held_by(mut self, mut blocking: BTreeMap<(String, u32), GroupHold>) -> Self {
         for it in &mut self.partitions {
             it.held_by = blocking.remove(&(it.topic.clone(), it.partition)).map(Into::into);
         }

@@ -7,9 +7,10 @@ use futures::stream::{StreamExt, TryStreamExt};
 use highwater_proto::isolation::Isolation;
 use highwater_proto::v1;
 
-use super::types::{self, GroupDescription, GroupOffset, GroupPartition};
+use super::pending::GroupHold;
+use super::types::{self, GroupDescription, GroupOffset, GroupPartition, PartitionFlow};
 use crate::admin::{Admin, RetryMode};
-use crate::backlog::{Backlog, BlockingTransaction};
+use crate::backlog::Backlog;
 use crate::connections::group_service;
 use crate::error::{AdminError, reason};
 use crate::types::{FetchOptions, Start};
@@ -18,7 +19,7 @@ use crate::types::{FetchOptions, Start};
 const CONCURRENT_FETCHES_MAX: usize = 16;
 
 /// Values by topic and partition.
-type ByPartition<T> = BTreeMap<(String, u32), T>;
+pub(super) type ByPartition<T> = BTreeMap<(String, u32), T>;
 
 impl Admin {
     /// Describes a consumer group: members, partitions, lag, and for each partition that is not
@@ -28,25 +29,23 @@ impl Admin {
     /// committed offset in it: see [`GroupPartition::known_lag`] and
     /// [`GroupDescription::total_lag`].
     pub async fn describe_group(&self, group: &str) -> Result<GroupDescription, AdminError> {
-        Ok(self.describe_group_and_backlogs(group, false).await?.0)
+        Ok(self.describe_group_and_holds(group, false).await?.0)
     }
 
-    /// Like [`Admin::describe_group`], and also returns the open transactions at which the group has
-    /// to stop, by topic and partition.
+    /// Like [`Admin::describe_group`], and also returns the open transactions that the group has to
+    /// wait for, by topic and partition. Pending offsets take precedence over records.
     pub async fn describe_group_with_transactions(
         &self,
         group: &str,
-    ) -> Result<(GroupDescription, BTreeMap<(String, u32), BlockingTransaction>), AdminError> {
-        let (group, backlogs) = self.describe_group_and_backlogs(group, true).await?;
-        let blocking = backlogs.into_iter().filter_map(|(key, it)| Some((key, it.held_by?)));
-        Ok((group, blocking.collect()))
+    ) -> Result<(GroupDescription, BTreeMap<(String, u32), GroupHold>), AdminError> {
+        self.describe_group_and_holds(group, true).await
     }
 
-    async fn describe_group_and_backlogs(
+    async fn describe_group_and_holds(
         &self,
         group: &str,
         wants_names: bool,
-    ) -> Result<(GroupDescription, ByPartition<Backlog>), AdminError> {
+    ) -> Result<(GroupDescription, ByPartition<GroupHold>), AdminError> {
         let request = v1::GroupServiceDescribeRequest { group: group.to_owned() };
         let described = self
             .call(RetryMode::Always, request, async |channel, request| {
@@ -73,6 +72,12 @@ impl Admin {
             }
         }
         let backlogs = self.unread(&described.partitions, &offset_ranges, wants_names).await?;
+        let has_members = !described.members.is_empty();
+        let may_wait = has_members && described.partitions.iter().any(|it| it.member_id.is_empty());
+        let pending = match wants_names || may_wait {
+            true => self.pending_offsets(group).await?,
+            false => BTreeMap::new(),
+        };
         let disconnected: BTreeSet<&str> = described
             .members
             .iter()
@@ -85,9 +90,17 @@ impl Admin {
             .map(|partition| {
                 let key = (partition.topic.clone(), partition.partition);
                 let (offsets, backlog) = (offset_ranges.get(&key).cloned(), backlogs.get(&key));
-                types::partition(partition.clone(), offsets, backlog, |member| {
-                    disconnected.contains(member)
-                })
+                let mut partition =
+                    types::partition(partition.clone(), offsets, backlog, |member| {
+                        disconnected.contains(member)
+                    });
+                if partition.flow == PartitionFlow::NotAssigned
+                    && has_members
+                    && pending.contains_key(&key)
+                {
+                    partition.flow = PartitionFlow::HeldBack;
+                }
+                partition
             })
             .collect();
         let partitions = futures::stream::iter(partitions)
@@ -103,7 +116,12 @@ impl Admin {
             members: described.members.into_iter().map(Into::into).collect(),
             partitions,
         };
-        Ok((group, backlogs))
+        let mut holds: ByPartition<GroupHold> = backlogs
+            .into_iter()
+            .filter_map(|(key, it)| Some((key, GroupHold::Records(it.held_by?))))
+            .collect();
+        holds.extend(pending.into_iter().map(|(key, it)| (key, GroupHold::Offsets(it))));
+        Ok((group, holds))
     }
 
     /// Measures the partitions in which a group is below the high watermark.
@@ -145,7 +163,7 @@ impl Admin {
         &self,
         mut partition: GroupPartition,
     ) -> Result<GroupPartition, AdminError> {
-        let has_leader = partition.flow != types::PartitionFlow::LeaderMissing;
+        let has_leader = partition.flow != PartitionFlow::LeaderMissing;
         if let Some(from) = partition.committed_offset.filter(|_| partition.lag > 0 && has_leader) {
             let start = Start::Offset(from.max(partition.log_start_offset));
             let options =

@@ -7,6 +7,7 @@ mod admin;
 mod claim;
 mod listing;
 mod membership;
+mod pending;
 mod session;
 mod tracker;
 mod transactional;
@@ -33,6 +34,7 @@ use crate::types::Start;
 
 pub(crate) use claim::{Claim, ClaimedOffsets, OwnershipKey};
 pub use listing::GroupList;
+pub use pending::{GroupHold, PendingOffset};
 pub use transactional::TransactionalEvents;
 pub use types::{
     GroupDescription, GroupListing, GroupMember, GroupOffset, GroupPartition, GroupState,

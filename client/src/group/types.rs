@@ -148,7 +148,8 @@ pub enum PartitionFlow {
     /// The partition has a member, but events have waited for more than 35 seconds without a
     /// commit. The member's handler may hang.
     Stuck,
-    /// The group has consumed everything before an open transaction, and waits for it to end.
+    /// The group waits for an open transaction to end: it has consumed everything before it, or the
+    /// transaction's offsets keep the partition from being assigned.
     HeldBack,
 }
 

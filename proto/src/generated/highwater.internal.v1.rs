@@ -3153,6 +3153,38 @@ pub mod node_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the pending offsets of a group that this node coordinates. Requires feature level 6.
+        pub async fn list_pending_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                super::super::super::v1::ListPendingOffsetsRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::v1::ListPendingOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.NodeService/ListPendingOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.NodeService",
+                        "ListPendingOffsets",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Like ForwardFetch, for uncommitted records. Requires feature level 6.
         pub async fn forward_uncommitted_fetch(
             &mut self,
@@ -3595,6 +3627,14 @@ pub mod node_service_server {
             request: tonic::Request<super::MeasureBacklogsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::super::super::v1::BacklogServiceMeasureResponse>,
+            tonic::Status,
+        >;
+        /// Lists the pending offsets of a group that this node coordinates. Requires feature level 6.
+        async fn list_pending_offsets(
+            &self,
+            request: tonic::Request<super::super::super::v1::ListPendingOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::v1::ListPendingOffsetsResponse>,
             tonic::Status,
         >;
         /// Like ForwardFetch, for uncommitted records. Requires feature level 6.
@@ -4916,6 +4956,55 @@ pub mod node_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = MeasureBacklogsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.NodeService/ListPendingOffsets" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListPendingOffsetsSvc<T: NodeService>(pub Arc<T>);
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<
+                        super::super::super::v1::ListPendingOffsetsRequest,
+                    > for ListPendingOffsetsSvc<T> {
+                        type Response = super::super::super::v1::ListPendingOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::super::super::v1::ListPendingOffsetsRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeService>::list_pending_offsets(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListPendingOffsetsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

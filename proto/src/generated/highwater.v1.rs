@@ -4602,6 +4602,40 @@ pub struct BlockingTransaction {
     #[prost(int64, tag = "4")]
     pub started_at_ms: i64,
 }
+/// Requests a consumer group's pending offsets.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListPendingOffsetsRequest {
+    /// The group's name.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+}
+/// A consumer group's pending offsets.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListPendingOffsetsResponse {
+    /// The oldest of each partition that has any.
+    #[prost(message, repeated, tag = "1")]
+    pub offsets: ::prost::alloc::vec::Vec<PendingOffset>,
+}
+/// An offset that takes effect if its transaction commits. Until the transaction ends, a new owner
+/// of the partition cannot start to read.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PendingOffset {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// The transaction's name; empty if the caller may not see it.
+    #[prost(string, tag = "3")]
+    pub transaction: ::prost::alloc::string::String,
+    /// The transaction's producer ID.
+    #[prost(int64, tag = "4")]
+    pub producer_id: i64,
+    /// When the group received the offset, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "5")]
+    pub sent_at_ms: i64,
+}
 /// Generated client implementations.
 pub mod backlog_service_client {
     #![allow(
@@ -4722,6 +4756,34 @@ pub mod backlog_service_client {
                 .insert(GrpcMethod::new("highwater.v1.BacklogService", "Measure"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the offsets that open transactions have sent to a group. Only the group's coordinator
+        /// accepts the request. It needs permission to see the group, and omits hidden topics.
+        pub async fn list_pending_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListPendingOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListPendingOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.BacklogService/ListPendingOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.BacklogService", "ListPendingOffsets"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -4744,6 +4806,15 @@ pub mod backlog_service_server {
             request: tonic::Request<super::BacklogServiceMeasureRequest>,
         ) -> std::result::Result<
             tonic::Response<super::BacklogServiceMeasureResponse>,
+            tonic::Status,
+        >;
+        /// Lists the offsets that open transactions have sent to a group. Only the group's coordinator
+        /// accepts the request. It needs permission to see the group, and omits hidden topics.
+        async fn list_pending_offsets(
+            &self,
+            request: tonic::Request<super::ListPendingOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListPendingOffsetsResponse>,
             tonic::Status,
         >;
     }
@@ -4856,6 +4927,52 @@ pub mod backlog_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = MeasureSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.BacklogService/ListPendingOffsets" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListPendingOffsetsSvc<T: BacklogService>(pub Arc<T>);
+                    impl<
+                        T: BacklogService,
+                    > tonic::server::UnaryService<super::ListPendingOffsetsRequest>
+                    for ListPendingOffsetsSvc<T> {
+                        type Response = super::ListPendingOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListPendingOffsetsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as BacklogService>::list_pending_offsets(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListPendingOffsetsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -6,7 +6,8 @@ use std::time::Duration;
 use super::super::classic::consumer::{self, CONSUMER};
 use super::super::classic::{ClassicDescription, Phase};
 use super::super::commands::{
-    DescribedGroup, DescribedMember, DescribedPartition, GroupStatus, GroupSummary, GroupType,
+    DescribedGroup, DescribedMember, DescribedPartition, DescribedPending, GroupStatus,
+    GroupSummary, GroupType,
 };
 use super::super::engine::{MemberProtocol, TopicPartition};
 use super::GroupState;
@@ -108,6 +109,12 @@ impl GroupState {
         }
         for (partition, committed) in self.offsets.iter() {
             partitions.entry(partition).committed = Some(committed.clone());
+        }
+        for (partition, pending) in self.offsets.pending.effective() {
+            partitions.entry(partition).pending.get_or_insert_with(|| DescribedPending {
+                transaction: pending.transaction.clone(),
+                sent_at_ms: pending.offset.committed_at_ms,
+            });
         }
         partitions
     }

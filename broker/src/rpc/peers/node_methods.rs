@@ -18,6 +18,7 @@ node_methods! {
     FORWARD_FETCH = "ForwardFetch",
     FORWARD_UNCOMMITTED_FETCH = "ForwardUncommittedFetch",
     MEASURE_BACKLOGS = "MeasureBacklogs",
+    LIST_PENDING_OFFSETS = "ListPendingOffsets",
     FORWARD_FIND_EPOCH = "ForwardFindEpoch",
     FORWARD_TRIM = "ForwardTrim",
     FORWARD_RESTORE = "ForwardRestore",

@@ -69,6 +69,7 @@ impl NodeService {
             Self::forward_uncommitted_fetch,
         );
         calls.unary(node_methods::MEASURE_BACKLOGS, &service, Self::measure_backlogs);
+        calls.unary(node_methods::LIST_PENDING_OFFSETS, &service, Self::list_pending_offsets);
         calls.unary(node_methods::FORWARD_FIND_EPOCH, &service, Self::forward_find_epoch);
         calls.unary(node_methods::FORWARD_TRIM, &service, Self::forward_trim);
         calls.unary(node_methods::FORWARD_RESTORE, &service, Self::forward_restore);
@@ -275,6 +276,14 @@ impl NodeService {
         self.check(&request)?;
         let backlogs = self.context.measure_here(request.into_inner()).await;
         respond(backlogs.map(|backlogs| v1::BacklogServiceMeasureResponse { backlogs }))
+    }
+
+    async fn list_pending_offsets(
+        self: Arc<Self>,
+        request: Request<v1::ListPendingOffsetsRequest>,
+    ) -> Result<Response<v1::ListPendingOffsetsResponse>, Status> {
+        self.check(&request)?;
+        respond(self.context.pending_offsets_here(request.into_inner()).await)
     }
 
     async fn forward_commit_offsets(

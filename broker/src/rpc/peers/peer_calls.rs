@@ -324,6 +324,14 @@ impl PeerCalls for GrpcPeerCalls {
         self.call(address, node_methods::MEASURE_BACKLOGS, request).await
     }
 
+    async fn list_pending_offsets(
+        &self,
+        address: &str,
+        request: v1::ListPendingOffsetsRequest,
+    ) -> Result<v1::ListPendingOffsetsResponse, PeerError> {
+        self.call(address, node_methods::LIST_PENDING_OFFSETS, request).await
+    }
+
     async fn forward_find_epoch(
         &self,
         address: &str,

@@ -84,13 +84,14 @@ struct PartitionView<'a> {
     held_by: Option<TransactionView<'a>>,
 }
 
-/// The open transaction at which a group has to stop.
+/// The open transaction that a group has to wait for.
 #[derive(Serialize)]
 struct TransactionView<'a> {
     /// Null if the caller may not see it, or its coordinator did not respond.
     transaction: Option<&'a str>,
     producer_id: i64,
-    stable_offset: i64,
+    /// Null if the group waits for the transaction's offsets, not for its records.
+    stable_offset: Option<i64>,
     started_at_ms: i64,
 }
 
@@ -99,7 +100,18 @@ impl<'a> From<&'a v1::BlockingTransaction> for TransactionView<'a> {
         let v1::BlockingTransaction { ref name, producer_id, stable_offset, started_at_ms } =
             *blocking;
         let transaction = Some(name.as_str()).filter(|name| !name.is_empty());
-        Self { transaction, producer_id, stable_offset, started_at_ms }
+        Self { transaction, producer_id, stable_offset: Some(stable_offset), started_at_ms }
+    }
+}
+
+impl<'a> From<&'a v1::PendingOffset> for TransactionView<'a> {
+    fn from(pending: &'a v1::PendingOffset) -> Self {
+        Self {
+            transaction: Some(pending.transaction.as_str()).filter(|name| !name.is_empty()),
+            producer_id: pending.producer_id,
+            stable_offset: None,
+            started_at_ms: pending.sent_at_ms,
+        }
     }
 }
 
@@ -130,7 +142,10 @@ impl<'a> From<&'a PartitionReport> for PartitionView<'a> {
             lag: report.lag,
             lag_ms: report.lag_ms,
             status: report.flow.to_string(),
-            held_by: report.held_by.as_ref().map(Into::into),
+            held_by: match &report.pending {
+                Some(pending) => Some(pending.into()),
+                None => report.held_by.as_ref().map(Into::into),
+            },
         }
     }
 }

@@ -114,6 +114,11 @@ fn status_summary(report: &GroupReport, backlog: &Backlog) -> Markup {
     }
     let progress = backlog.progress(!report.members.is_empty());
     let is_held_back = report.partitions.iter().any(|it| it.held_by.is_some());
+    // The usual advice would blame the consumers.
+    let waits_for_offsets = report
+        .partitions
+        .iter()
+        .any(|it| it.flow == ConsumptionState::HeldBack && it.pending.is_some());
     let Lag { known, unknown_partitions } = backlog.lag;
     html! {
         section class={ "verdict " (progress::tone(progress)) } {
@@ -131,7 +136,7 @@ fn status_summary(report: &GroupReport, backlog: &Backlog) -> Markup {
                     }
                 }
             }
-            @if let Some(advice) = progress::advice(progress) { p { (advice) } }
+            @if let Some(advice) = progress::advice(progress).filter(|_| !waits_for_offsets) { p { (advice) } }
             @if !waits.is_empty() {
                 ul { @for (why, partitions) in &waits { li { (count(*partitions, "partition")) ": " (why) } } }
             }
@@ -166,7 +171,11 @@ fn partitions(report: &GroupReport) -> Markup {
                         td data-label="Status" {
                             strong .stuck[it.stuck_since_ms.is_some() && !it.member_id.is_empty()] { (it.flow) }
                             ": " (explain_flow(it.flow))
-                            @if let Some(blocking) = &it.held_by { ". " (held_back::explanation(blocking)) }
+                            @if let Some(pending) = &it.pending {
+                                ". " (held_back::offset_explanation(pending))
+                            } @else if let Some(blocking) = &it.held_by {
+                                ". " (held_back::explanation(blocking))
+                            }
                         }
                     }
                 }

@@ -14,12 +14,24 @@ const NOTICES_MAX: usize = 5;
 pub(super) fn explanation(blocking: &v1::BlockingTransaction) -> Markup {
     html! {
         "Reading stops at offset " (number(blocking.stable_offset)) " until "
-        @if blocking.name.is_empty() {
-            "the transaction of producer " (blocking.producer_id)
+        (transaction(&blocking.name, blocking.producer_id)) " ends."
+    }
+}
+
+pub(super) fn offset_explanation(pending: &v1::PendingOffset) -> Markup {
+    html! {
+        "A new owner has to wait for the offsets of "
+        (transaction(&pending.transaction, pending.producer_id)) "."
+    }
+}
+
+fn transaction(name: &str, producer_id: i64) -> Markup {
+    html! {
+        @if name.is_empty() {
+            "the transaction of producer " (producer_id)
         } @else {
-            "transaction " code { (blocking.name) }
+            "transaction " code { (name) }
         }
-        " ends."
     }
 }
 

@@ -1,7 +1,7 @@
 //! Checks gRPC reads, the Rust consumer and lag.
 
 use futures::StreamExt;
-use highwater_client::{FetchOptions, GroupOffset, Isolation, Start};
+use highwater_client::{FetchOptions, GroupHold, GroupOffset, Isolation, Start};
 use highwater_proto::batch::BatchView;
 use highwater_proto::v1::backlog_service_client::BacklogServiceClient;
 use highwater_proto::v1::position::At;
@@ -114,7 +114,10 @@ pub(super) async fn check_lag(fixture: &Fixture) {
         admin.commit_group_offsets(group, &[committed]).await.unwrap();
         let (group, blocking) = admin.describe_group_with_transactions(group).await.unwrap();
         assert_eq!(group.total_lag(), i64::try_from(lag).ok());
-        let name = blocking.into_values().next().and_then(|blocking| blocking.name);
+        let name = blocking.into_values().next().and_then(|hold| match hold {
+            GroupHold::Records(blocking) => blocking.name,
+            GroupHold::Offsets(pending) => panic!("{pending:?}"),
+        });
         assert_eq!(name.as_deref(), fixture.is_held_back().then_some(OPEN));
     }
     let reset = admin.reset_group_offsets("behind", TOPIC, &[], Start::Latest, true).await.unwrap();

@@ -1,13 +1,14 @@
 //! The ACLs that each transaction API requires.
 
-use highwater_client::NewTopic;
+use highwater_client::{GroupHold, NewTopic, PartitionFlow};
+use highwater_proto::v1;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 
 use super::administration::{list, marker_request, producers_request};
 use super::protocols::find_request;
 use super::*;
 use crate::access::SecuredBroker;
-use crate::data_access::kafka_as;
+use crate::data_access::{http, kafka_as};
 
 const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 const GROUP_AUTHORIZATION_FAILED: i16 = 30;
@@ -93,4 +94,38 @@ async fn permission_on_the_id_covers_neither_topics_nor_groups() {
 
     client_of(&secured, "ada").expect(3, &producer.add_request(&[0]), OK).await;
     assert!(producer.describe().await.topics.is_empty(), "the user may not see the topic");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transaction_with_pending_offsets_is_named_to_those_who_may_see_it() {
+    let secured = start_secured().await;
+    secured.user("other", &["see topic *", "see group *"]).await;
+    let key = async |user: &str| secured.local.admin().create_key(user, None).await.unwrap().key;
+    let producer = Producer::init(&client_of(&secured, "ada"), "shop", Protocol::Tv2).await;
+    producer.write_offset(0).await;
+    let init = v1::JoinInit {
+        group: GROUP.to_owned(),
+        member_id: "a".to_owned(),
+        topics: vec![TOPIC.to_owned()],
+        session_timeout_ms: 60_000,
+        ..Default::default()
+    };
+    let (clients, bearer) = (secured.broker.clients(), format!("Bearer {}", key("ada").await));
+    let _member = clients.try_join_as(Some(&bearer), init).await.unwrap();
+
+    for (user, name) in [("ada", Some("shop")), ("other", None)] {
+        let admin = secured.with_key(user).await.0.admin();
+        let (group, holds) = admin.describe_group_with_transactions(GROUP).await.unwrap();
+        assert_eq!(group.partitions[0].flow, PartitionFlow::HeldBack);
+        let Some(GroupHold::Offsets(pending)) = holds.values().next() else { panic!("{holds:?}") };
+        assert_eq!((pending.transaction.as_deref(), pending.producer_id), (name, producer.id.0));
+
+        let (key, path) = (key(user).await, format!("/v1/groups/{GROUP}"));
+        let report = http(&secured, &key, "GET", &path, "").await.json();
+        assert_eq!(report["partitions"][0]["status"], "held back", "{report}");
+        assert_eq!(report["partitions"][0]["held_by"]["transaction"].as_str(), name);
+        let page = http(&secured, &key, "GET", &format!("/groups/{GROUP}"), "").await.body;
+        assert!(page.contains("has to wait for the offsets of"), "{page}");
+        assert_eq!(page.contains("<code>shop</code>"), name.is_some(), "{page}");
+    }
 }

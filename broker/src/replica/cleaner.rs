@@ -90,6 +90,9 @@ impl Cleaner<'_> {
             is_retained
         };
         match batch.compact(keep, Some(self.delete_horizon_ms)).map_err(failed)? {
+            // A restore can end a log with offsets that have no record. Kafka consumers need a
+            // batch there to reach the end.
+            Compacted::Empty if entry.end_offset() == self.end_offset => {}
             Compacted::Empty => return Ok(None),
             Compacted::Unchanged => {
                 self.update_next_horizon(tombstones, batch.header().delete_horizon_ms());

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchBuilder, BatchView, Compression};
+use highwater_proto::batch::{self, BatchBuilder, BatchView, Compression};
 use highwater_storage::{
     Compacted, Disk, EntryMeta, Log, LogOptions, LogStart, OpenSealed, SegmentInfo, SimDisk,
 };
@@ -81,16 +81,19 @@ impl Partition {
             let key = Some(key.as_bytes()).filter(|key| !key.is_empty());
             builder.push(timestamp_ms, key, value.map(str::as_bytes), &[]).unwrap();
         }
-        let batch = builder.build().unwrap();
+        self.append_batch(&builder.build().unwrap(), timestamp_ms);
+    }
+
+    fn append_batch(&mut self, batch: &[u8], timestamp_ms: i64) {
         let meta = EntryMeta {
             index: self.log.last_index() + 1,
             term: self.term,
             kind: 1,
-            offset_span: u32::try_from(records.len()).unwrap(),
+            offset_span: batch::BatchHeader::read(batch).unwrap().offset_span(),
             append_time_ms: timestamp_ms,
             max_timestamp_ms: timestamp_ms,
         };
-        let stamp = envelope::stamp(&batch, self.log.next_offset(), self.term);
+        let stamp = envelope::stamp(batch, self.log.next_offset(), self.term);
         self.log.append(&meta, &[&stamp, &batch[stamp.len()..]]).unwrap();
     }
 
@@ -224,6 +227,20 @@ fn reads_skip_the_gap_left_by_superseded_batches() {
     }
     assert_eq!(reader.entry_at_time(0, 0, 10).unwrap().unwrap().base_offset, 8);
     assert_eq!(partition.read(10).next_offset, 10);
+}
+
+#[test]
+fn empty_batch_of_a_restore_is_kept_while_it_is_the_last() {
+    let mut partition = Partition::new();
+    partition.append(Compression::None, 10, &[("a", Some("1"))]);
+    partition.append_batch(&batch::gap(3), -1);
+    partition.log.roll().unwrap();
+    partition.pass(100);
+    assert_eq!(partition.read(1).entries[0].end_offset(), 4);
+    partition.append(Compression::None, 20, &[("b", Some("1")), ("c", Some("1"))]);
+    partition.log.roll().unwrap();
+    partition.pass(200);
+    assert_eq!(partition.read(1).entries[0].base_offset, 4);
 }
 
 #[test]

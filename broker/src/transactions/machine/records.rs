@@ -56,10 +56,16 @@ impl<T> Machine<T> {
         let malformed =
             || BrokerError::Internal(format!("the record of transaction '{name}' is malformed"));
         let record = TransactionRecord::decode(value).map_err(|_| malformed())?;
-        let (mut identity, transaction) = decode(now, &record).ok_or_else(malformed)?;
+        let (mut identity, mut transaction) = decode(now, &record).ok_or_else(malformed)?;
         if record.coordinator_epoch < self.recovery_epoch {
             // Later records may be lost, so the partitions may know higher epochs than this.
             identity.retire_producer_id();
+            // No producer can commit an ongoing transaction now, so its readers need not wait.
+            if let Some(ongoing) = transaction.as_mut().filter(|it| it.decision.is_none()) {
+                ongoing.decision = Some((identity.producer, Outcome::Abort));
+                identity.last_outcome = Some(Outcome::Abort);
+                self.changed.insert(name.into());
+            }
         }
         self.identities.insert(name.into(), identity);
         self.unfinished.extend(transaction.map(|transaction| (name.into(), transaction)));

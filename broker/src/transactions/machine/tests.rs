@@ -294,11 +294,10 @@ fn idle_name_expires_but_an_unfinished_one_does_not() {
 }
 
 #[test]
-fn recovery_of_the_coordinator_retires_the_producer_id() {
+fn recovery_of_the_coordinator_aborts_and_retires_the_producer_id() {
     let (mut it, old) = Harness::ongoing();
     it.fail_over(1_000);
     assert_eq!(it.end(old, Commit, Protocol::Tv2), Some(Err(Kind::Fenced)));
-    it.advance(TIMEOUT_MS);
     assert_eq!(it.marker(), Some((ProducerEpoch { epoch: i16::MAX, ..old }, Abort)));
     it.write_markers();
     let new = it.initialize(None).unwrap();

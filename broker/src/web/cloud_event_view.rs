@@ -192,7 +192,10 @@ mod tests {
             let headers =
                 HeaderMap::from_iter([(header::CONTENT_TYPE, STRUCTURED_JSON.parse().unwrap())]);
             let published = cloud_events::read(&headers, render(&stored).into(), None).unwrap();
-            prop_assert!(matches!(published, Records::One(it) if it.value == stored.value));
+            // Whitespace around a JSON value is not part of the embedded value.
+            let json = stored.value.as_deref().and_then(embeddable_json).map(|it| it.get().as_bytes());
+            let is_same = |it: Option<&[u8]>| it == stored.value.as_deref() || (it.is_some() && it == json);
+            prop_assert!(matches!(published, Records::One(it) if is_same(it.value.as_deref())));
         }
     }
 }

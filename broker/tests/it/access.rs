@@ -206,7 +206,7 @@ pub(crate) async fn call(channel: Channel, path: &str, key: Option<&str>) -> Res
 }
 
 /// Methods open to every authenticated caller. They return only what the caller may see.
-const OPEN_TO_ALL: [&str; 11] = [
+const OPEN_TO_ALL: [&str; 12] = [
     "AccessService/Explain",
     "AccessService/GetAuth",
     "ClusterService/GetCluster",
@@ -218,6 +218,7 @@ const OPEN_TO_ALL: [&str; 11] = [
     "RegistryService/Renew",
     "TopicService/List",
     "TopicService/ListOptions",
+    "TransactionService/List",
 ];
 
 #[tokio::test]

@@ -54,6 +54,12 @@ impl LogHistory {
         last.map_or(0, |recovery| recovery.leader_epoch)
     }
 
+    /// Whether the record at `offset` was written before the partition's last recovery.
+    pub(crate) fn predates_recovery(&self, raft_group: GroupId, offset: u64) -> bool {
+        let last = self.recoveries.get(&raft_group).and_then(|all| all.last());
+        last.is_some_and(|recovery| offset < recovery.end_offset)
+    }
+
     /// Returns the lowest offset to which any recovery after `recovery_epoch` truncated a
     /// partition.
     pub(crate) fn truncated_since(&self, raft_group: GroupId, recovery_epoch: u64) -> Option<u64> {

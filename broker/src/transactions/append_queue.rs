@@ -19,7 +19,8 @@ use super::{Enlist, Transactions};
 use crate::cluster::GroupId;
 use crate::error::{BrokerError, TransactionErrorKind};
 use crate::replica::{
-    AppendTicket, Appended, Conditions, MaySync, PartitionHandle, ProducerEpoch, Verification,
+    AppendTicket, Appended, Conditions, MaySync, OpenTransaction, PartitionHandle, ProducerEpoch,
+    Verification,
 };
 
 /// The transaction that a batch claims to belong to.
@@ -96,7 +97,8 @@ impl Transactions {
         let (ticket, queued) = oneshot::channel();
         let waiting = Waiting { write, partition, batch, header, conditions, ticket };
         // The replica checks this again with the append, in case a marker comes between.
-        let is_open = waiting.partition.has_open_transaction(waiting.producer());
+        let is_open = waiting.partition.has_open_transaction(waiting.producer())
+            && self.open_across_recovery(&waiting).is_none();
         let mut queues = self.append_queues.0.lock();
         if let Some(queue) = queues.get_mut(&key) {
             queue.push_back(waiting);
@@ -122,13 +124,7 @@ impl Transactions {
             }
             batches.retain(|waiting| !waiting.ticket.is_closed());
             let Some(first) = batches.first() else { continue };
-            let (write, producer, partition) = (&first.write, first.producer(), &first.partition);
-            let verified = match partition.has_open_transaction(producer) {
-                true => Ok(None),
-                false => {
-                    self.verify(&write.name, producer, partition, write.enlist).await.map(Some)
-                }
-            };
+            let verified = self.admit(first).await;
             for waiting in batches {
                 match &verified {
                     // The transaction's other partitions are being confirmed too, and should share
@@ -142,5 +138,31 @@ impl Transactions {
                 }
             }
         }
+    }
+
+    /// Returns the verification that a batch needs, unless its transaction is open already.
+    async fn admit(&self, batch: &Waiting) -> Result<Option<Verification>, BrokerError> {
+        let Waiting { write, partition, .. } = batch;
+        if let Some(open) = self.open_across_recovery(batch) {
+            self.abort_in_partition(partition.group(), open).await?;
+            let why = format!("transaction '{}' was aborted by a partition's recovery", write.name);
+            return Err(TransactionErrorKind::Aborted.error(why));
+        }
+        if partition.has_open_transaction(batch.producer()) {
+            return Ok(None);
+        }
+        self.verify(&write.name, batch.producer(), partition, write.enlist).await.map(Some)
+    }
+
+    /// Returns a TV1 producer's transaction that was open when its partition was recovered. Its abort
+    /// marker may be lost. The next transaction has the same epoch, and would commit those records.
+    fn open_across_recovery(&self, batch: &Waiting) -> Option<OpenTransaction> {
+        let (view, group) = (self.deps.node.shared_view(), batch.partition.group());
+        if batch.write.enlist == Enlist::Add || view.log_history.recovery_epoch(group) == 0 {
+            return None;
+        }
+        let mut open = batch.partition.open_transactions().into_iter();
+        let open = open.find(|it| it.producer == batch.producer())?;
+        view.log_history.predates_recovery(group, open.first_offset).then_some(open)
     }
 }

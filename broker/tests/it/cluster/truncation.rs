@@ -2,6 +2,7 @@
 //! no reader may skip them.
 
 mod http;
+mod transactions;
 
 use futures::StreamExt;
 use highwater_client::{Client, ConsumeError, Events};

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use litemap::LiteMap;
 
+use super::software::ClientSoftware;
 use super::topic_key::TopicKey;
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
@@ -133,6 +134,7 @@ impl Kafka {
     pub(super) async fn fetch_offsets(
         &self,
         version: i16,
+        software: ClientSoftware,
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
@@ -177,7 +179,11 @@ impl Kafka {
                     let known = committed.as_ref();
                     out.i32(index);
                     // A missing offset is not an error: the client applies `auto.offset.reset`.
-                    out.i64(known.map_or(-1, |it| it.offset));
+                    let missing = match code {
+                        errors::UNSTABLE_OFFSET_COMMIT => software.unstable_offset(),
+                        _ => -1,
+                    };
+                    out.i64(known.map_or(missing, |it| it.offset));
                     if version >= 5 {
                         out.i32(known.and_then(|it| it.leader_epoch).unwrap_or(-1));
                     }

@@ -22,6 +22,7 @@ use super::features::write_tagged_features;
 use super::rejection_log::Rejection;
 use super::request::{ApiVersion, Request, RequestHeader, ResponseResult, UNSUPPORTED_API};
 use super::sasl::{SASL_AUTHENTICATE, SASL_HANDSHAKE, SaslState};
+use super::software::ClientSoftware;
 use super::wire::{ProtocolError, Writer};
 use super::{CALL, Client, Kafka, errors, throttle};
 use crate::access::Principal;
@@ -90,7 +91,13 @@ impl Connection {
             }),
             listing,
             sasl,
-            client: Arc::new(Client { host, slot, in_flight, sequences: Default::default() }),
+            client: Arc::new(Client {
+                host,
+                slot,
+                in_flight,
+                sequences: Default::default(),
+                software: Default::default(),
+            }),
             socket,
             buffer: BytesMut::new(),
             large_request: RequestAdmission::new(gate),
@@ -418,7 +425,10 @@ async fn dispatch(kafka: &Kafka, client: &Client, mut request: Request) -> Respo
         2 => kafka.list_offsets(version, body, out_ref).await?,
         3 => kafka.metadata(version, body, out_ref).await?,
         8 => kafka.commit_offsets(version, body, out_ref).await?,
-        9 => kafka.fetch_offsets(version, body, out_ref).await?,
+        9 => {
+            let software = *client.software.lock();
+            kafka.fetch_offsets(version, software, body, out_ref).await?;
+        }
         10 => kafka.find_coordinator(version, body, out_ref).await?,
         11 => kafka.join_group(version, &client_id, &client.host, body, out_ref).await?,
         12 => kafka.heartbeat(version, body, out_ref).await?,
@@ -428,7 +438,13 @@ async fn dispatch(kafka: &Kafka, client: &Client, mut request: Request) -> Respo
         14 => kafka.sync_group(version, body, out_ref).await?,
         15 => kafka.describe_groups(version, body, out_ref).await?,
         16 => kafka.list_groups(version, body, out_ref).await?,
-        API_VERSIONS => return Ok(Some(api_versions(&request, &kafka.service.features()))),
+        API_VERSIONS => {
+            // Older versions have no body.
+            if let Ok(software) = ClientSoftware::read(body) {
+                *client.software.lock() = software;
+            }
+            return Ok(Some(api_versions(&request, &kafka.service.features())));
+        }
         19 => kafka.create_topics(version, body, out_ref).await?,
         20 => kafka.delete_topics(version, body, out_ref).await?,
         21 => kafka.delete_records(body, out_ref).await?,

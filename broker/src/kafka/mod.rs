@@ -27,6 +27,7 @@ mod rejection_log;
 mod request;
 mod sasl;
 mod sequences;
+mod software;
 mod throttle;
 mod topic_key;
 mod topic_partitions;
@@ -94,6 +95,7 @@ struct Client {
     /// Limits the connection's publishes in flight.
     in_flight: Arc<InFlight>,
     sequences: sequences::Sequences,
+    software: Mutex<software::ClientSoftware>,
 }
 
 /// Serves a Kafka listener until `closing` is set.

@@ -7,6 +7,7 @@ use highwater_proto::v1;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use kafka_protocol::messages::{ApiVersionsRequest, OffsetFetchRequest};
 use tonic::Status;
 
 use super::*;
@@ -124,4 +125,30 @@ async fn later_commit_or_deletion_overrides_a_pending_offset() {
     assert_eq!(client.group_offset(true).await, (OK, 4));
     let (_broker, client) = restart(broker).await;
     assert_eq!(client.group_offset(true).await, (OK, 4));
+}
+
+#[tokio::test]
+async fn librdkafka_is_told_to_fetch_an_unstable_offset_again() {
+    let (broker, client) = start_node().await;
+    Producer::init(&client, "billing", Protocol::Tv2).await.write_offset(7).await;
+    for (name, version, offset) in [
+        ("librdkafka", "2.16.2", -1_000),
+        ("confluent-kafka-python", "2.16.2-rdkafka-2.16.2", -1_000),
+        ("apache-kafka-java", "4.1.0", -1),
+    ] {
+        let mut conn = KafkaConnection::connect_to(&broker).await;
+        let hello = ApiVersionsRequest::default()
+            .with_client_software_name(text(name))
+            .with_client_software_version(text(version));
+        conn.send_request(ApiKey::ApiVersions, 3, hello.into()).await;
+        let request = OffsetFetchRequest::default()
+            .with_group_id(GroupId(text(GROUP)))
+            .with_require_stable(true)
+            .with_topics(None);
+        let response = conn.send_request(ApiKey::OffsetFetch, 7, request.into()).await;
+        let ResponseKind::OffsetFetch(response) = response else { unreachable!() };
+        let partition = &response.topics[0].partitions[0];
+        let found = (partition.error_code, partition.committed_offset);
+        assert_eq!(found, (UNSTABLE_OFFSET_COMMIT, offset), "{name}");
+    }
 }

@@ -1,0 +1,37 @@
+//! The client library of a connection, as it names itself in ApiVersions (KIP-511).
+
+use super::wire::{ProtocolError, Reader};
+
+/// librdkafka's `RD_KAFKA_OFFSET_STORED`, which tells it to fetch the committed offset.
+const LIBRDKAFKA_OFFSET_STORED: i64 = -1_000;
+
+/// A client library whose faults the broker works around.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum ClientSoftware {
+    /// librdkafka, or one of its bindings.
+    Librdkafka,
+    #[default]
+    Other,
+}
+
+impl ClientSoftware {
+    /// Reads the body of ApiVersions version 3 or later.
+    pub(super) fn read(body: &mut Reader) -> Result<Self, ProtocolError> {
+        let (name, version) = (body.string()?, body.string()?);
+        let is_librdkafka = name.starts_with("confluent-kafka")
+            || name.contains("rdkafka")
+            || version.contains("rdkafka");
+        Ok(if is_librdkafka { Self::Librdkafka } else { Self::Other })
+    }
+
+    /// Returns the offset to send with `UNSTABLE_OFFSET_COMMIT`.
+    ///
+    /// If that error arrives during a rebalance, librdkafka starts the partition at the offset beside
+    /// it. Kafka's -1 then triggers `auto.offset.reset`, which repeats or skips events.
+    pub(super) fn unstable_offset(self) -> i64 {
+        match self {
+            Self::Librdkafka => LIBRDKAFKA_OFFSET_STORED,
+            Self::Other => -1,
+        }
+    }
+}

@@ -8,7 +8,7 @@ use crate::connections::{ConnectionState, Connections};
 use crate::env::{Env, clamp_duration};
 use crate::error::{ConnectError, Refusal, reason};
 use crate::metadata::{Metadata, NodeOrder};
-use crate::producer::HeldOutput;
+use crate::producer::HeldRecords;
 
 /// A connection to a cluster. It is cheap to clone, `Send + Sync`, and can be shared by any number
 /// of producers and consumers.
@@ -24,7 +24,7 @@ use crate::producer::HeldOutput;
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
     /// Set in the context of an exactly-once handler: where this client's producers publish.
-    pub(crate) held_output: Option<Arc<HeldOutput>>,
+    pub(crate) held_records: Option<Arc<HeldRecords>>,
 }
 
 /// The number of retry rounds (about a third of a second in total) after which `connect` fails if
@@ -79,7 +79,7 @@ impl Client {
         let connections = Connections::new(&config, env.clone());
         let metadata = Metadata::new(&config, env.clone(), Arc::clone(&connections.routes));
         let shared = Shared { config, env, connections, metadata };
-        let client = Self { shared: Arc::new(shared), held_output: None };
+        let client = Self { shared: Arc::new(shared), held_records: None };
         let mut attempts = BTreeMap::new();
         let reached =
             tokio::time::timeout_at(deadline, client.probe_until_connected(&mut attempts)).await;

@@ -7,41 +7,21 @@ use std::sync::Arc;
 
 use highwater_proto::batch::{BatchBuilder, BatchLimits};
 use highwater_proto::partitioner::partition_for_key;
-use parking_lot::Mutex;
-use tonic::Code;
 
-use super::accumulator::RECORD_OVERHEAD_BYTES;
 use super::completion::{BatchAck, Completion, Ticket};
+use super::held_records::{HeldRecord, HeldRecords};
 use super::incarnations::Incarnations;
 use super::settings::Settings;
 use super::shared::no_such_partition;
 use crate::client::Client;
-use crate::error::{Refusal, SendError, reason};
+use crate::error::SendError;
 use crate::metadata::TopicView;
 use crate::record::{Acks, Compression, Record};
 use crate::topic;
 
-/// The most that one attempt may publish.
-const OUTPUT_BYTES_MAX: usize = 64 << 20;
-
 tokio::task_local! {
     /// The output of the attempt that this task runs.
     static CURRENT: Option<Arc<HeldOutput>>;
-}
-
-/// A record that is ready to send, with its partition and timestamp set.
-#[derive(Debug)]
-pub(crate) struct HeldRecord {
-    pub(crate) topic: String,
-    pub(crate) compression: Compression,
-    pub(crate) record: Record,
-}
-
-impl HeldRecord {
-    /// Returns roughly how much memory the record takes.
-    pub(crate) fn bytes(&self) -> usize {
-        size_of::<Self>() + self.record.payload_bytes() + RECORD_OVERHEAD_BYTES
-    }
 }
 
 /// The records that one attempt has published.
@@ -49,19 +29,20 @@ impl HeldRecord {
 pub(crate) struct HeldOutput {
     /// The worker's client.
     client: Client,
-    /// `None` once the attempt has ended.
-    held: Mutex<Option<Held>>,
-}
-
-#[derive(Debug, Default)]
-struct Held {
-    records: Vec<HeldRecord>,
-    bytes: usize,
+    records: Arc<HeldRecords>,
 }
 
 impl HeldOutput {
     pub(crate) fn new(client: &Client) -> Arc<Self> {
-        Arc::new(Self { client: client.clone(), held: Mutex::new(Some(Held::default())) })
+        Arc::new(Self { client: client.clone(), records: Arc::default() })
+    }
+
+    /// Returns a client whose producers publish to this output from any task.
+    pub(crate) fn bound_client(&self) -> Client {
+        Client {
+            shared: Arc::clone(&self.client.shared),
+            held_records: Some(Arc::clone(&self.records)),
+        }
     }
 
     /// Runs a future whose producers publish to `output`, if that is set.
@@ -76,7 +57,8 @@ impl HeldOutput {
     pub(super) fn current(client: &Client) -> Option<Arc<Self>> {
         // The task takes precedence, because a handler may keep a producer for later attempts.
         let Ok(Some(output)) = CURRENT.try_with(Clone::clone) else {
-            return client.held_output.clone();
+            let records = client.held_records.clone()?;
+            return Some(Arc::new(Self { client: client.clone(), records }));
         };
         let (ours, theirs) = (&output.client.shared, &client.shared);
         let is_same_cluster = Arc::ptr_eq(ours, theirs)
@@ -86,7 +68,7 @@ impl HeldOutput {
 
     /// Ends the attempt, and returns its records in the order in which they were published.
     pub(crate) fn take(&self) -> Vec<HeldRecord> {
-        self.held.lock().take().unwrap_or_default().records
+        self.records.take()
     }
 
     /// Holds a record, first looking up its topic unless the cached metadata accepts it.
@@ -172,20 +154,7 @@ impl HeldOutput {
         record.timestamp_ms.get_or_insert(now_ms);
         let record =
             HeldRecord { topic: settings.topic.clone(), compression: settings.compression, record };
-        let rejected = |reason, text| {
-            SendError::NotInTransaction(Refusal::local(reason, Code::FailedPrecondition, text))
-        };
-        let mut held = self.held.lock();
-        let Some(held) = held.as_mut() else {
-            let text = "the handler has already returned; await the tasks that publish for it";
-            return Err(rejected(reason::INVALID_TRANSACTION_STATE, text.to_owned()));
-        };
-        if held.bytes + record.bytes() > OUTPUT_BYTES_MAX {
-            let text = format!("one attempt may publish at most {OUTPUT_BYTES_MAX} bytes");
-            return Err(rejected(reason::TOO_LARGE, text));
-        }
-        held.bytes += record.bytes();
-        held.records.push(record);
+        self.records.push(record)?;
         let completion = Arc::new(Completion::default());
         completion.complete(Ok(BatchAck {
             partition,

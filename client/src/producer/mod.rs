@@ -6,6 +6,7 @@ mod completion;
 mod driver;
 mod failures;
 mod held;
+mod held_records;
 mod incarnations;
 mod partition;
 mod settings;
@@ -25,7 +26,8 @@ use crate::record::{Acks, Compression, Record};
 use crate::spans::PublishSpan;
 
 pub use completion::Ticket;
-pub(crate) use held::{HeldOutput, HeldRecord};
+pub(crate) use held::HeldOutput;
+pub(crate) use held_records::{HeldRecord, HeldRecords};
 use incarnations::Incarnations;
 pub(crate) use partition::ProducerIdentity;
 use settings::Settings;

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::transactional::TransactionBinding;
+use parking_lot::Mutex;
+
+use super::partition::ProducerIdentity;
 use crate::record::{Acks, Compression};
 
 /// A producer's settings.
@@ -24,4 +26,17 @@ pub(crate) struct Settings {
     pub(crate) retries_disk_full: bool,
     /// Set if the producer publishes in transactions.
     pub(crate) transaction: Option<Arc<TransactionBinding>>,
+}
+
+/// The transaction in which a producer currently publishes.
+#[derive(Debug)]
+pub(crate) struct TransactionBinding {
+    pub(super) name: String,
+    pub(super) identity: Mutex<ProducerIdentity>,
+}
+
+impl TransactionBinding {
+    pub(super) fn identity(&self) -> ProducerIdentity {
+        *self.identity.lock()
+    }
 }

@@ -12,7 +12,7 @@ use tonic::Streaming;
 use crate::client::Client;
 use crate::connections::Traffic;
 use crate::error::Refusal;
-use crate::producer::transactional::TransactionBinding;
+use crate::producer::settings::TransactionBinding;
 use crate::stream_end::StreamEndGuard;
 use crate::tasks::Task;
 

@@ -12,24 +12,12 @@ use tonic::Code;
 use super::failures::Failures;
 use super::incarnations::start_incarnation;
 use super::partition::ProducerIdentity;
+use super::settings::TransactionBinding;
 use super::shared::Shared;
 use super::{Producer, ProducerBuilder, Ticket};
 use crate::error::{Refusal, SendError, reason};
 use crate::record::{Acks, Record};
 use crate::spans::PublishSpan;
-
-/// The transaction in which a producer currently publishes.
-#[derive(Debug)]
-pub(crate) struct TransactionBinding {
-    pub(super) name: String,
-    identity: Mutex<ProducerIdentity>,
-}
-
-impl TransactionBinding {
-    pub(super) fn identity(&self) -> ProducerIdentity {
-        *self.identity.lock()
-    }
-}
 
 /// Publishes to one topic in successive transactions. Dropping it fails its unsent events.
 #[derive(Debug)]

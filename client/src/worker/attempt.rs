@@ -132,8 +132,10 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         output: Option<Arc<HeldOutput>>,
     ) -> Outcome {
         let state = Arc::clone(&self.state);
-        let client =
-            Client { shared: Arc::clone(&self.client.shared), held_output: output.clone() };
+        let client = match &output {
+            Some(output) => output.bound_client(),
+            None => Client { shared: Arc::clone(&self.client.shared), held_records: None },
+        };
         let context = Context::new(state, Arc::clone(event), number, client);
         // Propagate the received parent span unchanged: the id of a span that is never recorded
         // would leave a gap in the trace.

@@ -91,7 +91,7 @@ const _: () =
     assert!(highwater_proto::batch::LARGE_MESSAGE_BYTES_MAX <= INTERNAL_MESSAGE_BYTES_MAX);
 
 // A partition's snapshot is one message, which also lists its members and compacted segments.
-const _: () = assert!(2 * crate::replica::STATE_BYTES_MAX <= INTERNAL_MESSAGE_BYTES_MAX);
+const _: () = assert!(2 * crate::service::STATE_BYTES_MAX <= INTERNAL_MESSAGE_BYTES_MAX);
 
 /// The HTTP/2 limits of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -171,8 +171,8 @@ pub(crate) use crate::internal_topics::is_internal;
 use crate::metrics::Metrics;
 use crate::net::{ConnectionCounts, KeyedLogThrottle};
 pub(crate) use crate::replica::{
-    EpochEnd, Outcome, ProducerDescription, ProducerEpoch, process_deferred_inputs,
-    with_deferred_inputs,
+    EpochEnd, Outcome, ProducerDescription, ProducerEpoch, STATE_BYTES_MAX,
+    process_deferred_inputs, with_deferred_inputs,
 };
 use crate::traces::Traces;
 use crate::transactions::{Dependencies, Transactions};

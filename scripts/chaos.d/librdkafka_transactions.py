@@ -35,17 +35,24 @@ COPY_INTERVAL_S = 0.3
 
 
 class NeedsNewProducer(Exception):
-    """The producer has met a weakness of version 1 of the protocol, which no broker can remedy."""
+    """The producer has met a weakness of librdkafka or its protocol, which no broker can remedy."""
 
 
-def retry(call: Callable[[], object]) -> None:
-    while True:
+def retry(call: Callable[[float], object]) -> None:
+    """Repeats `call`, which takes a timeout, after retriable errors.
+
+    librdkafka can stop making progress after it has lost all brokers. Its transaction has timed out
+    by the deadline, and a fault in the cluster would stop the next producer too.
+    """
+    deadline = time.monotonic() + 2 * TRANSACTION_TIMEOUT_S
+    while (remaining_s := deadline - time.monotonic()) > 0:
         try:
-            call()
+            call(remaining_s)
             return
         except KafkaException as error:
             if not error.args[0].retriable():
                 raise
+    raise NeedsNewProducer("a call has not completed within twice the transaction's timeout")
 
 
 class TransactionalProducer:

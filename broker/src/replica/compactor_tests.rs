@@ -237,7 +237,9 @@ fn empty_batch_of_a_restore_is_kept_while_it_is_the_last() {
     partition.log.roll().unwrap();
     partition.pass(100);
     assert_eq!(partition.read(1).entries[0].end_offset(), 4);
-    partition.append(Compression::None, 20, &[("b", Some("1")), ("c", Some("1"))]);
+    for key in ["b", "c", "d", "e"] {
+        partition.append(Compression::None, 20, &[(key, Some("1"))]);
+    }
     partition.log.roll().unwrap();
     partition.pass(200);
     assert_eq!(partition.read(1).entries[0].base_offset, 4);

@@ -56,7 +56,7 @@ class Manage(BrowserTest):
             shows(page, "has written to 1 partition")
             click(page, "Abort transaction")
             shows(page, "The transaction was aborted.")
-        until("the outcome", lambda: "complete-abort" in cli("transaction", "describe", "bank/1"))
+            until("the outcome", lambda: "complete-abort" in cli("transaction", "describe", "bank/1"))
 
     def test_partitions_and_replicas_are_changed(self):
         create_topic("shipments")

@@ -31,7 +31,7 @@ impl Service {
         Ok(search.found)
     }
 
-    /// Returns the transactions that a health check reports, whoever may see them. Some or all are
+    /// Returns the transactions that a health check reports, without ACL filtering. Some or all are
     /// missing while a coordinator is unavailable, which the check reports as a problem anyway.
     pub(super) async fn long_open_transactions(&self) -> Vec<v1::TransactionDescription> {
         let mut search = OldestSearch::new("", REPORTED_MAX);

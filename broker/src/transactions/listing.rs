@@ -23,7 +23,7 @@ pub(crate) const PAGE_MAX: u32 = 1_000;
 /// that pages are full; the caller must still authorize the result.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Viewer<'a> {
-    /// The principal as in ACL rules; empty for one who sees everything.
+    /// The principal as in ACL rules; empty for a caller that sees everything.
     pub(crate) principal: &'a str,
     pub(crate) host: &'a str,
 }

@@ -2,7 +2,7 @@
 
 use highwater_proto::internal::{RightImage, RuleFilter};
 
-use super::wire::{ProtocolError, Reader, Writer};
+use super::wire::{ProtocolError, Reader, THROTTLE_TIME_MS, Writer};
 use super::{Kafka, errors};
 use crate::access::filter_matches;
 use crate::error::BrokerError;
@@ -17,8 +17,6 @@ const PREFIXED: i8 = 4;
 /// Permission types.
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
-
-const THROTTLE_TIME_MS: i32 = 0;
 
 /// An error code and its message.
 pub(super) type Failure = (i16, String);

@@ -1,7 +1,7 @@
 //! DescribeCluster, DescribeLogDirs and ElectLeaders.
 
 use super::metadata::OPERATIONS_OMITTED;
-use super::topic_key::read_topic_name;
+use super::topic_key::read_topic_partitions;
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors, wire_id};
 use crate::error::BrokerError;
@@ -57,10 +57,7 @@ impl Kafka {
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
-        let requested = body.nullable_list(|body| {
-            let topic = (read_topic_name(body)?, body.list(Reader::i32)?);
-            body.tags().map(|()| topic)
-        })?;
+        let requested = body.nullable_list(read_topic_partitions)?;
         let is_requested = |topic: &str, index: i32| {
             let named = |(name, partitions): &(String, Vec<i32>)| {
                 name == topic && partitions.contains(&index)
@@ -108,10 +105,7 @@ impl Kafka {
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
         let election_type = if version >= 1 { body.i8()? } else { PREFERRED };
-        let requested = body.nullable_list(|body| {
-            let topic = (read_topic_name(body)?, body.list(Reader::i32)?);
-            body.tags().map(|()| topic)
-        })?;
+        let requested = body.nullable_list(read_topic_partitions)?;
         let _timeout = body.i32()?;
         let elected = match election_type {
             PREFERRED | UNCLEAN => {

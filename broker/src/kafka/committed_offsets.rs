@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use litemap::LiteMap;
 
 use super::software::ClientSoftware;
-use super::topic_key::TopicKey;
+use super::topic_key::{TopicKey, partition_number};
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::groups::{CommittedOffset, NewOffset, TopicPartition};
@@ -25,7 +25,7 @@ struct FetchedOffset {
 }
 
 fn topic_partition(topic: &TopicKey, index: i32) -> TopicPartition {
-    (topic.name.clone(), u32::try_from(index).unwrap_or(u32::MAX))
+    (topic.name.clone(), partition_number(index))
 }
 
 fn partition_code(topic: &TopicKey, error: PartitionError) -> i16 {
@@ -109,7 +109,7 @@ impl Kafka {
                 let new = NewOffset {
                     topic: topic.name.clone(),
                     topic_id: String::new(),
-                    partition: u32::try_from(index).unwrap_or(u32::MAX),
+                    partition: partition_number(index),
                     offset,
                     metadata,
                     leader_epoch: Some(leader_epoch).filter(|epoch| *epoch >= 0),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use litemap::LiteMap;
 use uuid::Uuid;
 
+use super::topic_key::partition_number;
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::groups::{Assignor, HeartbeatRequest, TopicPartition};
@@ -49,8 +50,7 @@ impl Kafka {
             let topic = (body.uuid()?, body.list(Reader::i32)?);
             body.tags().map(|()| topic)
         })?;
-        let topic_partition =
-            |id: Uuid, index: i32| (id.to_string(), u32::try_from(index).unwrap_or(u32::MAX));
+        let topic_partition = |id: Uuid, index: i32| (id.to_string(), partition_number(index));
         let owned = owned.map(|owned| {
             let partitions = owned.into_iter().flat_map(|(id, partitions)| {
                 partitions.into_iter().map(move |index| topic_partition(id, index))

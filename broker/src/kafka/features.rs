@@ -2,7 +2,7 @@
 
 use super::Kafka;
 use super::acls::{Failure, cluster_failure, write_error};
-use super::wire::{ProtocolError, Reader, Writer};
+use super::wire::{ProtocolError, Reader, THROTTLE_TIME_MS, Writer};
 use crate::service::{FeatureUpdateError, Features};
 
 const SUPPORTED_FEATURES_TAG: u32 = 0;
@@ -10,7 +10,6 @@ const FINALIZED_EPOCH_TAG: u32 = 1;
 const FINALIZED_FEATURES_TAG: u32 = 2;
 
 const INVALID_UPDATE_VERSION: i16 = 95;
-const THROTTLE_TIME_MS: i32 = 0;
 
 /// Ends an ApiVersions response with the features, if its version has tagged fields.
 pub(super) fn write_tagged_features(features: &Features, out: &mut Writer) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use highwater_proto::batch::MessageFormat;
 
 use super::throttle::throttle_time_ms;
-use super::topic_key::TopicKey;
+use super::topic_key::{TopicKey, partition_number};
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors, wire_id};
 use crate::error::BrokerError;
@@ -135,7 +135,7 @@ impl Kafka {
     ) -> Result<(TopicKey, Vec<FetchTarget>), ProtocolError> {
         let topic = self.read_topic_key(version >= FIRST_TOPIC_ID_VERSION, body)?;
         let targets = body.list(|body| {
-            let partition = u32::try_from(body.i32()?).unwrap_or(u32::MAX);
+            let partition = partition_number(body.i32()?);
             let known_epoch = if version >= 9 { body.i32()? } else { -1 };
             let from = body.i64()?;
             let last_fetched_epoch = if version >= 12 { body.i32()? } else { -1 };

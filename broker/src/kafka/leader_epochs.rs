@@ -1,6 +1,6 @@
 //! OffsetForLeaderEpoch (KIP-320): a consumer validates its position after a leader change.
 
-use super::topic_key::read_topic_name;
+use super::topic_key::{partition_number, read_topic_name};
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::service::{EpochEnd, EpochQuery, wire_offset};
@@ -76,7 +76,7 @@ impl Kafka {
         let PartitionRequest { index, current_leader_epoch, leader_epoch } = request;
         let undefined =
             |error_code| PartitionResponse { error_code, index, leader_epoch: -1, end_offset: -1 };
-        let partition = u32::try_from(index).unwrap_or(u32::MAX);
+        let partition = partition_number(index);
         // librdkafka compares the response with its current position, which a fetch may have moved
         // into a later epoch since the request. The end of the earlier epoch then looks like a
         // truncation: the client seeks there, and drops the prefetched events before it. Only a

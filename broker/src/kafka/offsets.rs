@@ -1,7 +1,7 @@
 //! ListOffsets.
 
 use super::fetch::read_isolation;
-use super::topic_key::read_topic_name;
+use super::topic_key::{partition_number, read_topic_name};
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::join::join_all;
@@ -144,7 +144,7 @@ impl Kafka {
             LATEST_TIERED if version >= 9 => return Ok(None),
             _ => return Err(errors::UNSUPPORTED_VERSION),
         };
-        let partition = u32::try_from(request.index).unwrap_or(u32::MAX);
+        let partition = partition_number(request.index);
         let PartitionRequest { isolation, known_epoch, .. } = request;
         let found =
             self.service.find_offset(&self.caller, topic, partition, query, isolation, known_epoch);

@@ -11,7 +11,7 @@ use highwater_proto::v1;
 
 use super::request::{Request, ResponseResult};
 use super::sequences::ReceivedBatch;
-use super::topic_key::TopicKey;
+use super::topic_key::{TopicKey, partition_number};
 use super::wire::ProtocolError;
 use super::{Client, Kafka, errors, throttle};
 use crate::error::BrokerError;
@@ -114,7 +114,7 @@ pub(super) async fn begin(
             let records = records.unwrap_or_default();
             let topic_id = || kafka.topic_id(&topic.name);
             let received = client.sequences.receive(&topic.name, index, &records, now, topic_id);
-            let partition = u32::try_from(index).unwrap_or(u32::MAX);
+            let partition = partition_number(index);
             // As in Kafka, a request with a transactional ID may also carry plain batches.
             let is_transactional =
                 || BatchHeader::read(&records).is_ok_and(|it| it.is_transactional());
@@ -200,7 +200,7 @@ async fn finish(
                 let written = match entry.pending {
                     Err(rejection) => Err(rejection),
                     Ok(enqueued) => {
-                        let partition = u32::try_from(entry.index).unwrap_or(u32::MAX);
+                        let partition = partition_number(entry.index);
                         let is_stamped = enqueued.stamps_append_time();
                         let ack =
                             kafka.service.wait_for_append(enqueued, 0, topic, partition).await;

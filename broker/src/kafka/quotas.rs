@@ -6,7 +6,7 @@ use highwater_proto::internal::AlterQuota;
 use highwater_proto::v1;
 
 use super::acls::{Failure, cluster_failure, write_error};
-use super::wire::{ProtocolError, Reader, Writer};
+use super::wire::{ProtocolError, Reader, THROTTLE_TIME_MS, Writer};
 use super::{Kafka, errors};
 use crate::access::{DEFAULT_QUOTA_NAME, Quotas};
 
@@ -22,8 +22,6 @@ const CONSUME: &str = "consumer_byte_rate";
 const MATCH_NAME: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;
 const MATCH_ANY: i8 = 2;
-
-const THROTTLE_TIME_MS: i32 = 0;
 
 fn invalid<T>(why: impl Into<String>) -> Result<T, Failure> {
     Err((errors::INVALID_REQUEST, why.into()))

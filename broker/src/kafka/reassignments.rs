@@ -1,6 +1,6 @@
 //! AlterPartitionReassignments and ListPartitionReassignments (KIP-455).
 
-use super::topic_key::read_topic_name;
+use super::topic_key::{partition_number, read_topic_name};
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors, node_id, write_node_ids};
 use crate::service::{MovingTopic, ReassignError, Reassignment};
@@ -37,7 +37,7 @@ impl AlterRequest {
             all.extend(partitions.iter().map(|PartitionRequest { index, replicas }| {
                 Reassignment {
                     topic,
-                    partition: u32::try_from(*index).unwrap_or(u32::MAX),
+                    partition: partition_number(*index),
                     target: replicas.as_ref().map(|ids| ids.iter().copied().map(node_id).collect()),
                 }
             }));

@@ -21,6 +21,19 @@ pub(super) struct TopicKey {
     unresolved: Option<TopicIdError>,
 }
 
+/// Reads a topic's name and a list of its partitions.
+pub(super) fn read_topic_partitions(
+    body: &mut Reader,
+) -> Result<(String, Vec<i32>), ProtocolError> {
+    let topic = (read_topic_name(body)?, body.list(Reader::i32)?);
+    body.tags().map(|()| topic)
+}
+
+/// Converts a partition number. A negative one becomes one that no topic has.
+pub(super) fn partition_number(index: i32) -> u32 {
+    u32::try_from(index).unwrap_or(u32::MAX)
+}
+
 impl TopicKey {
     pub(super) fn write(&self, out: &mut Writer) {
         match self.id {

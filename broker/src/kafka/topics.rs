@@ -6,7 +6,7 @@ use highwater_proto::v1;
 use uuid::Uuid;
 use v1::position::{At, End};
 
-use super::topic_key::read_topic_name;
+use super::topic_key::{partition_number, read_topic_name};
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors, node_id};
 use crate::error::BrokerError;
@@ -364,7 +364,7 @@ impl Kafka {
         for (topic, partitions) in topics {
             let positions = partitions.iter().map(|&(index, offset)| {
                 let at = if offset == -1 { At::End(End {}) } else { At::Offset(offset) };
-                (u32::try_from(index).unwrap_or(u32::MAX), v1::Position { at: Some(at) })
+                (partition_number(index), v1::Position { at: Some(at) })
             });
             let starts =
                 self.service.trim_led_partitions(&self.caller, &topic, positions.collect());

@@ -5,10 +5,9 @@ use std::collections::{HashMap, HashSet};
 
 use highwater_proto::v1::{self, TransactionState};
 
-use super::transactions::{
-    PartitionCodes, THROTTLE_TIME_MS, partition_number, read_partitions, read_producer,
-};
-use super::wire::{ProtocolError, Reader, Writer};
+use super::topic_key::{partition_number, read_topic_partitions};
+use super::transactions::{PartitionCodes, read_producer};
+use super::wire::{ProtocolError, Reader, THROTTLE_TIME_MS, Writer};
 use super::{Kafka, errors};
 use crate::error::{BrokerError, TransactionErrorKind};
 use crate::groups::compile_pattern;
@@ -140,7 +139,7 @@ struct MarkerRequest {
 impl MarkerRequest {
     fn read(body: &mut Reader) -> Result<Self, ProtocolError> {
         let (producer, is_commit) = (read_producer(body)?, body.boolean()?);
-        let topics = read_partitions(body)?;
+        let topics = body.list(read_topic_partitions)?;
         // The coordinator writes the markers, with its own epoch.
         let _coordinator_epoch = body.i32()?;
         body.tags().map(|()| Self { producer, is_commit, topics })
@@ -220,7 +219,7 @@ impl Kafka {
     ) -> Result<(), ProtocolError> {
         let mut topics = Vec::new();
         let mut seen: HashMap<String, HashSet<i32>> = HashMap::new();
-        for (topic, mut indexes) in read_partitions(body)? {
+        for (topic, mut indexes) in body.list(read_topic_partitions)? {
             // Repeating a partition would multiply the size of the response.
             let seen_in_topic = seen.entry(topic.clone()).or_default();
             indexes.retain(|index| seen_in_topic.insert(*index));

@@ -1,7 +1,7 @@
 //! TxnOffsetCommit, which adds a consumer group's offsets to a transaction.
 
 use super::committed_offsets::{Topics, commit_codes, write_codes};
-use super::topic_key::read_topic_name;
+use super::topic_key::{partition_number, read_topic_name};
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::error::{BrokerError, TransactionErrorKind};
@@ -37,7 +37,7 @@ impl TxnOffsetCommitRequest {
                 let new = NewOffset {
                     topic: topic.name.clone(),
                     topic_id: String::new(),
-                    partition: u32::try_from(index).unwrap_or(u32::MAX),
+                    partition: partition_number(index),
                     offset,
                     metadata: body.lossy_string()?,
                     leader_epoch: Some(leader_epoch).filter(|epoch| *epoch >= 0),

@@ -1,14 +1,12 @@
 //! A producer's requests to its transaction coordinator (KIP-98, KIP-360, KIP-890): InitProducerId,
 //! AddPartitionsToTxn, AddOffsetsToTxn and EndTxn.
 
-use super::topic_key::read_topic_name;
-use super::wire::{ProtocolError, Reader, Writer};
+use super::topic_key::{partition_number, read_topic_partitions};
+use super::wire::{ProtocolError, Reader, THROTTLE_TIME_MS, Writer};
 use super::{Kafka, errors};
 use crate::error::BrokerError;
 use crate::service::{AddPartitionsError, Outcome, ProducerEpoch, Protocol};
 
-/// The connection sets the real value.
-pub(super) const THROTTLE_TIME_MS: i32 = 0;
 const NO_PRODUCER: ProducerEpoch = ProducerEpoch { id: -1, epoch: -1 };
 
 /// The first versions that know `PRODUCER_FENCED`.
@@ -19,19 +17,6 @@ const END_TV2_VERSION: i16 = 5;
 
 pub(super) fn read_producer(body: &mut Reader) -> Result<ProducerEpoch, ProtocolError> {
     Ok(ProducerEpoch { id: body.i64()?, epoch: body.i16()? })
-}
-
-/// Reads partition numbers by topic.
-pub(super) fn read_partitions(body: &mut Reader) -> Result<Vec<(String, Vec<i32>)>, ProtocolError> {
-    body.list(|body| {
-        let topic = (read_topic_name(body)?, body.list(Reader::i32)?);
-        body.tags().map(|()| topic)
-    })
-}
-
-/// Converts a partition number. A negative one becomes one that no topic has.
-pub(super) fn partition_number(index: i32) -> u32 {
-    u32::try_from(index).unwrap_or(u32::MAX)
 }
 
 /// An error code for each partition, by topic.
@@ -139,7 +124,7 @@ impl Kafka {
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
         let TransactionHeader { transactional_id, producer } = TransactionHeader::read(body)?;
-        let topics = read_partitions(body)?;
+        let topics = body.list(read_topic_partitions)?;
         let partitions: Vec<(&str, u32)> = topics
             .iter()
             .flat_map(|(topic, all)| all.iter().map(|it| (topic.as_str(), partition_number(*it))))

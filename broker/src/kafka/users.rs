@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use highwater_proto::internal::ScramImage;
 
 use super::acls::{Failure, cluster_failure, write_error};
-use super::wire::{ProtocolError, Reader, Writer};
+use super::wire::{ProtocolError, Reader, THROTTLE_TIME_MS, Writer};
 use super::{Kafka, errors};
 use crate::access::MISSING_CREDENTIAL;
 use crate::access::secrets::Hash;
@@ -17,7 +17,6 @@ const MECHANISMS: [(i8, u32); 2] = [(1, 256), (2, 512)];
 
 const DUPLICATE_RESOURCE: i16 = 92;
 const UNACCEPTABLE_CREDENTIAL: i16 = 93;
-const THROTTLE_TIME_MS: i32 = 0;
 
 /// One user's changes in an AlterUserScramCredentials request. They are applied atomically.
 #[derive(Default)]

@@ -6,6 +6,9 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
+/// A placeholder in a response: the connection sets the real value.
+pub(super) const THROTTLE_TIME_MS: i32 = 0;
+
 /// A protocol error. It closes the connection, because the following bytes cannot be trusted.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]

@@ -11,6 +11,7 @@ use super::text::{count, number, timestamp, url_encode};
 use super::{PageResult, head, nodes, pages, select_page, table};
 use crate::service::{ClientStatistics, Statistics};
 use crate::web::Web;
+use crate::web::api::query;
 use crate::web::caller::Caller;
 use crate::web::parameters::Parameters;
 
@@ -27,8 +28,7 @@ pub(super) async fn show(
     caller: Caller,
     request: Request,
 ) -> PageResult {
-    let query = request.uri().query().unwrap_or_default();
-    let parameters = Parameters::read(query.as_bytes(), &["q", "page"])?;
+    let parameters = Parameters::read(query(request.uri()), &["q", "page"])?;
     let filter = parameters.non_empty("q").unwrap_or_default().to_lowercase();
     let statistics = web.service.statistics(&caller.principal).await;
     let is_match = |it: &&ClientStatistics| {

@@ -13,6 +13,7 @@ use super::text::{UNKNOWN, count, duration, number, partial_sum, url_encode};
 use super::{PageResult, head, pages, progress, select_page, table};
 use crate::service::{Backlog, GroupStatistics, Lag, Statistics};
 use crate::web::Web;
+use crate::web::api::query;
 use crate::web::caller::Caller;
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
@@ -65,8 +66,7 @@ pub(super) async fn show(
     caller: Caller,
     request: Request,
 ) -> PageResult {
-    let query = request.uri().query().unwrap_or_default();
-    let parameters = Parameters::read(query.as_bytes(), &["q", "sort", "page", "done"])?;
+    let parameters = Parameters::read(query(request.uri()), &["q", "sort", "page", "done"])?;
     let name_filter = parameters.non_empty("q").unwrap_or_default().to_lowercase();
     let sort = parameters.non_empty("sort").unwrap_or("name");
     let statistics = web.service.statistics(&caller.principal).await;

@@ -14,6 +14,7 @@ use crate::service::{
     Action, TopicOrder, TopicView, is_internal, offset_range, replication_factor,
 };
 use crate::web::Web;
+use crate::web::api::query;
 use crate::web::caller::Caller;
 use crate::web::parameters::Parameters;
 
@@ -57,8 +58,7 @@ pub(super) async fn show(
     caller: Caller,
     request: Request,
 ) -> PageResult {
-    let query = request.uri().query().unwrap_or_default();
-    let parameters = Parameters::read(query.as_bytes(), &["q", "sort", "page", "internal"])?;
+    let parameters = Parameters::read(query(request.uri()), &["q", "sort", "page", "internal"])?;
     let name_filter = parameters.non_empty("q").unwrap_or_default().to_lowercase();
     let with_internal = parameters.non_empty("internal").is_some();
     let sort = parameters.non_empty("sort").unwrap_or("name");

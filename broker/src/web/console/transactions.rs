@@ -15,6 +15,7 @@ use super::text::{number, url_encode};
 use super::transaction::{open_for, path, state, timeout};
 use super::{PageResult, head, table};
 use crate::web::Web;
+use crate::web::api::query;
 use crate::web::caller::Caller;
 use crate::web::parameters::Parameters;
 
@@ -27,8 +28,7 @@ pub(super) async fn show(
     caller: Caller,
     request: Request,
 ) -> PageResult {
-    let query = request.uri().query().unwrap_or_default();
-    let parameters = Parameters::read(query.as_bytes(), &["q", "after"])?;
+    let parameters = Parameters::read(query(request.uri()), &["q", "after"])?;
     let prefix = parameters.non_empty("q").unwrap_or_default();
     let after = parameters.text("after").unwrap_or_default();
     let request = v1::TransactionServiceListRequest {

@@ -5404,6 +5404,278 @@ pub mod node_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// The payload of a `Queues` entry.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueuesEntry {
+    /// The partition's queues match the metadata as of this index; 0 if that is unchanged.
+    #[prost(uint64, tag = "1")]
+    pub metadata_index: u64,
+    /// The queues that were deleted.
+    #[prost(uint64, repeated, tag = "2")]
+    pub deleted: ::prost::alloc::vec::Vec<u64>,
+    /// The changes, by queue id.
+    #[prost(btree_map = "uint64, message", tag = "3")]
+    pub changes: ::prost::alloc::collections::BTreeMap<u64, QueueChange>,
+    /// Set by a leader that has stopped delivering. The next entry revokes it.
+    #[prost(message, optional, tag = "4")]
+    pub hand_off: ::core::option::Option<QueueHandOff>,
+}
+/// Changes to one queue, which are applied in the order of the fields.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueChange {
+    /// Creates the queue at this offset.
+    #[prost(uint64, optional, tag = "1")]
+    pub start_offset: ::core::option::Option<u64>,
+    /// The new retention mode.
+    #[prost(enumeration = "QueueRetentionMode", optional, tag = "2")]
+    pub retention: ::core::option::Option<i32>,
+    /// Moves the ack floor, forgets every message's state, and starts a new generation.
+    #[prost(uint64, optional, tag = "3")]
+    pub seek_offset: ::core::option::Option<u64>,
+    /// New states of messages. A finished message is reopened.
+    #[prost(message, repeated, tag = "4")]
+    pub failed: ::prost::alloc::vec::Vec<FailedMessage>,
+    /// The set of offsets that retention deleted before they were finished.
+    #[prost(uint64, repeated, tag = "5")]
+    pub expired: ::prost::alloc::vec::Vec<u64>,
+    /// The set of offsets that are finished otherwise.
+    #[prost(uint64, repeated, tag = "6")]
+    pub acknowledged: ::prost::alloc::vec::Vec<u64>,
+    /// How many of them reached the dead-letter topic.
+    #[prost(uint64, tag = "7")]
+    pub dead_lettered: u64,
+    /// How many of them were discarded after failing.
+    #[prost(uint64, tag = "8")]
+    pub dropped: u64,
+    /// The new state of the relay.
+    #[prost(message, optional, tag = "9")]
+    pub route: ::core::option::Option<DeadLetterRoute>,
+    /// The new record of redriven dead letters.
+    #[prost(message, optional, tag = "10")]
+    pub redriven: ::core::option::Option<RedrivenLetters>,
+}
+/// A message that has failed or was reopened.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FailedMessage {
+    /// Its offset.
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    /// Its state.
+    #[prost(enumeration = "FailedMessageState", tag = "2")]
+    pub state: i32,
+    /// The number of failed deliveries.
+    #[prost(uint32, tag = "3")]
+    pub failures: u32,
+    /// How many workers were lost while they held it. Counting stops once it is delivered alone.
+    #[prost(uint32, tag = "4")]
+    pub lost_workers: u32,
+    /// The backoff.
+    #[prost(uint32, tag = "5")]
+    pub delay_ms: u32,
+    /// The append time of the entry that stored it, in milliseconds since the Unix epoch: only in
+    /// checkpoints.
+    #[prost(int64, tag = "6")]
+    pub stored_at_ms: i64,
+    /// Why the last delivery failed.
+    #[prost(string, tag = "7")]
+    pub reason: ::prost::alloc::string::String,
+}
+/// The relay from a queue's partition to a partition of its dead-letter topic.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeadLetterRoute {
+    /// The Raft group of the target partition.
+    #[prost(uint64, tag = "1")]
+    pub target_group: u64,
+    /// The target existed at this index of the metadata.
+    #[prost(uint64, tag = "2")]
+    pub metadata_index: u64,
+    /// The relay's producer id.
+    #[prost(int64, tag = "3")]
+    pub producer_id: i64,
+    /// The sequence number of the intent's first record.
+    #[prost(int32, tag = "4")]
+    pub first_sequence: i32,
+    /// The offsets of the messages that are being copied, in order. Empty while the relay is idle.
+    #[prost(uint64, repeated, tag = "5")]
+    pub intent: ::prost::alloc::vec::Vec<u64>,
+}
+/// The part of a dead-letter partition that redrive has processed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedrivenLetters {
+    /// The Raft group of that partition.
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// The set of its offsets.
+    #[prost(uint64, repeated, tag = "2")]
+    pub offsets: ::prost::alloc::vec::Vec<u64>,
+}
+/// All locks that a leader had granted when it stopped delivering.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueHandOff {
+    /// The locks, by worker.
+    #[prost(message, repeated, tag = "1")]
+    pub workers: ::prost::alloc::vec::Vec<HandedOffWorker>,
+}
+/// The locks of one worker in one queue.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HandedOffWorker {
+    /// The queue's id.
+    #[prost(uint64, tag = "1")]
+    pub queue_id: u64,
+    /// The worker's id.
+    #[prost(fixed64, tag = "2")]
+    pub worker_id: u64,
+    /// How it is connected: 0 by a stream, 1 not at all, 2 as a member of a share group.
+    #[prost(uint32, tag = "3")]
+    pub kind: u32,
+    /// Its name.
+    #[prost(string, tag = "4")]
+    pub name: ::prost::alloc::string::String,
+    /// Its locks.
+    #[prost(message, repeated, tag = "5")]
+    pub locks: ::prost::alloc::vec::Vec<HandedOffLocks>,
+}
+/// Equal locks on consecutive messages.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HandedOffLocks {
+    /// The first message's offset.
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    /// The number of messages.
+    #[prost(uint32, tag = "2")]
+    pub count: u32,
+    /// The id of their delivery.
+    #[prost(fixed64, tag = "3")]
+    pub delivery_id: u64,
+    /// The time until the locks expire.
+    #[prost(uint64, tag = "4")]
+    pub expires_in_ms: u64,
+    /// The time until they can no longer be extended.
+    #[prost(uint64, tag = "5")]
+    pub limit_in_ms: u64,
+}
+/// The state of a partition's queues in a checkpoint.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PartitionQueuesImage {
+    /// The queues match the metadata as of this index.
+    #[prost(uint64, tag = "1")]
+    pub metadata_index: u64,
+    /// The queues, by id.
+    #[prost(btree_map = "uint64, message", tag = "2")]
+    pub queues: ::prost::alloc::collections::BTreeMap<u64, QueueStateImage>,
+    /// The hand-off of the last `Queues` entry.
+    #[prost(message, optional, tag = "3")]
+    pub hand_off: ::core::option::Option<QueueHandOff>,
+}
+/// The state of one queue in one partition.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueStateImage {
+    /// The lowest offset that belongs to the queue.
+    #[prost(uint64, tag = "1")]
+    pub start_offset: u64,
+    /// The number of seeks.
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    /// Its retention mode.
+    #[prost(enumeration = "QueueRetentionMode", tag = "3")]
+    pub retention: i32,
+    /// Every offset below it is finished, except those in `failed`.
+    #[prost(uint64, tag = "4")]
+    pub ack_floor: u64,
+    /// The set of offsets above the floor that are finished, except those in `failed`.
+    #[prost(uint64, repeated, tag = "5")]
+    pub finished: ::prost::alloc::vec::Vec<u64>,
+    /// The messages that have failed or were reopened, by offset.
+    #[prost(message, repeated, tag = "6")]
+    pub failed: ::prost::alloc::vec::Vec<FailedMessage>,
+    /// The number of offsets that retention deleted before they were finished.
+    #[prost(uint64, tag = "7")]
+    pub expired: u64,
+    /// The offset after the last of them.
+    #[prost(uint64, tag = "8")]
+    pub expired_end_offset: u64,
+    /// The number of messages that reached the dead-letter topic.
+    #[prost(uint64, tag = "9")]
+    pub dead_lettered: u64,
+    /// The number of messages that were discarded after failing.
+    #[prost(uint64, tag = "10")]
+    pub dropped: u64,
+    /// The number of entries that gave a message a new set of deliveries.
+    #[prost(uint64, tag = "11")]
+    pub resets: u64,
+    /// The state of the relay; absent before the first dead letter.
+    #[prost(message, optional, tag = "12")]
+    pub route: ::core::option::Option<DeadLetterRoute>,
+    /// Absent before the first redrive.
+    #[prost(message, optional, tag = "13")]
+    pub redriven: ::core::option::Option<RedrivenLetters>,
+}
+/// How a queue affects the deletion of its topic's records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum QueueRetentionMode {
+    /// The topic's retention applies.
+    Topic = 0,
+    /// Unfinished messages are kept for up to twice the topic's retention.
+    Hold = 1,
+    /// Segments are deleted once all queues have passed them.
+    Acknowledged = 2,
+}
+impl QueueRetentionMode {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Topic => "QUEUE_RETENTION_MODE_TOPIC",
+            Self::Hold => "QUEUE_RETENTION_MODE_HOLD",
+            Self::Acknowledged => "QUEUE_RETENTION_MODE_ACKNOWLEDGED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "QUEUE_RETENTION_MODE_TOPIC" => Some(Self::Topic),
+            "QUEUE_RETENTION_MODE_HOLD" => Some(Self::Hold),
+            "QUEUE_RETENTION_MODE_ACKNOWLEDGED" => Some(Self::Acknowledged),
+            _ => None,
+        }
+    }
+}
+/// What happens next to a message that has failed or was reopened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum FailedMessageState {
+    /// It is delivered again after `delay_ms`.
+    Delayed = 0,
+    /// It is copied to the dead-letter topic.
+    DeadLettering = 1,
+    /// It waits for an operator.
+    Stuck = 2,
+}
+impl FailedMessageState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Delayed => "FAILED_MESSAGE_STATE_DELAYED",
+            Self::DeadLettering => "FAILED_MESSAGE_STATE_DEAD_LETTERING",
+            Self::Stuck => "FAILED_MESSAGE_STATE_STUCK",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "FAILED_MESSAGE_STATE_DELAYED" => Some(Self::Delayed),
+            "FAILED_MESSAGE_STATE_DEAD_LETTERING" => Some(Self::DeadLettering),
+            "FAILED_MESSAGE_STATE_STUCK" => Some(Self::Stuck),
+            _ => None,
+        }
+    }
+}
 /// One message on the stream.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExchangeRequest {
@@ -6126,6 +6398,9 @@ pub struct ReplicaCheckpoint {
     /// Absent until the partition's first transactional entry.
     #[prost(message, optional, tag = "24")]
     pub transactions: ::core::option::Option<TransactionsImage>,
+    /// Absent until the partition's first queue.
+    #[prost(message, optional, tag = "30")]
+    pub queues: ::core::option::Option<PartitionQueuesImage>,
 }
 /// The compacted part of a partition: immutable segment files, with gaps in indexes and offsets.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -4,6 +4,7 @@
 mod argument;
 mod capacity;
 mod file_access;
+mod queue;
 mod transaction;
 
 use highwater_proto::batch::BatchError;
@@ -11,6 +12,7 @@ use highwater_proto::batch::BatchError;
 pub(crate) use self::argument::Argument;
 pub(crate) use self::capacity::CapacityLimit;
 pub(crate) use self::file_access::{data_dir_advice, read_advice};
+pub use self::queue::QueueErrorKind;
 pub use self::transaction::TransactionErrorKind;
 use crate::ids::NodeId;
 
@@ -104,6 +106,14 @@ pub enum BrokerError {
     Transaction {
         /// The kind of failure.
         kind: TransactionErrorKind,
+        /// What failed, and what to do.
+        why: String,
+    },
+    /// A request for a queue failed.
+    #[error("{why}")]
+    Queue {
+        /// The kind of failure.
+        kind: QueueErrorKind,
         /// What failed, and what to do.
         why: String,
     },
@@ -290,6 +300,7 @@ impl BrokerError {
             Self::ProducerFenced { .. } => "PRODUCER_FENCED",
             Self::UnknownProducer { .. } => "UNKNOWN_PRODUCER",
             Self::Transaction { kind, .. } => kind.reason(),
+            Self::Queue { kind, .. } => kind.reason(),
             Self::OffsetOutOfRange { .. } => "OFFSET_OUT_OF_RANGE",
             Self::FencedLeaderEpoch { .. } => "FENCED_LEADER_EPOCH",
             Self::NotCoordinator { .. } => "NOT_COORDINATOR",

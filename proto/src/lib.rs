@@ -21,6 +21,7 @@ pub mod pem;
 pub mod permission;
 #[doc(hidden)]
 pub mod quantity;
+pub mod queue;
 pub mod quota_mask;
 pub mod responder;
 pub mod stall;

@@ -23,13 +23,16 @@ pub enum ResourceType {
     Cluster = 3,
     /// A transaction's name: Kafka's transactional ID.
     Transaction = 4,
+    /// A work queue.
+    Queue = 5,
 }
 
 impl ResourceType {
     /// Every type.
-    pub const VALUES: &[Self] = &[Self::Topic, Self::Group, Self::Transaction, Self::Cluster];
+    pub const VALUES: &[Self] =
+        &[Self::Topic, Self::Group, Self::Queue, Self::Transaction, Self::Cluster];
     /// The type with the highest number.
-    pub const MAX: Self = Self::Transaction;
+    pub const MAX: Self = Self::Queue;
 
     /// Returns a permission's type, or `None` if this version does not know it.
     pub fn of(right: &v1::Right) -> Option<Self> {
@@ -48,6 +51,7 @@ impl ResourceType {
             Self::Group => "group",
             Self::Cluster => "cluster",
             Self::Transaction => "transaction",
+            Self::Queue => "queue",
         }
     }
 }
@@ -67,7 +71,7 @@ mod tests {
     fn numbers_extend_the_released_enum() {
         let released = |value: &ResourceType| v1::ResourceKind::try_from(i32::from(*value)).ok();
         let found: Vec<_> = ResourceType::VALUES.iter().map(released).collect();
-        assert_eq!(found, [Some(Topic), Some(Group), None, Some(Cluster)]);
+        assert_eq!(found, [Some(Topic), Some(Group), None, None, Some(Cluster)]);
         let highest = ResourceType::VALUES.iter().copied().map(i32::from).max();
         assert_eq!(highest, Some(ResourceType::MAX.into()));
     }

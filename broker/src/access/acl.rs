@@ -2,7 +2,8 @@
 //!
 //! The decision is that of Kafka's `StandardAuthorizer`: a matching deny rule wins, and without a
 //! matching allow rule the request is denied. One difference: a wildcard or prefix does not allow
-//! access to an internal topic, unless the principal has `ALL` on the cluster.
+//! access to an internal topic, unless the principal has `ALL` on the cluster. That rule also covers
+//! queues, which Kafka does not have, so that administrators from before queues need no new rule.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use highwater_proto::internal::RightImage;
 
 use super::Resource;
-use super::rights::{ANY, CLUSTER, Operation, TOPIC};
+use super::rights::{ANY, CLUSTER, Operation, QUEUE, TOPIC};
 use crate::internal_topics::is_internal;
 use crate::shared_map::SharedMap;
 
@@ -105,9 +106,9 @@ impl AclRules {
         let rules = self.applying_to(principal, host);
         let (kind, name) = (resource.kind(), resource.name());
         let needs_exact_name =
-            kind == TOPIC && is_internal(name) && !has_all_on_cluster(rules.clone());
+            kind == TOPIC && is_internal(name) && all_on_cluster(rules.clone()).is_none();
         let mut allow_rule = None;
-        for rule in rules.filter(|rule| rule.kind == kind && matches_name(rule, name)) {
+        for rule in rules.clone().filter(|rule| rule.kind == kind && matches_name(rule, name)) {
             if denies(rule, operation) {
                 return Err(Some(rule));
             }
@@ -117,7 +118,7 @@ impl AclRules {
                 allow_rule = Some(rule);
             }
         }
-        allow_rule.ok_or(None)
+        allow_rule.or_else(|| (kind == QUEUE).then(|| all_on_cluster(rules))?).ok_or(None)
     }
 
     /// Whether some topic name exists on which `principal` may do `operation`. Kafka requires
@@ -159,10 +160,13 @@ fn denies(rule: &RightImage, operation: Operation) -> bool {
     rule.is_denied && [operation.0, Operation::ALL.0].contains(&rule.operation)
 }
 
-fn has_all_on_cluster<'a>(rules: impl Iterator<Item = &'a RightImage> + Clone) -> bool {
+/// Returns the rule that allows `ALL` on the cluster, unless another denies administering it.
+fn all_on_cluster<'a>(
+    rules: impl Iterator<Item = &'a RightImage> + Clone,
+) -> Option<&'a RightImage> {
     let mut rules = rules.filter(|rule| rule.kind == CLUSTER);
-    !rules.clone().any(|rule| denies(rule, Operation::ALTER))
-        && rules.any(|rule| allows(rule, Operation::ALL))
+    let is_denied = rules.clone().any(|rule| denies(rule, Operation::ALTER));
+    rules.find(|rule| !is_denied && allows(rule, Operation::ALL))
 }
 
 fn is_wildcard(rule: &RightImage) -> bool {

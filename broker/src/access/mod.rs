@@ -185,6 +185,8 @@ pub(crate) enum Resource<'a> {
     Group(&'a str),
     /// A transactional ID.
     Transaction(&'a str),
+    /// A work queue.
+    Queue(&'a str),
     /// The cluster: everything that is not a topic or a group.
     Cluster,
 }

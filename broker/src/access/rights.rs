@@ -60,6 +60,8 @@ pub(crate) const TOPIC: u32 = 2;
 pub(crate) const GROUP: u32 = 3;
 pub(crate) const CLUSTER: u32 = 4;
 pub(crate) const TRANSACTIONAL_ID: u32 = 5;
+/// Kafka has no queues. The code leaves room for its future resource types.
+pub(crate) const QUEUE: u32 = 100;
 
 /// Returns Kafka's code for a permission's resource type.
 fn kafka_code(resource_type: ResourceType) -> Option<u32> {
@@ -68,6 +70,7 @@ fn kafka_code(resource_type: ResourceType) -> Option<u32> {
         ResourceType::Group => Some(GROUP),
         ResourceType::Cluster => Some(CLUSTER),
         ResourceType::Transaction => Some(TRANSACTIONAL_ID),
+        ResourceType::Queue => Some(QUEUE),
         _ => None,
     }
 }
@@ -83,13 +86,16 @@ impl Resource<'_> {
             Self::Topic(_) => TOPIC,
             Self::Group(_) => GROUP,
             Self::Transaction(_) => TRANSACTIONAL_ID,
+            Self::Queue(_) => QUEUE,
             Self::Cluster => CLUSTER,
         }
     }
 
     pub(crate) fn name(&self) -> &str {
         match self {
-            Self::Topic(name) | Self::Group(name) | Self::Transaction(name) => name,
+            Self::Topic(name) | Self::Group(name) | Self::Transaction(name) | Self::Queue(name) => {
+                name
+            }
             Self::Cluster => CLUSTER_NAME,
         }
     }
@@ -112,6 +118,7 @@ impl Resource<'_> {
                 &[Op::READ, Op::DELETE, Op::DESCRIBE, Op::DESCRIBE_CONFIGS, Op::ALTER_CONFIGS]
             }
             Self::Transaction(_) => &[Op::WRITE, Op::DESCRIBE],
+            Self::Queue(_) => &[Op::READ, Op::CREATE, Op::DELETE, Op::ALTER, Op::DESCRIBE],
             Self::Cluster => &[
                 Op::CREATE,
                 Op::ALTER,
@@ -133,6 +140,7 @@ impl<'a> Resource<'a> {
             GROUP => Some(Self::Group(name)),
             CLUSTER => Some(Self::Cluster),
             TRANSACTIONAL_ID => Some(Self::Transaction(name)),
+            QUEUE => Some(Self::Queue(name)),
             _ => None,
         }
     }
@@ -144,6 +152,7 @@ impl fmt::Display for Resource<'_> {
             Self::Topic(name) => write!(formatter, "topic '{name}'"),
             Self::Group(name) => write!(formatter, "group '{name}'"),
             Self::Transaction(name) => write!(formatter, "transaction '{name}'"),
+            Self::Queue(name) => write!(formatter, "queue '{name}'"),
             Self::Cluster => formatter.write_str("the cluster"),
         }
     }
@@ -177,11 +186,12 @@ impl Right {
             (Self::See, TOPIC) => &[Operation::DESCRIBE, Operation::DESCRIBE_CONFIGS],
             (Self::See, _) => &[Operation::DESCRIBE],
             (Self::Publish, TOPIC | TRANSACTIONAL_ID) => &[Operation::WRITE],
-            (Self::Consume, TOPIC | GROUP) => &[Operation::READ],
+            (Self::Consume, TOPIC | GROUP | QUEUE) => &[Operation::READ],
             (Self::Admin, TOPIC) => {
                 &[Operation::CREATE, Operation::DELETE, Operation::ALTER, Operation::ALTER_CONFIGS]
             }
             (Self::Admin, GROUP) => &[Operation::DELETE, Operation::ALTER],
+            (Self::Admin, QUEUE) => &[Operation::CREATE, Operation::DELETE, Operation::ALTER],
             (Self::Admin, TRANSACTIONAL_ID) => &[Operation::ALTER],
             (Self::Admin, _) => &[Operation::ALL],
             _ => &[],
@@ -297,6 +307,7 @@ pub(crate) fn format_rule(rule: &RightImage) -> String {
         GROUP => "group",
         CLUSTER => "cluster",
         TRANSACTIONAL_ID => "transactional id",
+        QUEUE => "queue",
         6 => "delegation token",
         7 => "user",
         _ => "an unknown resource type",

@@ -4,9 +4,11 @@ use highwater_proto::internal::edit_access::Edit;
 use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::internal::{EditAccess, RightImage};
 
-use super::commands::command;
+use super::commands::{command, require_level};
 use super::metadata::CHECKED_COMMANDS_LEVEL;
 use super::node::Node;
+use super::queues::QUEUES_LEVEL;
+use crate::access::rights::QUEUE;
 use crate::error::BrokerError;
 
 impl Node {
@@ -21,6 +23,9 @@ impl Node {
         let _one_at_a_time = self.inner.metadata.access_edit.lock().await;
         self.confirm_metadata().await?;
         let (_, change) = self.shared_view().access.edited(&edit)?;
+        if change.rights.iter().any(|rule| rule.kind == QUEUE) {
+            require_level(QUEUES_LEVEL, self.feature_level())?;
+        }
         let removed_rules = change.removed_rights.clone();
         self.propose_metadata(command(Command::ChangeAccess(change))).await?;
         Ok(removed_rules)

@@ -18,10 +18,11 @@ use super::names::check_topic_name;
 use super::node::Node;
 use super::peer::PeerError;
 use super::placement::{self, Loads};
+use super::queues::QUEUES_LEVEL;
 use super::throttle::THROTTLE_LEVEL;
 use super::view::TopicView;
 use super::{GroupId, METADATA_GROUP, NodeId};
-use crate::error::{Argument, BrokerError, CapacityLimit};
+use crate::error::{Argument, BrokerError, CapacityLimit, QueueErrorKind};
 
 /// Timeout for a request to the metadata group.
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
@@ -70,6 +71,9 @@ impl Node {
                     | Command::AdmitNode(_)
                     | Command::DrainNode(_)
                     | Command::SetReplicationRates(_)
+                    | Command::CreateQueue(_)
+                    | Command::UpdateQueue(_)
+                    | Command::DeleteQueue(_)
             )
         );
         if needs_id || command.authorization.is_some() {
@@ -446,6 +450,7 @@ fn needed_level(command: &Command) -> u32 {
         Command::RecordRecovery(_) => LOG_HISTORY_LEVEL,
         Command::EditAccess(_) => CHECKED_COMMANDS_LEVEL,
         Command::RejectTopic(_) => REJECTED_TOPICS_LEVEL,
+        Command::CreateQueue(_) | Command::UpdateQueue(_) | Command::DeleteQueue(_) => QUEUES_LEVEL,
     }
 }
 
@@ -456,8 +461,12 @@ fn check_level(
     needed: fn(&Command) -> u32,
     cluster: u32,
 ) -> Result<(), BrokerError> {
+    require_level(command.command.as_ref().map_or(0, needed), cluster)
+}
+
+/// Fails with `NOT_READY` if an operation needs a higher feature level than `cluster`.
+pub(crate) fn require_level(needed: u32, cluster: u32) -> Result<(), BrokerError> {
     let cluster = cluster.max(1);
-    let needed = command.command.as_ref().map_or(0, needed);
     match needed > cluster {
         true => Err(BrokerError::NotReady {
             why: format!(
@@ -483,6 +492,7 @@ fn outcome_to_result(
         Some(Command::UpdateTopic(update)) => update.name.clone(),
         Some(Command::DeleteTopic(delete)) => delete.name.clone(),
         Some(Command::AddPartitions(add)) => add.name.clone(),
+        Some(Command::CreateQueue(create)) => create.topic.clone(),
         _ => String::new(),
     };
     match outcome.reason.as_str() {
@@ -494,6 +504,10 @@ fn outcome_to_result(
         }
         "TOO_MANY_TOPICS" => Err(CapacityLimit::Topics.exceeded(outcome.message)),
         "TOO_MANY_PARTITIONS" => Err(CapacityLimit::Partitions.exceeded(outcome.message)),
+        "TOO_MANY_QUEUES" => Err(CapacityLimit::Queues.exceeded(outcome.message)),
+        "TOO_MANY_TOPIC_QUEUES" => Err(CapacityLimit::TopicQueues.exceeded(outcome.message)),
+        "QUEUE_EXISTS" => Err(QueueErrorKind::Exists.error(outcome.message)),
+        "UNKNOWN_QUEUE" => Err(QueueErrorKind::Unknown.error(outcome.message)),
         "NOT_AUTHENTICATED" => Err(BrokerError::NotAuthenticated { why: outcome.message }),
         "NOT_ALLOWED" => Err(BrokerError::NotAllowed { why: outcome.message }),
         REQUEST_EXPIRED => Err(BrokerError::NotReady { why: outcome.message }),

@@ -5,6 +5,7 @@
 
 mod checks;
 mod nodes;
+mod queues;
 mod recovery;
 mod rejected_topics;
 mod requests;
@@ -26,6 +27,7 @@ use tokio::sync::watch;
 
 use super::epoch_floors::EpochFloors;
 use super::log_history::{LOG_HISTORY_LEVEL, LogHistory};
+use super::queues::QueueCatalog;
 use super::registry::Registry;
 use super::throttle::ReplicationRates;
 use super::topic_config;
@@ -73,6 +75,7 @@ pub(crate) struct Metadata {
     pub(crate) id_floor: u64,
     /// The lowest node id that may be assigned.
     pub(crate) node_id_floor: NodeId,
+    pub(crate) queues: QueueCatalog,
     pub(crate) registry: Arc<Registry>,
     pub(crate) access: Arc<Access>,
     pub(crate) log_history: Arc<LogHistory>,
@@ -142,6 +145,9 @@ impl Metadata {
             Some(Command::EditAccess(edit)) => self.edit_access(edit),
             Some(Command::RecordRecovery(record)) => self.record_recovery(record),
             Some(Command::SetReplicationRates(change)) => self.set_replication_rates(change),
+            Some(Command::CreateQueue(create)) => self.create_queue(index, create),
+            Some(Command::UpdateQueue(update)) => self.update_queue(update),
+            Some(Command::DeleteQueue(delete)) => self.delete_queue(delete),
             Some(Command::ForgetTopics(forget)) => {
                 for id in &forget.topic_ids {
                     self.deleted_topic_ids.remove(id);
@@ -281,6 +287,7 @@ impl Metadata {
                 history.topic_deleted(&topic.name, raft_groups, self.next_producer_id);
             }
             self.topics.remove(&delete.name);
+            self.delete_share_queues(&delete.id);
             self.deleted_topic_ids.insert(delete.id.clone(), ());
         } else if !self.deleted_topic_ids.contains_key(&delete.id) {
             return unknown_topic(&delete.name);
@@ -426,6 +433,7 @@ impl Metadata {
             node_id_floor: self.node_id_floor,
             removed_node_ids: self.removed_nodes.iter().copied().collect(),
             applied_index: self.applied_index,
+            queues: self.queues.to_image(),
             leases: self.registry.to_image(),
             removed_node_addresses: self.removed_addresses.clone(),
             access: self.access.to_image(),
@@ -459,6 +467,7 @@ impl Metadata {
             next_producer_id: image.next_producer_id,
             id_floor: image.id_floor,
             node_id_floor: image.node_id_floor,
+            queues: QueueCatalog::from_image(image.queues),
             registry: Arc::new(Registry::from_image(image.leases)),
             access: Arc::new(
                 access.with_client_quotas(image.client_quotas).with_sessions(image.sessions),

@@ -42,6 +42,8 @@ pub mod peer;
 mod peers;
 mod placement;
 mod pull;
+mod queue_settings;
+mod queues;
 mod quorum;
 mod reassignment;
 mod reconcile;
@@ -63,7 +65,7 @@ mod view;
 pub use crate::ids::{GroupId, METADATA_GROUP, NodeId, ReplicaId};
 pub use balance::PlannedMove;
 pub use bootstrap::FEATURE_LEVEL;
-pub(crate) use commands::{check_partitions, command};
+pub(crate) use commands::{check_partitions, command, require_level};
 pub(crate) use confirmation_state::ConfirmationPolicy;
 pub(crate) use in_sync::ReplicaStates;
 pub(crate) use metadata::{removed_message, was_removed};
@@ -71,6 +73,10 @@ pub(crate) use names::check_topic_name;
 pub use node::Node;
 pub(crate) use node_health::Silence;
 pub use options::{NodeConfig, NodeDeps, StartError};
+pub(crate) use queue_settings::{
+    OnFailure, QUEUE_DELAYS, QueueOrder, QueueRetention, QueueSettings,
+};
+pub(crate) use queues::{QUEUES_LEVEL, QueueId, QueueStart, QueueView};
 pub(crate) use registry::check_service_name;
 #[expect(deprecated, reason = "names of the first release are still names")]
 pub use registry::{Lease, Registry, Service, ServiceInstances};

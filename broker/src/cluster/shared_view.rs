@@ -12,6 +12,7 @@ use litemap::LiteMap;
 use super::leadership::Leaders;
 use super::log_history::LogHistory;
 use super::metadata::Metadata;
+use super::queues::QueueCatalog;
 use super::registry::Registry;
 use super::topics::Topics;
 use super::view::{ClusterView, NodeView, PartitionView};
@@ -29,6 +30,7 @@ pub(crate) struct SharedView {
     pub(crate) nodes: BTreeMap<NodeId, NodeView>,
     pub(crate) removed_nodes: Vec<NodeId>,
     pub(crate) topics: Topics,
+    pub(crate) queues: QueueCatalog,
     pub(crate) registry: Arc<Registry>,
     /// Users and their permissions.
     pub(crate) access: Arc<Access>,
@@ -51,6 +53,7 @@ impl SharedView {
             nodes: metadata.nodes.values().map(|image| (image.id, node_view(image))).collect(),
             removed_nodes: metadata.removed_nodes.iter().copied().collect(),
             topics: metadata.topics.clone(),
+            queues: metadata.queues.clone(),
             registry: Arc::clone(&metadata.registry),
             access: Arc::clone(&metadata.access),
             log_history: Arc::clone(&metadata.log_history),

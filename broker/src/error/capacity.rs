@@ -12,11 +12,20 @@ pub(crate) enum CapacityLimit {
     /// The stored size of one consumer group.
     GroupBytes,
     StreamPartitions,
+    Queues,
+    TopicQueues,
 }
 
 impl CapacityLimit {
-    const ALL: [Self; 5] =
-        [Self::Topics, Self::Partitions, Self::Groups, Self::GroupBytes, Self::StreamPartitions];
+    const ALL: [Self; 7] = [
+        Self::Topics,
+        Self::Partitions,
+        Self::Groups,
+        Self::GroupBytes,
+        Self::StreamPartitions,
+        Self::Queues,
+        Self::TopicQueues,
+    ];
 
     fn description(self) -> &'static str {
         match self {
@@ -25,6 +34,8 @@ impl CapacityLimit {
             Self::Groups => "groups of one coordinator (groups.groups)",
             Self::GroupBytes => "the group",
             Self::StreamPartitions => "partitions of one stream",
+            Self::Queues => "number of queues",
+            Self::TopicQueues => "queues of one topic",
         }
     }
 

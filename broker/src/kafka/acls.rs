@@ -5,6 +5,7 @@ use highwater_proto::internal::{RightImage, RuleFilter};
 use super::wire::{ProtocolError, Reader, THROTTLE_TIME_MS, Writer};
 use super::{Kafka, errors};
 use crate::access::filter_matches;
+use crate::access::rights::QUEUE;
 use crate::error::BrokerError;
 use crate::service::check_rule;
 
@@ -28,6 +29,14 @@ fn invalid(value: i8, what: &str) -> Failure {
 /// Validates a resource type or an operation, which must not be UNKNOWN or ANY.
 fn concrete(value: i8, what: &str) -> Result<u32, Failure> {
     u32::try_from(value).ok().filter(|_| value > ANY).ok_or_else(|| invalid(value, what))
+}
+
+/// Validates the resource type of a new rule. Kafka's clients could not list a rule on a queue.
+fn kafka_resource_type(value: i8) -> Result<u32, Failure> {
+    match concrete(value, "resource type")? {
+        QUEUE => Err(invalid(value, "resource type")),
+        kind => Ok(kind),
+    }
 }
 
 fn is_prefix(pattern_type: i8) -> Result<bool, Failure> {
@@ -89,7 +98,7 @@ fn read_creation(
     let rule = || {
         let rule = RightImage {
             principal,
-            kind: concrete(resource_type, "resource type")?,
+            kind: kafka_resource_type(resource_type)?,
             name,
             is_prefix: is_prefix(pattern_type)?,
             operation: concrete(operation, "operation")?,

@@ -19,9 +19,10 @@ pub(super) fn code(reason: &str) -> Code {
         | "UNKNOWN_PARTITION"
         | "UNKNOWN_GROUP"
         | "UNKNOWN_INSTANCE"
+        | "UNKNOWN_QUEUE"
         | "UNKNOWN_TRANSACTION" => Code::NotFound,
         "TRANSACTION_ABORTED" => Code::Aborted,
-        "TOPIC_EXISTS" => Code::AlreadyExists,
+        "TOPIC_EXISTS" | "QUEUE_EXISTS" => Code::AlreadyExists,
         "INVALID_BATCH" | "TOO_LARGE" | "INVALID_ARGUMENT" | "INVALID_TRANSACTION_TIMEOUT" => {
             Code::InvalidArgument
         }
@@ -31,6 +32,8 @@ pub(super) fn code(reason: &str) -> Code {
         | "PRODUCER_FENCED"
         | "FENCED_LEADER_EPOCH"
         | "UNKNOWN_PRODUCER"
+        | "QUEUE_TOPIC_DELETED"
+        | "STALE_RECEIPT"
         | "GROUP_NOT_EMPTY"
         | "INVALID_TRANSACTION_STATE"
         | "MEMBER_FENCED" => Code::FailedPrecondition,

@@ -31,7 +31,10 @@ impl<'a> TryFrom<&'a v1::AclCheck> for AclCheck<'a> {
         };
         let Some(resource) = Resource::of_kind(check.resource_type.cast_unsigned(), &check.name)
         else {
-            return invalid("resource_type", "must be topic, group, transactional ID or cluster");
+            return invalid(
+                "resource_type",
+                "must be topic, group, queue, transactional ID or cluster",
+            );
         };
         let operation = match check.operation() {
             v1::AclOperation::Unspecified | v1::AclOperation::All => {

@@ -162,7 +162,7 @@ impl Service {
         // Ordinary clients are not meant to see the cluster's details or its internal topics.
         let is_user_data = match resource {
             Resource::Topic(name) => !is_internal(name),
-            Resource::Group(_) | Resource::Transaction(_) => true,
+            Resource::Group(_) | Resource::Transaction(_) | Resource::Queue(_) => true,
             Resource::Cluster => false,
         };
         // Skip anonymous callers: `auth on` would deny their whole request, and that denial is
@@ -259,6 +259,7 @@ fn denial(
                 Resource::Topic(name) => format!("topic {}", shell_quote(name)),
                 Resource::Group(name) => format!("group {}", shell_quote(name)),
                 Resource::Transaction(name) => format!("transaction {}", shell_quote(name)),
+                Resource::Queue(name) => format!("queue {}", shell_quote(name)),
                 Resource::Cluster => "cluster".to_owned(),
             };
             let user = shell_quote(principal.name());

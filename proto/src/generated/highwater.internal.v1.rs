@@ -720,6 +720,208 @@ pub struct EpochFloorsImage {
     #[prost(uint64, tag = "3")]
     pub global: u64,
 }
+/// A queue's definition.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueImage {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The index of the command that created it; 0 in that command.
+    #[prost(uint64, tag = "2")]
+    pub id: u64,
+    /// Its topic's name.
+    #[prost(string, tag = "3")]
+    pub topic: ::prost::alloc::string::String,
+    /// Its topic's id.
+    #[prost(string, tag = "4")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// The settings that were set explicitly.
+    #[prost(btree_map = "string, string", tag = "5")]
+    pub settings: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Where it starts; absent means the first retained record.
+    #[prost(message, optional, tag = "6")]
+    pub start: ::core::option::Option<super::super::v1::Position>,
+    /// Starting offsets by partition, which take precedence over `start`.
+    #[prost(btree_map = "uint32, int64", tag = "7")]
+    pub start_offsets: ::prost::alloc::collections::BTreeMap<u32, i64>,
+    /// The topic's partition count at its creation; 0 in the command. Later partitions start at 0.
+    #[prost(uint32, tag = "8")]
+    pub initial_partitions: u32,
+}
+/// Changes a queue's settings.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UpdateQueue {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The queue's id.
+    #[prost(uint64, tag = "2")]
+    pub id: u64,
+    /// Settings to set.
+    #[prost(btree_map = "string, string", tag = "3")]
+    pub set: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Settings to reset to their defaults.
+    #[prost(string, repeated, tag = "4")]
+    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Deletes a queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteQueue {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The queue's id.
+    #[prost(uint64, tag = "2")]
+    pub id: u64,
+}
+/// A request, which the sender has authorized, for partitions that the receiving node leads.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CallQueueRequest {
+    /// The queue's name; empty for `describe`.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The queue's id.
+    #[prost(uint64, tag = "2")]
+    pub queue_id: u64,
+    /// The receiver first waits until it has applied the metadata up to this index.
+    #[prost(uint64, tag = "3")]
+    pub metadata_index: u64,
+    /// The partition. The first three requests ignore it, and cover all that the node leads.
+    #[prost(uint32, tag = "4")]
+    pub partition: u32,
+    /// The request.
+    #[prost(
+        oneof = "call_queue_request::Request",
+        tags = "5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
+    )]
+    pub request: ::core::option::Option<call_queue_request::Request>,
+}
+/// Nested message and enum types in `CallQueueRequest`.
+pub mod call_queue_request {
+    /// The request.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Request {
+        /// Describes queues.
+        #[prost(message, tag = "5")]
+        Describe(super::DescribeQueues),
+        /// Waits for at most this many milliseconds until a message may be ready, without locking one.
+        #[prost(uint32, tag = "6")]
+        AwaitReadyMs(u32),
+        /// Locks messages, without waiting.
+        #[prost(message, tag = "7")]
+        Acquire(super::AcquireMessages),
+        /// Waits until the partition has stored the queue's starting offset.
+        #[prost(message, tag = "8")]
+        AwaitStarted(super::AwaitStarted),
+        /// Settles messages.
+        #[prost(message, tag = "9")]
+        Settle(super::SettleMessages),
+        /// Lists unfinished messages.
+        #[prost(message, tag = "10")]
+        ListUnfinished(super::super::super::v1::QueueServiceListStuckRequest),
+        /// Moves the queue.
+        #[prost(message, tag = "11")]
+        Seek(super::super::super::v1::Position),
+        /// Makes messages ready.
+        #[prost(message, tag = "12")]
+        Retry(super::super::super::v1::QueueSelection),
+        /// Acknowledges messages.
+        #[prost(message, tag = "13")]
+        Skip(super::super::super::v1::QueueSelection),
+        /// Returns the partition's dead letters.
+        #[prost(message, tag = "14")]
+        Redrive(super::super::super::v1::QueueServiceRedriveRequest),
+    }
+}
+/// Selects queues.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeQueues {
+    /// Their ids, by name.
+    #[prost(btree_map = "string, uint64", tag = "1")]
+    pub queues: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
+    /// Whether to list workers, and to read the timestamp of each partition's oldest message.
+    #[prost(bool, tag = "2")]
+    pub with_details: bool,
+}
+/// Requests messages for a worker without a stream.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcquireMessages {
+    /// The worker's name.
+    #[prost(string, tag = "1")]
+    pub worker: ::prost::alloc::string::String,
+    /// The most messages to lock.
+    #[prost(uint64, tag = "2")]
+    pub count_max: u64,
+    /// Their approximate size limit.
+    #[prost(uint64, tag = "3")]
+    pub bytes_max: u64,
+    /// Whether the worker has no messages from other nodes.
+    #[prost(bool, tag = "4")]
+    pub is_idle: bool,
+}
+/// Waits for a queue's start.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitStarted {}
+/// Settles messages of one partition for a worker without a stream.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SettleMessages {
+    /// The worker's name.
+    #[prost(string, tag = "1")]
+    pub worker: ::prost::alloc::string::String,
+    /// The actions.
+    #[prost(message, repeated, tag = "2")]
+    pub settlements: ::prost::alloc::vec::Vec<super::super::v1::Settlement>,
+}
+/// The response of a node. Only the fields that belong to the request are set.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CallQueueResponse {
+    /// For `describe`: the queues, by id.
+    #[prost(btree_map = "uint64, message", tag = "1")]
+    pub described: ::prost::alloc::collections::BTreeMap<u64, DescribedQueue>,
+    /// For `await_ready_ms`: whether a message may be ready.
+    #[prost(bool, tag = "2")]
+    pub is_ready: bool,
+    /// For `acquire`: the locked messages.
+    #[prost(message, optional, tag = "3")]
+    pub delivery: ::core::option::Option<super::super::v1::WorkDelivery>,
+    /// For `settle`: the receipts whose lock is lost.
+    #[prost(message, repeated, tag = "4")]
+    pub stale: ::prost::alloc::vec::Vec<super::super::v1::QueueReceipt>,
+    /// For `settle`: the receipts whose lock a new leader keeps, but cannot confirm yet.
+    #[prost(message, repeated, tag = "5")]
+    pub unconfirmed: ::prost::alloc::vec::Vec<super::super::v1::QueueReceipt>,
+    /// For `list_unfinished`: the messages.
+    #[prost(message, repeated, tag = "6")]
+    pub unfinished: ::prost::alloc::vec::Vec<super::super::v1::UnfinishedMessage>,
+    /// For `seek`: the new ack floor.
+    #[prost(int64, tag = "7")]
+    pub ack_floor: i64,
+    /// For `retry` and `skip`: the number of messages whose state changed.
+    #[prost(uint64, tag = "8")]
+    pub changed: u64,
+    /// For `redrive`: its outcome.
+    #[prost(message, optional, tag = "9")]
+    pub redriven: ::core::option::Option<super::super::v1::QueueServiceRedriveResponse>,
+}
+/// A queue's state on one node.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribedQueue {
+    /// The partitions that the node leads.
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<super::super::v1::QueuePartition>,
+    /// The workers of those partitions.
+    #[prost(message, repeated, tag = "2")]
+    pub workers: ::prost::alloc::vec::Vec<super::super::v1::QueueWorker>,
+}
 /// Requests the state of the metadata group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeQuorumRequest {}
@@ -1531,7 +1733,7 @@ pub struct MetadataCommand {
     /// The command type.
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40, 41, 45, 60"
+        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40, 41, 45, 60, 70, 71, 72"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -1609,6 +1811,15 @@ pub mod metadata_command {
         /// A request to create a topic was rejected. Feature level 6.
         #[prost(message, tag = "60")]
         RejectTopic(super::RejectTopic),
+        /// Creates a queue. Feature level 6.
+        #[prost(message, tag = "70")]
+        CreateQueue(super::QueueImage),
+        /// Changes a queue's settings. Feature level 6.
+        #[prost(message, tag = "71")]
+        UpdateQueue(super::UpdateQueue),
+        /// Deletes a queue. Feature level 6.
+        #[prost(message, tag = "72")]
+        DeleteQueue(super::DeleteQueue),
     }
 }
 /// Identifies a command across retries.
@@ -1988,6 +2199,9 @@ pub struct MetadataImage {
         ::prost::alloc::string::String,
         u64,
     >,
+    /// Queues, by name. Empty below feature level 6.
+    #[prost(message, repeated, tag = "70")]
+    pub queues: ::prost::alloc::vec::Vec<QueueImage>,
 }
 /// A registered service instance.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2689,6 +2903,33 @@ pub mod node_service_client {
                         "highwater.internal.v1.NodeService",
                         "ForwardFindEpoch",
                     ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// A client's request for a queue, for partitions that this node leads. Requires feature level 6.
+        pub async fn call_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CallQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CallQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.NodeService/CallQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.internal.v1.NodeService", "CallQueue"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -3498,6 +3739,14 @@ pub mod node_service_server {
             tonic::Response<super::super::super::v1::FindEpochResponse>,
             tonic::Status,
         >;
+        /// A client's request for a queue, for partitions that this node leads. Requires feature level 6.
+        async fn call_queue(
+            &self,
+            request: tonic::Request<super::CallQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CallQueueResponse>,
+            tonic::Status,
+        >;
         /// A client's Trim, for a partition this node leads.
         async fn forward_trim(
             &self,
@@ -4217,6 +4466,51 @@ pub mod node_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ForwardFindEpochSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.NodeService/CallQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct CallQueueSvc<T: NodeService>(pub Arc<T>);
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<super::CallQueueRequest>
+                    for CallQueueSvc<T> {
+                        type Response = super::CallQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CallQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeService>::call_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CallQueueSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -296,8 +296,9 @@ impl RightWord {
         }
     }
 }
-/// The type of resource that a permission applies to. The number 4 is valid too, and means a
-/// transaction's name. It has no value here, because generated enums may be matched exhaustively.
+/// The type of resource that a permission applies to. The numbers 4 (a transaction's name) and 5 (a
+/// queue) are valid too. They have no values here, because generated enums may be matched
+/// exhaustively.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ResourceKind {
@@ -528,8 +529,8 @@ pub mod access_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Lists all users with their API keys and permissions. Secrets are never returned. Permissions on
-        /// transactions are in `other_rights`, unless the request has the header
-        /// `highwater-resource-kind-max: 4`.
+        /// transactions and queues are in `other_rights`, unless the request has the header
+        /// `highwater-resource-kind-max: 5`.
         pub async fn list_users(
             &mut self,
             request: impl tonic::IntoRequest<super::ListUsersRequest>,
@@ -743,8 +744,8 @@ pub mod access_service_server {
             tonic::Status,
         >;
         /// Lists all users with their API keys and permissions. Secrets are never returned. Permissions on
-        /// transactions are in `other_rights`, unless the request has the header
-        /// `highwater-resource-kind-max: 4`.
+        /// transactions and queues are in `other_rights`, unless the request has the header
+        /// `highwater-resource-kind-max: 5`.
         async fn list_users(
             &self,
             request: tonic::Request<super::ListUsersRequest>,
@@ -1629,6 +1630,2150 @@ impl Compression {
             "COMPRESSION_ZSTD" => Some(Self::Zstd),
             _ => None,
         }
+    }
+}
+/// A queue's definition.
+///
+/// Settings, with their defaults. A duration needs a unit: ms, s, m, h or d.
+///
+/// ```text,text
+/// order              none          none, key (one message in flight per key) or partition
+/// lock               30s           how long a delivery or an extension locks a message
+/// lock_max           12h           the limit of one delivery's lock, with all extensions
+/// max_deliveries     10            deliveries before the message has failed
+/// backoff            1s            the delay after the first failed delivery; it then doubles
+/// backoff_max        10m           the limit of that delay
+/// unacked_max        10000         delivered, unfinished messages in each partition
+/// on_failure         dead-letter   for rejected and failed messages: dead-letter, keep or drop
+/// dead_letter_topic  NAME.dead-letter
+/// retention          topic         topic, hold or acknowledged
+/// isolation          committed     committed or uncommitted
+/// paused             false         whether deliveries are suspended
+/// ```
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Queue {
+    /// The name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Distinguishes queues that had the same name. Never 0.
+    #[prost(uint64, tag = "2")]
+    pub id: u64,
+    /// The topic's name.
+    #[prost(string, tag = "3")]
+    pub topic: ::prost::alloc::string::String,
+    /// The topic's id.
+    #[prost(string, tag = "4")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// Whether the topic was deleted. The queue never attaches to a new topic of that name.
+    #[prost(bool, tag = "5")]
+    pub is_topic_deleted: bool,
+    /// The topic's partition count; 0 if it was deleted.
+    #[prost(uint32, tag = "6")]
+    pub partition_count: u32,
+    /// Every setting, with its value in canonical form.
+    #[prost(btree_map = "string, string", tag = "7")]
+    pub settings: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// The settings that were set explicitly, in canonical form.
+    #[prost(btree_map = "string, string", tag = "8")]
+    pub overrides: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// Creates a queue.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceCreateRequest {
+    /// 1 to 237 letters, digits, '.', '\_' or '-', not starting with "\_\_". `GROUP:TOPIC` is valid too,
+    /// and is the queue of a Kafka share group.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The topic, which must exist.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// Settings that differ from the defaults.
+    #[prost(btree_map = "string, string", tag = "3")]
+    pub settings: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Where the queue starts in each partition; absent means the first retained record. An offset
+    /// outside the log is moved to its nearest end. In partitions that are added later, it starts at 0.
+    #[prost(message, optional, tag = "4")]
+    pub start: ::core::option::Option<Position>,
+    /// Starting offsets by partition, which take precedence over `start`.
+    #[prost(btree_map = "uint32, int64", tag = "5")]
+    pub start_offsets: ::prost::alloc::collections::BTreeMap<u32, i64>,
+    /// Succeeds without a change if the topic already has a queue of this name.
+    #[prost(bool, tag = "6")]
+    pub if_not_exists: bool,
+    /// Checks the request, and changes nothing. The response's queue then has the id 0.
+    #[prost(bool, tag = "7")]
+    pub validate_only: bool,
+}
+/// The queue exists.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceCreateResponse {
+    /// The queue.
+    #[prost(message, optional, tag = "1")]
+    pub queue: ::core::option::Option<Queue>,
+    /// False if `if_not_exists` found the queue.
+    #[prost(bool, tag = "2")]
+    pub is_new: bool,
+}
+/// Requests one queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceGetRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Returns only the definition, without contacting the partitions' leaders.
+    #[prost(bool, tag = "2")]
+    pub definition_only: bool,
+}
+/// One queue.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceGetResponse {
+    /// Its definition.
+    #[prost(message, optional, tag = "1")]
+    pub queue: ::core::option::Option<Queue>,
+    /// Every partition, in order. Empty if the topic was deleted.
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<QueuePartition>,
+    /// The connected workers, sorted by name. At most 1,000.
+    #[prost(message, repeated, tag = "3")]
+    pub workers: ::prost::alloc::vec::Vec<QueueWorker>,
+}
+/// Numbers of offsets. The first seven add up to the offsets between the queue's start and the high
+/// watermark.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueCounts {
+    /// Waiting for a worker.
+    #[prost(uint64, tag = "1")]
+    pub ready: u64,
+    /// Locked by a worker.
+    #[prost(uint64, tag = "2")]
+    pub in_flight: u64,
+    /// Waiting for the end of a backoff.
+    #[prost(uint64, tag = "3")]
+    pub delayed: u64,
+    /// Being copied to the dead-letter topic.
+    #[prost(uint64, tag = "4")]
+    pub dead_lettering: u64,
+    /// Failed, and kept until an operator retries or skips them.
+    #[prost(uint64, tag = "5")]
+    pub stuck: u64,
+    /// Finished, including dead letters, dropped messages and offsets without an event.
+    #[prost(uint64, tag = "6")]
+    pub acknowledged: u64,
+    /// Deleted by retention before they were finished.
+    #[prost(uint64, tag = "7")]
+    pub expired: u64,
+    /// Copied to the dead-letter topic so far.
+    #[prost(uint64, tag = "8")]
+    pub dead_lettered: u64,
+    /// Discarded by `on_failure=drop` so far.
+    #[prost(uint64, tag = "9")]
+    pub dropped: u64,
+}
+/// A queue's state in one partition.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueuePartition {
+    /// The partition.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// Why it is or is not delivering.
+    #[prost(enumeration = "QueuePartitionState", tag = "2")]
+    pub state: i32,
+    /// Its messages, by state.
+    #[prost(message, optional, tag = "3")]
+    pub counts: ::core::option::Option<QueueCounts>,
+    /// Its leader; 0 if there is none.
+    #[prost(uint64, tag = "4")]
+    pub leader_node_id: u64,
+    /// The offset at which the queue started.
+    #[prost(int64, tag = "5")]
+    pub start_offset: i64,
+    /// Every message below this offset is finished, unless an operator has reopened it.
+    #[prost(int64, tag = "6")]
+    pub ack_floor: i64,
+    /// The first offset that cannot be delivered yet.
+    #[prost(int64, tag = "7")]
+    pub high_watermark: i64,
+    /// The oldest unfinished message, if it holds back others.
+    #[prost(int64, optional, tag = "8")]
+    pub blocking_offset: ::core::option::Option<i64>,
+    /// When the earliest backoff ends, in milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "9")]
+    pub delayed_until_ms: ::core::option::Option<i64>,
+    /// The timestamp of the oldest unfinished message, in milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "10")]
+    pub oldest_timestamp_ms: ::core::option::Option<i64>,
+    /// The lowest unfinished offset, including reopened messages; the high watermark if there is none.
+    #[prost(int64, tag = "11")]
+    pub first_unfinished_offset: i64,
+}
+/// A worker that is connected, or holds locks.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueWorker {
+    /// Its name, for people to read.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The number of messages that it holds.
+    #[prost(uint64, tag = "2")]
+    pub in_flight: u64,
+}
+/// Requests a page of queues.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceListRequest {
+    /// Only queues of this topic; empty for all.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Only names after this one: the last name of the previous page.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+    /// The size of the page, at most 1,000; 0 means 1,000.
+    #[prost(uint32, tag = "3")]
+    pub count_max: u32,
+    /// Whether to request the counts from the partitions' leaders.
+    #[prost(bool, tag = "4")]
+    pub with_counts: bool,
+}
+/// A page of queues.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceListResponse {
+    /// The queues, by name.
+    #[prost(message, repeated, tag = "1")]
+    pub queues: ::prost::alloc::vec::Vec<QueueSummary>,
+    /// Whether more queues follow.
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+}
+/// A queue in a list.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueSummary {
+    /// Its definition.
+    #[prost(message, optional, tag = "1")]
+    pub queue: ::core::option::Option<Queue>,
+    /// With `with_counts`: the sums over the partitions whose leader responded.
+    #[prost(message, optional, tag = "2")]
+    pub counts: ::core::option::Option<QueueCounts>,
+    /// With `with_counts`: the number of partitions whose leader did not respond.
+    #[prost(uint32, tag = "3")]
+    pub partitions_missing: u32,
+    /// With `with_counts`: the state of the partition that most needs attention.
+    #[prost(enumeration = "QueuePartitionState", tag = "4")]
+    pub state: i32,
+}
+/// Changes a queue's settings.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceUpdateRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Settings to set. `order` is fixed when the queue is created.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub set: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Settings to reset to their defaults.
+    #[prost(string, repeated, tag = "3")]
+    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Checks the request, and changes nothing.
+    #[prost(bool, tag = "4")]
+    pub validate_only: bool,
+}
+/// The settings were changed.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceUpdateResponse {
+    /// The queue with its new settings.
+    #[prost(message, optional, tag = "1")]
+    pub queue: ::core::option::Option<Queue>,
+}
+/// Deletes a queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceDeleteRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// If not 0, the request fails with UNKNOWN_QUEUE unless the queue has this id.
+    #[prost(uint64, tag = "2")]
+    pub queue_id: u64,
+}
+/// The queue was deleted.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceDeleteResponse {}
+/// Identifies one delivery of a message. Return it unchanged.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueReceipt {
+    /// The message's partition.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// The message's offset.
+    #[prost(int64, tag = "2")]
+    pub offset: i64,
+    /// The delivery's id.
+    #[prost(fixed64, tag = "3")]
+    pub delivery_id: u64,
+    /// Changes with each Seek.
+    #[prost(uint64, tag = "4")]
+    pub generation: u64,
+}
+/// A locked message.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueMessage {
+    /// Identifies this delivery.
+    #[prost(message, optional, tag = "1")]
+    pub receipt: ::core::option::Option<QueueReceipt>,
+    /// The event.
+    #[prost(message, optional, tag = "2")]
+    pub record: ::core::option::Option<FetchedRecord>,
+    /// 1 for the first delivery, plus 1 for each failed one.
+    #[prost(uint32, tag = "3")]
+    pub delivery_count: u32,
+}
+/// One action on some messages.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Settlement {
+    /// The action.
+    #[prost(enumeration = "SettleAction", tag = "1")]
+    pub action: i32,
+    /// The messages. A request has at most 10,000 receipts in all.
+    #[prost(message, repeated, tag = "2")]
+    pub receipts: ::prost::alloc::vec::Vec<QueueReceipt>,
+    /// For RETRY and REJECT: the error, which operators see. The broker shortens a long one.
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+    /// For RETRY: replaces the backoff. For RELEASE: delays the next delivery. At most 12 hours.
+    #[prost(uint64, optional, tag = "4")]
+    pub delay_ms: ::core::option::Option<u64>,
+}
+/// Receipts whose action failed for one cause.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SettlementFailure {
+    /// The receipts, as they were sent.
+    #[prost(message, repeated, tag = "1")]
+    pub receipts: ::prost::alloc::vec::Vec<QueueReceipt>,
+    /// STALE_RECEIPT if the lock is lost for good. After a retriable error, such as NOT_LEADER or
+    /// OUTCOME_UNKNOWN, send the action to the partition's current leader.
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<ErrorDetail>,
+}
+/// What a worker sends on a Work stream.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkRequest {
+    /// The message type.
+    #[prost(oneof = "work_request::Message", tags = "1, 2, 3")]
+    pub message: ::core::option::Option<work_request::Message>,
+}
+/// Nested message and enum types in `WorkRequest`.
+pub mod work_request {
+    /// The message type.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Message {
+        /// Sent first, exactly once.
+        #[prost(message, tag = "1")]
+        Open(super::WorkOpen),
+        /// Requests messages.
+        #[prost(message, tag = "2")]
+        Pull(super::WorkPull),
+        /// Settles or extends messages.
+        #[prost(message, tag = "3")]
+        Settle(super::WorkSettle),
+    }
+}
+/// Opens a Work stream.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkOpen {
+    /// Identifies the client. Its `client_id` is the worker's name for operators.
+    #[prost(message, optional, tag = "1")]
+    pub client: ::core::option::Option<ClientInfo>,
+    /// The queue's name.
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    /// If not 0, the stream fails with UNKNOWN_QUEUE unless the queue has this id.
+    #[prost(uint64, tag = "3")]
+    pub queue_id: u64,
+    /// Random, not 0, and the same on all streams of one worker, also after a reconnect.
+    #[prost(fixed64, tag = "4")]
+    pub worker_id: u64,
+}
+/// Requests messages. Each pull gets exactly one WorkDelivery, in order. A pull that is still
+/// waiting when the next one arrives gets an empty one, so a pull of 0 messages cancels it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkPull {
+    /// The most messages to deliver; capped at 10,000.
+    #[prost(uint32, tag = "1")]
+    pub count_max: u32,
+    /// The approximate size limit, capped at 2 MiB; 0 means 1 MiB. The last message may exceed it.
+    #[prost(uint32, tag = "2")]
+    pub bytes_max: u32,
+    /// How long to wait for the first message, at most 60,000; 0 returns immediately.
+    #[prost(uint32, tag = "3")]
+    pub wait_ms_max: u32,
+    /// Whether the worker holds messages from other nodes. A worker that sets this must obey
+    /// `must_drain`.
+    #[prost(bool, tag = "4")]
+    pub is_busy_elsewhere: bool,
+}
+/// Settles or extends messages. Requests may be pipelined, and their responses may be reordered.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkSettle {
+    /// Returned in the response.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The actions, which are applied in order.
+    #[prost(message, repeated, tag = "2")]
+    pub settlements: ::prost::alloc::vec::Vec<Settlement>,
+}
+/// What a broker sends on a Work stream. An error that concerns the whole queue ends the stream.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkResponse {
+    /// The message type.
+    #[prost(oneof = "work_response::Message", tags = "1, 2, 3, 4, 5")]
+    pub message: ::core::option::Option<work_response::Message>,
+}
+/// Nested message and enum types in `WorkResponse`.
+pub mod work_response {
+    /// The message type.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Message {
+        /// Sent first, and again when the settings or the node's partitions change.
+        #[prost(message, tag = "1")]
+        Assignment(super::WorkAssignment),
+        /// Messages may be ready. Sent when no pull is waiting, and at most once between two pulls.
+        #[prost(message, tag = "2")]
+        Ready(super::WorkReady),
+        /// The response to a pull.
+        #[prost(message, tag = "3")]
+        Delivery(super::WorkDelivery),
+        /// The response to a WorkSettle, after its outcomes are committed.
+        #[prost(message, tag = "4")]
+        Settled(super::WorkSettled),
+        /// Sent after one idle second.
+        #[prost(message, tag = "5")]
+        Heartbeat(super::WorkHeartbeat),
+    }
+}
+/// The queue, and the partitions that this stream serves.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkAssignment {
+    /// The responding broker.
+    #[prost(message, optional, tag = "1")]
+    pub broker: ::core::option::Option<BrokerInfo>,
+    /// The queue.
+    #[prost(message, optional, tag = "2")]
+    pub queue: ::core::option::Option<Queue>,
+    /// The partitions that this node leads, in order. If they or the queue's partition count have
+    /// changed, the worker refreshes the topic's leaders, and extends its locks at the new ones.
+    #[prost(uint32, repeated, tag = "3")]
+    pub partitions: ::prost::alloc::vec::Vec<u32>,
+}
+/// A pull would probably return messages. Another worker may take them first.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkReady {}
+/// Locked messages, in offset order within each partition.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkDelivery {
+    /// The messages; empty if none became ready in time.
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<QueueMessage>,
+    /// The duration of their locks.
+    #[prost(uint64, tag = "2")]
+    pub lock_ms: u64,
+    /// A message that two lost workers held is delivered alone: it is this delivery's only message, or
+    /// it waits for an idle worker. The worker should pull nothing more, from any node, until it holds
+    /// nothing or, if this delivery is empty, for 1 s.
+    #[prost(bool, tag = "3")]
+    pub must_drain: bool,
+}
+/// The outcome of a WorkSettle.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkSettled {
+    /// The request's id.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Every receipt that is not listed here succeeded.
+    #[prost(message, repeated, tag = "2")]
+    pub failures: ::prost::alloc::vec::Vec<SettlementFailure>,
+}
+/// A keepalive on an idle Work stream.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkHeartbeat {}
+/// Requests messages.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceReceiveRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// If not 0, the request fails with UNKNOWN_QUEUE unless the queue has this id.
+    #[prost(uint64, tag = "2")]
+    pub queue_id: u64,
+    /// The most messages to return, at most 10,000; 0 means 1.
+    #[prost(uint32, tag = "3")]
+    pub count_max: u32,
+    /// The approximate size limit, capped at 2 MiB; 0 means 1 MiB. The last message may exceed it.
+    #[prost(uint32, tag = "4")]
+    pub bytes_max: u32,
+    /// How long to wait for the first message, at most 60,000; 0 returns immediately.
+    #[prost(uint32, tag = "5")]
+    pub wait_ms_max: u32,
+    /// The worker's name for operators; empty means the caller's user name or address.
+    #[prost(string, tag = "6")]
+    pub worker: ::prost::alloc::string::String,
+}
+/// Locked messages.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceReceiveResponse {
+    /// The queue's id, to pass to Acknowledge.
+    #[prost(uint64, tag = "1")]
+    pub queue_id: u64,
+    /// The queue's topic.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// The messages; empty if none became ready in time.
+    #[prost(message, repeated, tag = "3")]
+    pub messages: ::prost::alloc::vec::Vec<QueueMessage>,
+    /// The duration of their locks.
+    #[prost(uint64, tag = "4")]
+    pub lock_ms: u64,
+}
+/// Settles or extends messages.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceAcknowledgeRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// If not 0, the request fails with UNKNOWN_QUEUE unless the queue has this id.
+    #[prost(uint64, tag = "2")]
+    pub queue_id: u64,
+    /// The actions, which are applied in order.
+    #[prost(message, repeated, tag = "3")]
+    pub settlements: ::prost::alloc::vec::Vec<Settlement>,
+}
+/// The outcomes.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceAcknowledgeResponse {
+    /// Every receipt that is not listed here succeeded.
+    #[prost(message, repeated, tag = "1")]
+    pub failures: ::prost::alloc::vec::Vec<SettlementFailure>,
+}
+/// A message's place in the queue's topic.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueOffset {
+    /// The partition.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// The offset.
+    #[prost(int64, tag = "2")]
+    pub offset: i64,
+}
+/// Requests a page of unfinished messages.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceListStuckRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Only this partition.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
+    /// Only messages in one of these states; empty for all.
+    #[prost(enumeration = "QueueMessageState", repeated, tag = "3")]
+    pub states: ::prost::alloc::vec::Vec<i32>,
+    /// Only messages after this one: the last of the previous page.
+    #[prost(message, optional, tag = "4")]
+    pub after: ::core::option::Option<QueueOffset>,
+    /// The size of the page, at most 1,000; 0 means 100.
+    #[prost(uint32, tag = "5")]
+    pub count_max: u32,
+}
+/// A page of unfinished messages.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceListStuckResponse {
+    /// The messages, by partition and offset.
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<UnfinishedMessage>,
+    /// Whether more messages follow.
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+    /// The partitions whose leader did not respond.
+    #[prost(uint32, repeated, tag = "3")]
+    pub partitions_missing: ::prost::alloc::vec::Vec<u32>,
+}
+/// A message that was delivered but is not finished.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnfinishedMessage {
+    /// Its partition.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// Its offset.
+    #[prost(int64, tag = "2")]
+    pub offset: i64,
+    /// Its state.
+    #[prost(enumeration = "QueueMessageState", tag = "3")]
+    pub state: i32,
+    /// The first 256 bytes of its key. Absent if it has none, or the caller may not consume the topic.
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The number of deliveries so far, including one in flight.
+    #[prost(uint32, tag = "5")]
+    pub delivery_count: u32,
+    /// Why the last delivery failed. Empty if none did, or the caller may not consume the topic.
+    #[prost(string, tag = "6")]
+    pub reason: ::prost::alloc::string::String,
+    /// The event's timestamp, in milliseconds since the Unix epoch; absent if it cannot be read.
+    #[prost(int64, optional, tag = "7")]
+    pub timestamp_ms: ::core::option::Option<i64>,
+    /// The name of the worker that holds it.
+    #[prost(string, tag = "8")]
+    pub worker: ::prost::alloc::string::String,
+    /// When its lock or backoff ends, in milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "9")]
+    pub until_ms: ::core::option::Option<i64>,
+}
+/// Moves a queue. After an error, some partitions may have moved.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceSeekRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Only this partition. Required for an offset, unless the topic has one partition.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
+    /// The first message to deliver. An offset outside the log fails with OFFSET_OUT_OF_RANGE.
+    #[prost(message, optional, tag = "3")]
+    pub position: ::core::option::Option<Position>,
+}
+/// The queue was moved.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueServiceSeekResponse {
+    /// The new ack floor of each partition that was moved.
+    #[prost(message, repeated, tag = "1")]
+    pub floors: ::prost::alloc::vec::Vec<QueueOffset>,
+}
+/// Selects messages for Retry and Skip.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueSelection {
+    /// Only this partition. Required with `offsets`, unless the topic has one partition.
+    #[prost(uint32, optional, tag = "1")]
+    pub partition: ::core::option::Option<u32>,
+    /// Messages by offset, at most 10,000.
+    #[prost(int64, repeated, tag = "2")]
+    pub offsets: ::prost::alloc::vec::Vec<i64>,
+    /// Selects every stuck message. Exactly one of this and `offsets` must be set.
+    #[prost(bool, tag = "3")]
+    pub all_stuck: bool,
+}
+/// Makes stuck, delayed or acknowledged messages ready.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceRetryRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The messages.
+    #[prost(message, optional, tag = "2")]
+    pub selection: ::core::option::Option<QueueSelection>,
+}
+/// The messages are ready.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceRetryResponse {
+    /// The number of messages whose state changed.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+}
+/// Acknowledges unfinished messages.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceSkipRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The messages.
+    #[prost(message, optional, tag = "2")]
+    pub selection: ::core::option::Option<QueueSelection>,
+}
+/// The messages are acknowledged.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceSkipResponse {
+    /// The number of messages whose state changed.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+}
+/// Returns dead letters to their queue by reopening the original messages, so that no other reader
+/// of the topic sees them again. Also needs `consume` on the dead-letter topic.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceRedriveRequest {
+    /// The queue's name.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The most dead letters to return, at most 10,000; 0 means 10,000.
+    #[prost(uint32, tag = "2")]
+    pub count_max: u32,
+    /// If an original has been deleted, publishes the dead letter to the queue's topic, where every
+    /// reader sees it. Needs `publish` on that topic.
+    #[prost(bool, tag = "3")]
+    pub republish: bool,
+}
+/// The outcome of a redrive.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueServiceRedriveResponse {
+    /// The number of original messages that are ready again.
+    #[prost(uint64, tag = "1")]
+    pub reopened: u64,
+    /// The number of dead letters that were published again.
+    #[prost(uint64, tag = "2")]
+    pub republished: u64,
+    /// The number of dead letters that were not returned because the original has been deleted.
+    #[prost(uint64, tag = "3")]
+    pub missing: u64,
+    /// Whether a limit ended the call before the last dead letter; call again to continue.
+    #[prost(bool, tag = "4")]
+    pub has_more: bool,
+}
+/// Why a partition is or is not delivering.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum QueuePartitionState {
+    /// Never sent.
+    Unspecified = 0,
+    /// Messages are ready, and workers are connected.
+    Flowing = 1,
+    /// No message is ready, in flight or delayed.
+    CaughtUp = 2,
+    /// Messages are ready, but no worker is connected.
+    NoWorkers = 3,
+    /// Workers hold every message that can be delivered.
+    AllInFlight = 4,
+    /// The next delivery follows a backoff, at `delayed_until_ms`.
+    Delayed = 5,
+    /// Every ready message waits for an earlier one with its key.
+    BlockedByKeys = 6,
+    /// The partition has reached `unacked_max`.
+    TooManyUnacknowledged = 7,
+    /// A new leader is waiting for workers to report their locks.
+    WorkersReconnecting = 8,
+    /// The setting `paused` is true.
+    Paused = 9,
+    /// No leader responded, so the counts are unknown.
+    LeaderMissing = 10,
+}
+impl QueuePartitionState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "QUEUE_PARTITION_STATE_UNSPECIFIED",
+            Self::Flowing => "QUEUE_PARTITION_STATE_FLOWING",
+            Self::CaughtUp => "QUEUE_PARTITION_STATE_CAUGHT_UP",
+            Self::NoWorkers => "QUEUE_PARTITION_STATE_NO_WORKERS",
+            Self::AllInFlight => "QUEUE_PARTITION_STATE_ALL_IN_FLIGHT",
+            Self::Delayed => "QUEUE_PARTITION_STATE_DELAYED",
+            Self::BlockedByKeys => "QUEUE_PARTITION_STATE_BLOCKED_BY_KEYS",
+            Self::TooManyUnacknowledged => {
+                "QUEUE_PARTITION_STATE_TOO_MANY_UNACKNOWLEDGED"
+            }
+            Self::WorkersReconnecting => "QUEUE_PARTITION_STATE_WORKERS_RECONNECTING",
+            Self::Paused => "QUEUE_PARTITION_STATE_PAUSED",
+            Self::LeaderMissing => "QUEUE_PARTITION_STATE_LEADER_MISSING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "QUEUE_PARTITION_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "QUEUE_PARTITION_STATE_FLOWING" => Some(Self::Flowing),
+            "QUEUE_PARTITION_STATE_CAUGHT_UP" => Some(Self::CaughtUp),
+            "QUEUE_PARTITION_STATE_NO_WORKERS" => Some(Self::NoWorkers),
+            "QUEUE_PARTITION_STATE_ALL_IN_FLIGHT" => Some(Self::AllInFlight),
+            "QUEUE_PARTITION_STATE_DELAYED" => Some(Self::Delayed),
+            "QUEUE_PARTITION_STATE_BLOCKED_BY_KEYS" => Some(Self::BlockedByKeys),
+            "QUEUE_PARTITION_STATE_TOO_MANY_UNACKNOWLEDGED" => {
+                Some(Self::TooManyUnacknowledged)
+            }
+            "QUEUE_PARTITION_STATE_WORKERS_RECONNECTING" => {
+                Some(Self::WorkersReconnecting)
+            }
+            "QUEUE_PARTITION_STATE_PAUSED" => Some(Self::Paused),
+            "QUEUE_PARTITION_STATE_LEADER_MISSING" => Some(Self::LeaderMissing),
+            _ => None,
+        }
+    }
+}
+/// What a worker does with a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SettleAction {
+    /// Not valid.
+    Unspecified = 0,
+    /// The message is finished. This succeeds even after the lock was lost, unless another worker
+    /// holds the message or the queue was moved by Seek. Repeating it succeeds too.
+    Acknowledge = 1,
+    /// The delivery failed. The message is delivered again after a backoff, if it has deliveries left.
+    Retry = 2,
+    /// The message can never be handled, and `on_failure` applies at once.
+    Reject = 3,
+    /// Restarts the lock, up to `lock_max`. On a new stream or a new leader, this also reports that
+    /// the worker still holds the message, and must arrive within 2 s. Success confirms the lock: no
+    /// other worker gets the message within 1 s of when the request was sent, even if the leader
+    /// fails, unless the lock is shorter than that.
+    Extend = 4,
+    /// Gives up the lock without counting a failure.
+    Release = 5,
+}
+impl SettleAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SETTLE_ACTION_UNSPECIFIED",
+            Self::Acknowledge => "SETTLE_ACTION_ACKNOWLEDGE",
+            Self::Retry => "SETTLE_ACTION_RETRY",
+            Self::Reject => "SETTLE_ACTION_REJECT",
+            Self::Extend => "SETTLE_ACTION_EXTEND",
+            Self::Release => "SETTLE_ACTION_RELEASE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SETTLE_ACTION_UNSPECIFIED" => Some(Self::Unspecified),
+            "SETTLE_ACTION_ACKNOWLEDGE" => Some(Self::Acknowledge),
+            "SETTLE_ACTION_RETRY" => Some(Self::Retry),
+            "SETTLE_ACTION_REJECT" => Some(Self::Reject),
+            "SETTLE_ACTION_EXTEND" => Some(Self::Extend),
+            "SETTLE_ACTION_RELEASE" => Some(Self::Release),
+            _ => None,
+        }
+    }
+}
+/// The state of a message that was delivered but is not finished.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum QueueMessageState {
+    /// Never sent.
+    Unspecified = 0,
+    /// It has failed before or was reopened, and waits for a worker.
+    Ready = 1,
+    /// A worker holds it.
+    InFlight = 2,
+    /// It waits for the end of a backoff.
+    Delayed = 3,
+    /// It is being copied to the dead-letter topic.
+    DeadLettering = 4,
+    /// It has failed, and is kept until an operator retries or skips it.
+    Stuck = 5,
+}
+impl QueueMessageState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "QUEUE_MESSAGE_STATE_UNSPECIFIED",
+            Self::Ready => "QUEUE_MESSAGE_STATE_READY",
+            Self::InFlight => "QUEUE_MESSAGE_STATE_IN_FLIGHT",
+            Self::Delayed => "QUEUE_MESSAGE_STATE_DELAYED",
+            Self::DeadLettering => "QUEUE_MESSAGE_STATE_DEAD_LETTERING",
+            Self::Stuck => "QUEUE_MESSAGE_STATE_STUCK",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "QUEUE_MESSAGE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "QUEUE_MESSAGE_STATE_READY" => Some(Self::Ready),
+            "QUEUE_MESSAGE_STATE_IN_FLIGHT" => Some(Self::InFlight),
+            "QUEUE_MESSAGE_STATE_DELAYED" => Some(Self::Delayed),
+            "QUEUE_MESSAGE_STATE_DEAD_LETTERING" => Some(Self::DeadLettering),
+            "QUEUE_MESSAGE_STATE_STUCK" => Some(Self::Stuck),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod queue_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Manages queues and delivers their messages. Every method needs feature level 6, and fails with
+    /// NOT_READY below it. Any node accepts a unary call, and forwards it to the partitions' leaders.
+    ///
+    /// A queue is a named view of one topic. Its partition leaders lock each message that they deliver,
+    /// and the worker then settles it. Receiving and settling need `consume` on the queue and on its
+    /// topic; Get, List and ListStuck need `see` on the queue; the other methods need `admin` on it.
+    ///
+    /// Errors: UNKNOWN_QUEUE, QUEUE_EXISTS, QUEUE_TOPIC_DELETED and STALE_RECEIPT are permanent.
+    #[derive(Debug, Clone)]
+    pub struct QueueServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl QueueServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> QueueServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> QueueServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            QueueServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Creates a queue and its dead-letter topic, and returns once every partition has stored the
+        /// queue's starting offset. Also needs `consume` on the topic. After a retriable error the queue
+        /// may exist: repeat the request with `if_not_exists`.
+        pub async fn create(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceCreateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceCreateResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Create",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Create"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Describes a queue, the state of each partition, and its workers.
+        pub async fn get(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceGetRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceGetResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Get",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Get"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the queues that the caller may see, in ascending order of name.
+        pub async fn list(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceListRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceListResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/List",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "List"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes settings. Locks and backoffs that have already begun keep their duration.
+        pub async fn update(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceUpdateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceUpdateResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Update",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Update"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a queue and its state. Its topic and dead-letter topic remain.
+        pub async fn delete(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceDeleteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceDeleteResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Delete",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Delete"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Works on the partitions of one queue that this node leads, now or later. A worker opens a
+        /// stream to every node that leads a partition of the topic.
+        ///
+        /// Half-closing the stream is a clean shutdown: the broker responds to the pending settlements,
+        /// releases the worker's other messages without counting a failure, and ends the stream. If the
+        /// stream breaks instead, the locks are kept for 2 s. After that, each counts as a failed delivery
+        /// unless the worker has reconnected and extended it.
+        pub async fn work(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::WorkRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::WorkResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Work",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Work"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Locks and returns messages from any partitions. Without a stream, the locks of a lost caller
+        /// are released only when they expire.
+        pub async fn receive(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceReceiveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceReceiveResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Receive",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Receive"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Settles or extends messages, and returns once the outcomes are committed.
+        pub async fn acknowledge(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceAcknowledgeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceAcknowledgeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Acknowledge",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Acknowledge"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists messages that were delivered but are not finished.
+        pub async fn list_stuck(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceListStuckRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceListStuckResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/ListStuck",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "ListStuck"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Moves the queue: earlier messages count as acknowledged, and all others are ready. Every
+        /// receipt of those partitions becomes stale.
+        pub async fn seek(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceSeekRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceSeekResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Seek",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Seek"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes messages ready again, with a full set of deliveries.
+        pub async fn retry(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceRetryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceRetryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Retry",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Retry"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Acknowledges messages that no worker has handled.
+        pub async fn skip(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceSkipRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceSkipResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Skip",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Skip"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns dead letters to this queue, oldest first. Each is returned once.
+        pub async fn redrive(
+            &mut self,
+            request: impl tonic::IntoRequest<super::QueueServiceRedriveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceRedriveResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.QueueService/Redrive",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.QueueService", "Redrive"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod queue_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with QueueServiceServer.
+    #[async_trait]
+    pub trait QueueService: std::marker::Send + std::marker::Sync + 'static {
+        /// Creates a queue and its dead-letter topic, and returns once every partition has stored the
+        /// queue's starting offset. Also needs `consume` on the topic. After a retriable error the queue
+        /// may exist: repeat the request with `if_not_exists`.
+        async fn create(
+            &self,
+            request: tonic::Request<super::QueueServiceCreateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceCreateResponse>,
+            tonic::Status,
+        >;
+        /// Describes a queue, the state of each partition, and its workers.
+        async fn get(
+            &self,
+            request: tonic::Request<super::QueueServiceGetRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceGetResponse>,
+            tonic::Status,
+        >;
+        /// Lists the queues that the caller may see, in ascending order of name.
+        async fn list(
+            &self,
+            request: tonic::Request<super::QueueServiceListRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceListResponse>,
+            tonic::Status,
+        >;
+        /// Changes settings. Locks and backoffs that have already begun keep their duration.
+        async fn update(
+            &self,
+            request: tonic::Request<super::QueueServiceUpdateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceUpdateResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a queue and its state. Its topic and dead-letter topic remain.
+        async fn delete(
+            &self,
+            request: tonic::Request<super::QueueServiceDeleteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceDeleteResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the Work method.
+        type WorkStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::WorkResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Works on the partitions of one queue that this node leads, now or later. A worker opens a
+        /// stream to every node that leads a partition of the topic.
+        ///
+        /// Half-closing the stream is a clean shutdown: the broker responds to the pending settlements,
+        /// releases the worker's other messages without counting a failure, and ends the stream. If the
+        /// stream breaks instead, the locks are kept for 2 s. After that, each counts as a failed delivery
+        /// unless the worker has reconnected and extended it.
+        async fn work(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::WorkStream>, tonic::Status>;
+        /// Locks and returns messages from any partitions. Without a stream, the locks of a lost caller
+        /// are released only when they expire.
+        async fn receive(
+            &self,
+            request: tonic::Request<super::QueueServiceReceiveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceReceiveResponse>,
+            tonic::Status,
+        >;
+        /// Settles or extends messages, and returns once the outcomes are committed.
+        async fn acknowledge(
+            &self,
+            request: tonic::Request<super::QueueServiceAcknowledgeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceAcknowledgeResponse>,
+            tonic::Status,
+        >;
+        /// Lists messages that were delivered but are not finished.
+        async fn list_stuck(
+            &self,
+            request: tonic::Request<super::QueueServiceListStuckRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceListStuckResponse>,
+            tonic::Status,
+        >;
+        /// Moves the queue: earlier messages count as acknowledged, and all others are ready. Every
+        /// receipt of those partitions becomes stale.
+        async fn seek(
+            &self,
+            request: tonic::Request<super::QueueServiceSeekRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceSeekResponse>,
+            tonic::Status,
+        >;
+        /// Makes messages ready again, with a full set of deliveries.
+        async fn retry(
+            &self,
+            request: tonic::Request<super::QueueServiceRetryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceRetryResponse>,
+            tonic::Status,
+        >;
+        /// Acknowledges messages that no worker has handled.
+        async fn skip(
+            &self,
+            request: tonic::Request<super::QueueServiceSkipRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceSkipResponse>,
+            tonic::Status,
+        >;
+        /// Returns dead letters to this queue, oldest first. Each is returned once.
+        async fn redrive(
+            &self,
+            request: tonic::Request<super::QueueServiceRedriveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::QueueServiceRedriveResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Manages queues and delivers their messages. Every method needs feature level 6, and fails with
+    /// NOT_READY below it. Any node accepts a unary call, and forwards it to the partitions' leaders.
+    ///
+    /// A queue is a named view of one topic. Its partition leaders lock each message that they deliver,
+    /// and the worker then settles it. Receiving and settling need `consume` on the queue and on its
+    /// topic; Get, List and ListStuck need `see` on the queue; the other methods need `admin` on it.
+    ///
+    /// Errors: UNKNOWN_QUEUE, QUEUE_EXISTS, QUEUE_TOPIC_DELETED and STALE_RECEIPT are permanent.
+    #[derive(Debug)]
+    pub struct QueueServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> QueueServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for QueueServiceServer<T>
+    where
+        T: QueueService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.QueueService/Create" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceCreateRequest>
+                    for CreateSvc<T> {
+                        type Response = super::QueueServiceCreateResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceCreateRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::create(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Get" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceGetRequest>
+                    for GetSvc<T> {
+                        type Response = super::QueueServiceGetResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceGetRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::get(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/List" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceListRequest>
+                    for ListSvc<T> {
+                        type Response = super::QueueServiceListResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceListRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Update" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceUpdateRequest>
+                    for UpdateSvc<T> {
+                        type Response = super::QueueServiceUpdateResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceUpdateRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::update(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Delete" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceDeleteRequest>
+                    for DeleteSvc<T> {
+                        type Response = super::QueueServiceDeleteResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceDeleteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::delete(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Work" => {
+                    #[allow(non_camel_case_types)]
+                    struct WorkSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::StreamingService<super::WorkRequest>
+                    for WorkSvc<T> {
+                        type Response = super::WorkResponse;
+                        type ResponseStream = T::WorkStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::work(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WorkSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Receive" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReceiveSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceReceiveRequest>
+                    for ReceiveSvc<T> {
+                        type Response = super::QueueServiceReceiveResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceReceiveRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::receive(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReceiveSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Acknowledge" => {
+                    #[allow(non_camel_case_types)]
+                    struct AcknowledgeSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceAcknowledgeRequest>
+                    for AcknowledgeSvc<T> {
+                        type Response = super::QueueServiceAcknowledgeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::QueueServiceAcknowledgeRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::acknowledge(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AcknowledgeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/ListStuck" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListStuckSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceListStuckRequest>
+                    for ListStuckSvc<T> {
+                        type Response = super::QueueServiceListStuckResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceListStuckRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::list_stuck(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListStuckSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Seek" => {
+                    #[allow(non_camel_case_types)]
+                    struct SeekSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceSeekRequest>
+                    for SeekSvc<T> {
+                        type Response = super::QueueServiceSeekResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceSeekRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::seek(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SeekSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Retry" => {
+                    #[allow(non_camel_case_types)]
+                    struct RetrySvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceRetryRequest>
+                    for RetrySvc<T> {
+                        type Response = super::QueueServiceRetryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceRetryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::retry(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RetrySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Skip" => {
+                    #[allow(non_camel_case_types)]
+                    struct SkipSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceSkipRequest>
+                    for SkipSvc<T> {
+                        type Response = super::QueueServiceSkipResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceSkipRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::skip(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SkipSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.QueueService/Redrive" => {
+                    #[allow(non_camel_case_types)]
+                    struct RedriveSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::QueueServiceRedriveRequest>
+                    for RedriveSvc<T> {
+                        type Response = super::QueueServiceRedriveResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::QueueServiceRedriveRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::redrive(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RedriveSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for QueueServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.QueueService";
+    impl<T> tonic::server::NamedService for QueueServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
     }
 }
 /// Requests a description of the cluster.
@@ -10639,7 +12784,7 @@ pub struct AclCheck {
     /// The operation.
     #[prost(enumeration = "AclOperation", tag = "3")]
     pub operation: i32,
-    /// A topic, a group, a transactional ID or the cluster.
+    /// A topic, a group, a queue, a transactional ID or the cluster.
     #[prost(enumeration = "AclResourceType", tag = "4")]
     pub resource_type: i32,
     /// The name of the resource; ignored for the cluster.
@@ -10694,6 +12839,8 @@ pub enum AclResourceType {
     DelegationToken = 6,
     /// A user, as the owner of delegation tokens.
     User = 7,
+    /// A queue. Kafka has no such type, so its clients do not see these rules.
+    Queue = 100,
 }
 impl AclResourceType {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -10709,6 +12856,7 @@ impl AclResourceType {
             Self::TransactionalId => "ACL_RESOURCE_TYPE_TRANSACTIONAL_ID",
             Self::DelegationToken => "ACL_RESOURCE_TYPE_DELEGATION_TOKEN",
             Self::User => "ACL_RESOURCE_TYPE_USER",
+            Self::Queue => "ACL_RESOURCE_TYPE_QUEUE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -10721,6 +12869,7 @@ impl AclResourceType {
             "ACL_RESOURCE_TYPE_TRANSACTIONAL_ID" => Some(Self::TransactionalId),
             "ACL_RESOURCE_TYPE_DELEGATION_TOKEN" => Some(Self::DelegationToken),
             "ACL_RESOURCE_TYPE_USER" => Some(Self::User),
+            "ACL_RESOURCE_TYPE_QUEUE" => Some(Self::Queue),
             _ => None,
         }
     }

@@ -2,9 +2,10 @@
 
 use highwater_proto::internal::{RightImage, RuleFilter};
 
-use crate::access::rights::ANY;
+use crate::access::rights::{ANY, QUEUE};
 
-/// Whether `filter` selects `rule`.
+/// Whether `filter` selects `rule`. Kafka's clients fail on a resource type that they do not know,
+/// so no filter selects a rule on a queue.
 pub(crate) fn filter_matches(filter: &RuleFilter, rule: &RightImage) -> bool {
     fn is<T: PartialEq>(wanted: &Option<T>, value: &T) -> bool {
         wanted.as_ref().is_none_or(|wanted| wanted == value)
@@ -14,7 +15,8 @@ pub(crate) fn filter_matches(filter: &RuleFilter, rule: &RightImage) -> bool {
         (true, false) => rule.name == *name || rule.name == ANY,
         (true, true) => name.starts_with(&rule.name),
     };
-    filter.name.as_ref().is_none_or(is_named)
+    rule.kind != QUEUE
+        && filter.name.as_ref().is_none_or(is_named)
         && is(&filter.kind, &rule.kind)
         && is(&filter.is_prefix, &rule.is_prefix)
         && is(&filter.principal, &rule.principal)

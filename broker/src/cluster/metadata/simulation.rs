@@ -369,6 +369,9 @@ impl Subject for Clients {
             }
             Command::CreateTopic(_) => "topics created",
             Command::RejectTopic(_) => "topics rejected",
+            Command::CreateQueue(_) => "queues created",
+            Command::UpdateQueue(_) => "queues changed",
+            Command::DeleteQueue(_) => "queues deleted",
             Command::UpdateTopic(_) => "topics changed",
             Command::DeleteTopic(_) => "topics deleted",
             Command::AddPartitions(_) => "topics given more partitions",

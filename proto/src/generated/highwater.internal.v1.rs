@@ -851,6 +851,9 @@ pub struct DescribeQueues {
     /// Whether to list workers, and to read the timestamp of each partition's oldest message.
     #[prost(bool, tag = "2")]
     pub with_details: bool,
+    /// Whether to report which messages are finished.
+    #[prost(bool, tag = "3")]
+    pub with_progress: bool,
 }
 /// Requests messages for a worker without a stream.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

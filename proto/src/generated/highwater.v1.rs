@@ -1732,6 +1732,9 @@ pub struct QueueServiceGetRequest {
     /// Returns only the definition, without contacting the partitions' leaders.
     #[prost(bool, tag = "2")]
     pub definition_only: bool,
+    /// Also returns each partition's `progress`.
+    #[prost(bool, tag = "3")]
+    pub with_progress: bool,
 }
 /// One queue.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1779,7 +1782,7 @@ pub struct QueueCounts {
     pub dropped: u64,
 }
 /// A queue's state in one partition.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueuePartition {
     /// The partition.
     #[prost(uint32, tag = "1")]
@@ -1814,6 +1817,20 @@ pub struct QueuePartition {
     /// The lowest unfinished offset, including reopened messages; the high watermark if there is none.
     #[prost(int64, tag = "11")]
     pub first_unfinished_offset: i64,
+    /// Which messages are finished. Only with `with_progress`.
+    #[prost(message, optional, tag = "12")]
+    pub progress: ::core::option::Option<QueueProgress>,
+}
+/// The finished messages of a partition. A Seek to `end_offset`, followed by a Retry of `unfinished`,
+/// brings a queue to this state.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueProgress {
+    /// No message at or above this offset is finished.
+    #[prost(int64, tag = "1")]
+    pub end_offset: i64,
+    /// The messages below `end_offset` that are not finished, in ascending order.
+    #[prost(int64, repeated, tag = "2")]
+    pub unfinished: ::prost::alloc::vec::Vec<i64>,
 }
 /// A worker that is connected, or holds locks.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -5780,7 +5780,7 @@ pub struct FailedMessage {
 /// The relay from a queue's partition to a partition of its dead-letter topic.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeadLetterRoute {
-    /// The Raft group of the target partition.
+    /// The Raft group of the target partition; 0 once it was deleted.
     #[prost(uint64, tag = "1")]
     pub target_group: u64,
     /// The target existed at this index of the metadata.
@@ -5822,9 +5822,9 @@ pub struct HandedOffWorker {
     /// The worker's id.
     #[prost(fixed64, tag = "2")]
     pub worker_id: u64,
-    /// How it is connected: 0 by a stream, 1 not at all, 2 as a member of a share group.
-    #[prost(uint32, tag = "3")]
-    pub kind: u32,
+    /// Whether it works through a stream, and must report its locks to the new leader.
+    #[prost(bool, tag = "3")]
+    pub has_stream: bool,
     /// Its name.
     #[prost(string, tag = "4")]
     pub name: ::prost::alloc::string::String,
@@ -5841,9 +5841,9 @@ pub struct HandedOffLocks {
     /// The number of messages.
     #[prost(uint32, tag = "2")]
     pub count: u32,
-    /// The id of their delivery.
-    #[prost(fixed64, tag = "3")]
-    pub delivery_id: u64,
+    /// The part of their delivery ids that does not depend on the offset.
+    #[prost(uint64, tag = "3")]
+    pub stamp: u64,
     /// The time until the locks expire.
     #[prost(uint64, tag = "4")]
     pub expires_in_ms: u64,

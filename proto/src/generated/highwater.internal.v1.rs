@@ -356,7 +356,7 @@ pub struct GroupKey {
     #[prost(uint32, tag = "1")]
     pub version: u32,
     /// The record type.
-    #[prost(oneof = "group_key::Subject", tags = "2, 3, 4, 5, 6")]
+    #[prost(oneof = "group_key::Subject", tags = "2, 3, 4, 5, 6, 7, 8")]
     pub subject: ::core::option::Option<group_key::Subject>,
 }
 /// Nested message and enum types in `GroupKey`.
@@ -380,6 +380,12 @@ pub mod group_key {
         /// A part of a group's classic members; the value is a ClassicChunk. From feature level 6.
         #[prost(message, tag = "6")]
         Classic(super::ClassicKey),
+        /// A share group (KIP-932); the value is a ShareGroupValue. From feature level 6.
+        #[prost(string, tag = "7")]
+        ShareGroup(::prost::alloc::string::String),
+        /// A member of a share group; the value is a ShareMemberValue. From feature level 6.
+        #[prost(message, tag = "8")]
+        ShareMember(super::ShareMemberKey),
     }
 }
 /// The key of a new coordinator's barrier record.
@@ -633,6 +639,39 @@ pub struct ClassicProtocol {
     /// The member's metadata for it.
     #[prost(bytes = "bytes", tag = "2")]
     pub metadata: ::prost::bytes::Bytes,
+}
+/// A share group. Its progress is stored in its queues.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareGroupValue {
+    /// Increases whenever its members or their assignments change.
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+}
+/// The key of a ShareMemberValue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareMemberKey {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The member's id.
+    #[prost(string, tag = "2")]
+    pub member_id: ::prost::alloc::string::String,
+}
+/// A member of a share group. It is assigned every partition of its topics.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareMemberValue {
+    /// Its client id.
+    #[prost(string, tag = "1")]
+    pub client_id: ::prost::alloc::string::String,
+    /// Its IP address.
+    #[prost(string, tag = "2")]
+    pub client_host: ::prost::alloc::string::String,
+    /// Its rack, or empty.
+    #[prost(string, tag = "3")]
+    pub rack: ::prost::alloc::string::String,
+    /// The names of its subscribed topics, sorted.
+    #[prost(string, repeated, tag = "4")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The rebalance phase of a classic group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -1736,7 +1775,7 @@ pub struct MetadataCommand {
     /// The command type.
     #[prost(
         oneof = "metadata_command::Command",
-        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40, 41, 45, 60, 70, 71, 72"
+        tags = "2, 3, 4, 5, 6, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40, 41, 80, 45, 60, 70, 71, 72"
     )]
     pub command: ::core::option::Option<metadata_command::Command>,
 }
@@ -1808,6 +1847,9 @@ pub mod metadata_command {
         /// An edit of users, rules or quotas. Feature level 6.
         #[prost(message, tag = "41")]
         EditAccess(super::EditAccess),
+        /// Changes a group's configuration. Feature level 6.
+        #[prost(message, tag = "80")]
+        SetGroupConfig(super::SetGroupConfig),
         /// Changes the rates that limit reassignments. Feature level 6.
         #[prost(message, tag = "45")]
         SetReplicationRates(super::SetReplicationRates),
@@ -1994,6 +2036,22 @@ pub struct RejectTopic {
     /// The topic's name.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+}
+/// Changes the configuration that is stored under a group's name. The group need not exist.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetGroupConfig {
+    /// The group's name.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// Keys to set.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub set: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Keys to reset to their defaults.
+    #[prost(string, repeated, tag = "3")]
+    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The nodes that host one partition's replicas.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2190,6 +2248,9 @@ pub struct MetadataImage {
     /// Console sessions, sorted by hash. Empty below feature level 6.
     #[prost(message, repeated, tag = "51")]
     pub sessions: ::prost::alloc::vec::Vec<SessionImage>,
+    /// By group. Empty below feature level 6.
+    #[prost(message, repeated, tag = "80")]
+    pub group_configs: ::prost::alloc::vec::Vec<SetGroupConfig>,
     /// Absent below feature level 6.
     #[prost(message, optional, tag = "35")]
     pub epoch_floors: ::core::option::Option<EpochFloorsImage>,

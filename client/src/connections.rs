@@ -26,6 +26,7 @@ use highwater_proto::v1::cluster_service_client::ClusterServiceClient;
 use highwater_proto::v1::consumer_service_client::ConsumerServiceClient;
 use highwater_proto::v1::group_service_client::GroupServiceClient;
 use highwater_proto::v1::registry_service_client::RegistryServiceClient;
+use highwater_proto::v1::share_group_service_client::ShareGroupServiceClient;
 use highwater_proto::v1::topic_service_client::TopicServiceClient;
 use highwater_proto::v1::transaction_service_client::TransactionServiceClient;
 use highwater_transport::grpc;
@@ -349,6 +350,12 @@ pub(crate) fn consumer_service(channel: GuardedChannel) -> ConsumerServiceClient
 
 pub(crate) fn topic_service(channel: GuardedChannel) -> TopicServiceClient<GuardedChannel> {
     TopicServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+pub(crate) fn share_group_service(
+    channel: GuardedChannel,
+) -> ShareGroupServiceClient<GuardedChannel> {
+    ShareGroupServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 pub(crate) fn group_service(channel: GuardedChannel) -> GroupServiceClient<GuardedChannel> {

@@ -4,6 +4,7 @@
 //! proposed.
 
 mod checks;
+mod group_configs;
 mod nodes;
 mod queues;
 mod recovery;
@@ -26,6 +27,7 @@ use prost::Message;
 use tokio::sync::watch;
 
 use super::epoch_floors::EpochFloors;
+use super::group_config::GroupConfig;
 use super::log_history::{LOG_HISTORY_LEVEL, LogHistory};
 use super::queues::QueueCatalog;
 use super::registry::Registry;
@@ -80,6 +82,7 @@ pub(crate) struct Metadata {
     pub(crate) access: Arc<Access>,
     pub(crate) log_history: Arc<LogHistory>,
     pub(crate) epoch_floors: EpochFloors,
+    pub(crate) group_configs: SharedMap<String, GroupConfig>,
     pub(crate) replication_rates: ReplicationRates,
     pub(crate) requests: Requests,
     /// Log index of the last applied command plus `id_floor`, so that a recovery never lowers it. A
@@ -143,6 +146,7 @@ impl Metadata {
             Some(Command::EndLeases(end)) => self.end_leases(end),
             Some(Command::ChangeAccess(change)) => self.change_access(change),
             Some(Command::EditAccess(edit)) => self.edit_access(edit),
+            Some(Command::SetGroupConfig(change)) => self.set_group_config(change),
             Some(Command::RecordRecovery(record)) => self.record_recovery(record),
             Some(Command::SetReplicationRates(change)) => self.set_replication_rates(change),
             Some(Command::CreateQueue(create)) => self.create_queue(index, create),
@@ -441,6 +445,7 @@ impl Metadata {
             sessions: self.access.sessions.values().cloned().collect(),
             log_history: self.log_history.to_image(),
             epoch_floors: self.epoch_floors.to_image(),
+            group_configs: group_configs::to_image(&self.group_configs),
             replication_rates: self.replication_rates.to_image(),
             requests: self.requests.to_image(),
             rejected_topics: self.rejected_topics.iter().cloned().collect(),
@@ -476,6 +481,7 @@ impl Metadata {
                 image.log_history.map(LogHistory::from_image).unwrap_or_default(),
             ),
             epoch_floors: image.epoch_floors.map(EpochFloors::from_image).unwrap_or_default(),
+            group_configs: group_configs::from_image(image.group_configs),
             replication_rates: ReplicationRates::from_image(image.replication_rates),
             requests: image.requests.map(Requests::from_image).unwrap_or_default(),
             applied_index: image.applied_index,

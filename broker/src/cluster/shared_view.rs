@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use highwater_proto::internal::NodeImage;
 use litemap::LiteMap;
 
+use super::group_config::GroupConfig;
 use super::leadership::Leaders;
 use super::log_history::LogHistory;
 use super::metadata::Metadata;
@@ -18,6 +19,7 @@ use super::topics::Topics;
 use super::view::{ClusterView, NodeView, PartitionView};
 use super::{GroupId, NodeId};
 use crate::access::Access;
+use crate::shared_map::SharedMap;
 
 /// An immutable view of the cluster. Its fields match those of [`ClusterView`], but it shares
 /// topics and leaders with earlier views.
@@ -35,6 +37,7 @@ pub(crate) struct SharedView {
     /// Users and their permissions.
     pub(crate) access: Arc<Access>,
     pub(crate) log_history: Arc<LogHistory>,
+    pub(super) group_configs: SharedMap<String, GroupConfig>,
     pub(crate) leaders: Leaders,
     /// The number of partitions that each node leads.
     leader_counts: LiteMap<NodeId, usize>,
@@ -57,6 +60,7 @@ impl SharedView {
             registry: Arc::clone(&metadata.registry),
             access: Arc::clone(&metadata.access),
             log_history: Arc::clone(&metadata.log_history),
+            group_configs: metadata.group_configs.clone(),
             leaders,
             leader_counts: self.leader_counts.clone(),
             copied: OnceLock::new(),

@@ -13,17 +13,20 @@ pub(crate) enum Argument {
     Partitions,
     ReplicationFactor,
     Group,
+    /// The name belongs to a group of another type.
+    GroupType,
     /// The metadata stored with a committed offset.
     OffsetMetadata,
 }
 
 impl Argument {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
         Self::TopicName,
         Self::TopicConfig,
         Self::Partitions,
         Self::ReplicationFactor,
         Self::Group,
+        Self::GroupType,
         Self::OffsetMetadata,
     ];
 
@@ -35,6 +38,7 @@ impl Argument {
             Self::Partitions => "partitions",
             Self::ReplicationFactor => "replication_factor",
             Self::Group => "group",
+            Self::GroupType => "group type",
             Self::OffsetMetadata => "metadata",
         }
     }

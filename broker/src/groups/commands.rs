@@ -13,6 +13,7 @@ use super::engine::{
 };
 use super::offsets::{CommittedOffset, NewOffset};
 use super::pending::TransactionId;
+use super::share::ShareCall;
 use super::state::GroupState;
 pub(super) use crate::coordinator::ResponseSender;
 use crate::error::BrokerError;
@@ -109,6 +110,8 @@ pub(crate) enum GroupType {
     Classic,
     /// The group has KIP-848 members, or its last members were such.
     Consumer,
+    /// A share group (KIP-932).
+    Share,
 }
 
 /// A group's entry in a listing.
@@ -261,6 +264,10 @@ pub(super) enum Command {
         group: String,
         call: ClassicCall,
     },
+    Share {
+        group: String,
+        call: ShareCall,
+    },
     ConsumerHeartbeat {
         request: Box<HeartbeatRequest>,
         is_visible: TopicFilter,
@@ -303,7 +310,7 @@ pub(super) enum Command {
 }
 
 impl Command {
-    /// Returns the group whose members or deadlines the command may change.
+    /// Returns the consumer group whose members or deadlines the command may change.
     pub(super) fn affected_group(&self) -> Option<&str> {
         match self {
             Self::Join { session, .. }
@@ -325,6 +332,7 @@ impl Command {
             | Self::Delete { .. }
             | Self::List { .. }
             | Self::Inspect(_)
+            | Self::Share { .. }
             | Self::WriteMarker { .. }
             | Self::AbortOrphan { .. }
             | Self::DeleteOffsets { .. } => None,

@@ -121,7 +121,7 @@ impl Groups {
         mut spec: JoinSpec,
         is_rejoin: bool,
     ) -> Result<(MemberConnection, mpsc::Receiver<ToMember>), BrokerError> {
-        check_name(Argument::Group.name(), group)?;
+        check_group_name(group)?;
         check_member(&spec.member_id, &spec.static_id)?;
         if spec.topics.is_empty() || spec.topics.len() > MEMBER_TOPICS_MAX {
             let why = format!("{} given; 1 to {MEMBER_TOPICS_MAX} are allowed", spec.topics.len());
@@ -151,7 +151,7 @@ impl Groups {
         group: &str,
         offsets: Vec<NewOffset>,
     ) -> Result<(), BrokerError> {
-        check_name(Argument::Group.name(), group)?;
+        check_group_name(group)?;
         check_partition_count(offsets.len())?;
         let commands = self.coordinators().queue_for(group).await?;
         let group = group.to_owned();
@@ -166,7 +166,7 @@ impl Groups {
         offsets: Vec<NewOffset>,
         dry_run: bool,
     ) -> Result<(), BrokerError> {
-        check_name(Argument::Group.name(), group)?;
+        check_group_name(group)?;
         check_partition_count(offsets.len())?;
         let commands = self.coordinators().queue_for(group).await?;
         let group = group.to_owned();
@@ -194,7 +194,7 @@ impl Groups {
         call(&commands, |reply_to| Command::Delete { group, reply_to }).await
     }
 
-    /// Lists the groups that this node coordinates, sorted by name.
+    /// Lists the groups of every type that this node coordinates, sorted by name.
     pub(crate) async fn list(&self) -> Result<Vec<GroupSummary>, BrokerError> {
         let mut listed = Vec::new();
         for commands in self.coordinators().local_queues()? {
@@ -219,7 +219,7 @@ impl Groups {
 
     /// Returns the node that coordinates a group.
     pub(crate) async fn find(&self, group: &str) -> Result<NodeId, BrokerError> {
-        check_name(Argument::Group.name(), group)?;
+        check_group_name(group)?;
         self.coordinators().find(group).await
     }
 
@@ -229,7 +229,7 @@ impl Groups {
         group: &str,
         request: JoinRequest,
     ) -> Result<Reply, BrokerError> {
-        check_name(Argument::Group.name(), group)?;
+        check_group_name(group)?;
         let bytes: usize = request.protocols.iter().map(|(_, metadata)| metadata.len()).sum();
         if bytes > CLASSIC_METADATA_BYTES_MAX {
             return Err(BrokerError::TooLarge {
@@ -284,7 +284,7 @@ impl Groups {
         mut request: HeartbeatRequest,
         is_visible: TopicFilter,
     ) -> Result<HeartbeatResponse, MemberError> {
-        check_name(Argument::Group.name(), &request.group)?;
+        check_group_name(&request.group)?;
         check_member(&request.member_id, request.static_id.as_deref().unwrap_or_default())?;
         truncate_client_id(&mut request.client_id);
         let commands = self.coordinators().queue_for(&request.group).await?;
@@ -302,7 +302,7 @@ impl Groups {
         generation: i32,
         offsets: Vec<NewOffset>,
     ) -> Result<KafkaCommitResult, BrokerError> {
-        check_name(Argument::Group.name(), group)?;
+        check_group_name(group)?;
         check_partition_count(offsets.len())?;
         let commands = self.coordinators().queue_for(group).await?;
         let group = group.to_owned();
@@ -360,8 +360,8 @@ impl MemberConnection {
     }
 }
 
-/// Validates the ids that a native or KIP-848 member chose.
-fn check_member(member_id: &str, static_id: &str) -> Result<(), BrokerError> {
+/// Validates the ids that a member chose itself.
+pub(super) fn check_member(member_id: &str, static_id: &str) -> Result<(), BrokerError> {
     if !static_id.is_empty() {
         check_name("static_id", static_id)?;
     }
@@ -372,8 +372,12 @@ fn check_member(member_id: &str, static_id: &str) -> Result<(), BrokerError> {
     Ok(())
 }
 
-fn truncate_client_id(client_id: &mut String) {
+pub(super) fn truncate_client_id(client_id: &mut String) {
     client_id.truncate(client_id.floor_char_boundary(CLIENT_ID_BYTES_MAX));
+}
+
+pub(crate) fn check_group_name(name: &str) -> Result<(), BrokerError> {
+    check_name(Argument::Group.name(), name)
 }
 
 /// Validates a group name or static id: short, and without control characters.

@@ -7,6 +7,7 @@ use highwater_proto::internal::{ClassicChunk, GroupValue};
 
 use super::offsets::Offsets;
 use super::records::{self, DecodedRecord};
+use super::share::{ShareGroup, StoredShareGroup};
 use super::state::GroupState;
 use crate::coordinator::StoredRecord;
 use crate::replica::{Outcome, ProducerEpoch};
@@ -23,6 +24,7 @@ pub(super) struct StoredGroup {
 #[derive(Default)]
 pub(super) struct Loader {
     groups: HashMap<String, StoredGroup>,
+    share_groups: HashMap<String, StoredShareGroup>,
     /// The groups to which each producer has sent offsets since its last marker.
     open_transactions: HashMap<i64, BTreeSet<String>>,
     /// The highest metadata index that an earlier coordinator had applied.
@@ -47,6 +49,16 @@ impl Loader {
                     None => offsets.remove(&topic_partition),
                 }
             }
+            DecodedRecord::ShareGroup(name, value) => {
+                self.share_groups.entry(name).or_default().value = value;
+            }
+            DecodedRecord::ShareMember(key, value) => {
+                let members = &mut self.share_groups.entry(key.group).or_default().members;
+                match value {
+                    Some(value) => members.insert(key.member_id, value),
+                    None => members.remove(&key.member_id),
+                };
+            }
             DecodedRecord::MetadataIndex(index) => {
                 self.metadata_index = self.metadata_index.max(index);
             }
@@ -70,8 +82,14 @@ impl Loader {
         }
     }
 
-    /// Returns the groups that were not deleted. One without a group record starts at the epoch
-    /// `log_end`, like a new group.
+    /// Returns the share groups that were not deleted.
+    pub(super) fn take_share_groups(&mut self, now: Duration) -> HashMap<String, ShareGroup> {
+        let restore = |(name, stored)| Some((name, ShareGroup::restore(now, stored)?));
+        self.share_groups.drain().filter_map(restore).collect()
+    }
+
+    /// Returns the consumer groups that were not deleted. One without a group record starts at the
+    /// epoch `log_end`, like a new group.
     pub(super) fn finish(self, now: Duration, log_end: u64) -> HashMap<String, GroupState> {
         let existing = self.groups.into_iter().filter(|(_, it)| {
             it.value.is_some() || !it.classic_chunks.is_empty() || !it.offsets.is_empty()

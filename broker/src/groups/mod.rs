@@ -3,7 +3,8 @@
 //! [`engine`] assigns partitions to native and KIP-848 members, and [`classic`] implements Kafka's
 //! classic protocol. [`state`] combines them into one group, and [`records`] is its stored form.
 //! [`coordinator`] and [`shard`] run the groups whose partition of the offsets topic this node
-//! leads. [`pending`] holds the offsets of open transactions.
+//! leads. [`pending`] holds the offsets of open transactions, and [`share`] the members of share
+//! groups.
 
 mod chunks;
 pub(crate) mod classic;
@@ -23,6 +24,7 @@ mod records;
 mod rejected_joins;
 mod returned;
 mod shard;
+mod share;
 #[cfg(test)]
 pub(crate) mod simulation;
 mod state;
@@ -36,7 +38,7 @@ pub(crate) use commands::{
 pub(crate) use consumer_protocol::{
     HeartbeatRequest, HeartbeatResponse, JoinRejection, MemberError, member_epoch,
 };
-pub(crate) use coordinator::{Groups, MemberConnection, check_partition_count};
+pub(crate) use coordinator::{Groups, MemberConnection, check_group_name, check_partition_count};
 pub(crate) use dead_letters::{dead_letter_topic_of, is_dead_letter_topic, requeue_group_of};
 pub(crate) use engine::{
     Assignor, JoinSpec, MemberProtocol, OwnedPartition, RemovalReason, TopicPartition,
@@ -47,4 +49,8 @@ pub(crate) use options::{GroupOptions, OFFSETS_TOPIC};
 pub(crate) use pattern::compile as compile_pattern;
 pub(crate) use pending::TransactionId;
 pub(crate) use returned::{RETURNED_BYTES_MAX, ReturnedOffsets};
+pub(crate) use share::{
+    DescribedShareGroup, DescribedShareMember, ShareAssignment, ShareHeartbeat,
+    ShareHeartbeatResponse,
+};
 pub(crate) use transactions::AbortRequest;

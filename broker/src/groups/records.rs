@@ -7,7 +7,8 @@ use bytes::Bytes;
 use highwater_proto::internal::group_key::Subject;
 use highwater_proto::internal::{
     ClassicChunk, ClassicKey, ConsumerValue, CoordinatorKey, GroupKey, GroupValue, MemberValue,
-    OffsetKey, OffsetTransaction, OffsetValue, OwnedTopic, SeenKey, SeenValue, TopicValue,
+    OffsetKey, OffsetTransaction, OffsetValue, OwnedTopic, SeenKey, SeenValue, ShareGroupValue,
+    ShareMemberKey, ShareMemberValue, TopicValue,
 };
 use litemap::LiteMap;
 use prost::Message;
@@ -40,6 +41,10 @@ pub(super) enum DecodedRecord {
     ClassicChunk(String, u32, Option<ClassicChunk>),
     /// A committed offset; `None` if it was deleted.
     Offset(String, TopicPartition, Option<CommittedOffset>),
+    /// A share group; `None` if it was deleted.
+    ShareGroup(String, Option<ShareGroupValue>),
+    /// A member of a share group; `None` if it has left.
+    ShareMember(ShareMemberKey, Option<ShareMemberValue>),
     /// The metadata index that a coordinator had applied.
     MetadataIndex(u64),
     /// A record that this version does not recognize.
@@ -82,6 +87,21 @@ pub(super) fn classic_chunk(group: &str, index: u32, chunk: Option<ClassicChunk>
 /// Encodes a group's tombstone.
 pub(super) fn group_tombstone(name: &str) -> EncodedRecord {
     (key(Subject::Group(name.to_owned())), None)
+}
+
+/// Encodes a share group, or its tombstone.
+pub(super) fn share_group(name: &str, value: Option<&ShareGroupValue>) -> EncodedRecord {
+    (key(Subject::ShareGroup(name.to_owned())), value.map(|value| value.encode_to_vec().into()))
+}
+
+/// Encodes a member of a share group, or its tombstone.
+pub(super) fn share_member(
+    group: &str,
+    member_id: &str,
+    value: Option<&ShareMemberValue>,
+) -> EncodedRecord {
+    let member = ShareMemberKey { group: group.to_owned(), member_id: member_id.to_owned() };
+    (key(Subject::ShareMember(member)), value.map(|value| value.encode_to_vec().into()))
 }
 
 /// Returns how many partitions fit in the group's record under any assignment; `None` if the
@@ -300,6 +320,14 @@ pub(super) fn read(key: Option<Bytes>, value: Option<Bytes>) -> DecodedRecord {
                 Err(_) => DecodedRecord::Other,
             }
         }
+        Some(Subject::ShareGroup(name)) => match value.map(ShareGroupValue::decode).transpose() {
+            Ok(value) => DecodedRecord::ShareGroup(name, value),
+            Err(_) => DecodedRecord::Other,
+        },
+        Some(Subject::ShareMember(key)) => match value.map(ShareMemberValue::decode).transpose() {
+            Ok(value) => DecodedRecord::ShareMember(key, value),
+            Err(_) => DecodedRecord::Other,
+        },
         Some(Subject::Seen(_)) => match value.map(SeenValue::decode) {
             Some(Ok(value)) => DecodedRecord::MetadataIndex(value.metadata_index),
             None | Some(Err(_)) => DecodedRecord::Other,

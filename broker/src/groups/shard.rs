@@ -2,6 +2,7 @@
 
 mod commits;
 mod kafka;
+mod share;
 mod transactions;
 mod truncation;
 
@@ -25,6 +26,7 @@ use super::options::{GroupOptions, LEADERSHIP_LEASE, PROGRESS_TIMEOUT_MAX};
 use super::pending::{TransactionId, WriteId};
 use super::records;
 use super::rejected_joins::RejectedJoins;
+use super::share::ShareGroup;
 use super::state::{GroupState, Message, PendingOutput};
 use super::transactions::AbortRequest;
 use crate::cluster::{Node, SharedView};
@@ -59,6 +61,8 @@ pub(super) struct Shard {
     /// The records restored so far. Empty once the coordinator has started.
     loader: Loader,
     groups: HashMap<String, GroupState>,
+    /// No name is in both maps.
+    share_groups: HashMap<String, ShareGroup>,
     output: PendingOutput,
     /// The current iteration's transactional writes.
     writes: Vec<QueuedWrite<Self>>,
@@ -106,6 +110,7 @@ impl StateMachine for Shard {
 
     fn start(&mut self, now: Now, log_end: u64) {
         self.stored_index = self.loader.metadata_index;
+        self.share_groups = self.loader.take_share_groups(now.monotonic);
         self.groups = std::mem::take(&mut self.loader).finish(now.monotonic, log_end);
         tracing::info!(groups = self.groups.len(), "coordinating consumer groups");
     }
@@ -126,11 +131,13 @@ impl StateMachine for Shard {
 
     fn tick(&mut self) {
         self.tick_groups();
+        self.tick_share_groups();
         self.update_gauges();
     }
 
     fn next_deadline(&self) -> Option<Duration> {
-        self.groups.values().map(|state| state.due).min()
+        let share_groups = self.share_groups.values().map(|group| group.due);
+        self.groups.values().map(|state| state.due).chain(share_groups).min()
     }
 
     fn take_output(&mut self) -> Output<Self> {
@@ -169,6 +176,7 @@ impl Shard {
             handle,
             loader: Loader::default(),
             groups: HashMap::new(),
+            share_groups: HashMap::new(),
             output: PendingOutput::default(),
             writes: Vec::new(),
             last_write_id: 0,
@@ -316,7 +324,10 @@ impl Shard {
                 self.apply_all_effects();
                 let now = self.now();
                 let found = self.groups.get(&group).map(|state| state.describe(now));
-                self.respond(reply_to, found.ok_or(BrokerError::UnknownGroup { group }));
+                let found = self
+                    .check_not_share_group(&group)
+                    .and_then(|()| found.ok_or(BrokerError::UnknownGroup { group }));
+                self.respond(reply_to, found);
             }
             Command::Delete { group, reply_to } => {
                 let deleted = self.delete(group);
@@ -324,7 +335,9 @@ impl Shard {
             }
             Command::List { reply_to } => {
                 self.apply_all_effects();
-                let listed = self.groups.iter().map(|(name, state)| state.summary(name)).collect();
+                let listed = self.groups.iter().map(|(name, state)| state.summary(name));
+                let share_groups = self.share_groups.iter().map(|(name, it)| it.summary(name));
+                let listed = listed.chain(share_groups).collect();
                 self.respond(reply_to, Ok(listed));
             }
             Command::Inspect(read) => {
@@ -336,6 +349,7 @@ impl Shard {
                 self.respond(reply_to, skipped);
             }
             Command::Classic { group, call } => self.handle_classic(group, call),
+            Command::Share { group, call } => self.handle_share(group, call),
             Command::ConsumerHeartbeat { request, is_visible, reply_to } => {
                 self.consumer_heartbeat(*request, is_visible, reply_to);
             }
@@ -380,15 +394,22 @@ impl Shard {
         self.deps.rejected_joins.record(self.now(), group, error.to_string());
     }
 
-    /// Creates a group unless it exists.
+    /// Fails if this coordinator cannot take another group.
+    fn check_group_count(&self) -> Result<(), BrokerError> {
+        let groups_max = self.deps.options.groups_max;
+        if self.groups.len() + self.share_groups.len() >= groups_max {
+            return Err(CapacityLimit::Groups.exceeded(groups_max.to_string()));
+        }
+        Ok(())
+    }
+
+    /// Creates a consumer group unless it exists.
     fn create_group(&mut self, name: &str) -> Result<(), BrokerError> {
         if self.groups.contains_key(name) {
             return Ok(());
         }
-        let groups_max = self.deps.options.groups_max;
-        if self.groups.len() >= groups_max {
-            return Err(CapacityLimit::Groups.exceeded(groups_max.to_string()));
-        }
+        self.check_not_share_group(name)?;
+        self.check_group_count()?;
         // Each record raises a group's epoch by at most one, so no earlier group of this name
         // reached an epoch above the log position.
         let epoch = self.handle.high_watermark() + self.output.records.len() as u64;
@@ -449,6 +470,9 @@ impl Shard {
     }
 
     fn delete(&mut self, group: String) -> Result<(), BrokerError> {
+        if self.share_groups.contains_key(&group) {
+            return self.delete_share_group(&group);
+        }
         // A member that has just left may still await its response.
         self.apply_all_effects();
         let Some(state) = self.groups.get_mut(&group) else {

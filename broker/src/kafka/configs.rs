@@ -1,5 +1,5 @@
 //! DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. Keys and values are validated in
-//! `topic_config`.
+//! `topic_config` and `group_config`.
 
 use std::collections::BTreeSet;
 
@@ -22,6 +22,7 @@ const DYNAMIC_BROKER_CONFIG: i8 = 2;
 const DYNAMIC_DEFAULT_BROKER_CONFIG: i8 = 3;
 const STATIC_BROKER_CONFIG: i8 = 4;
 const DEFAULT: i8 = 5;
+const DYNAMIC_GROUP_CONFIG: i8 = 8;
 
 /// An error code and its message.
 type Failure = (i16, String);
@@ -50,14 +51,18 @@ struct ConfigEntry {
 }
 
 impl ConfigEntry {
-    fn of_setting(setting: Setting, is_of_broker: bool) -> Self {
-        let source =
-            if is_of_broker && setting.is_set { STATIC_BROKER_CONFIG } else { source(&setting) };
+    fn of_setting(setting: Setting, resource_type: i8) -> Self {
+        let source = match resource_type {
+            BROKER if setting.is_set => STATIC_BROKER_CONFIG,
+            GROUP if setting.is_set => DYNAMIC_GROUP_CONFIG,
+            _ => source(&setting),
+        };
         let Setting { name, value, default, is_set, kind, description } = setting;
         let set = is_set.then(|| (name.clone(), value.clone(), source));
         let default = default.map(|(name, value)| (name.to_owned(), value, DEFAULT));
         let synonyms = set.into_iter().chain(default).collect();
-        Self { name, value, source, is_read_only: is_of_broker, synonyms, kind, description }
+        let is_read_only = resource_type == BROKER;
+        Self { name, value, source, is_read_only, synonyms, kind, description }
     }
 
     /// Returns `None` for a rate that is not set.
@@ -181,7 +186,7 @@ impl Kafka {
             }
             _ => Vec::new(),
         };
-        let settings = settings.into_iter().map(|it| ConfigEntry::of_setting(it, kind == BROKER));
+        let settings = settings.into_iter().map(|it| ConfigEntry::of_setting(it, kind));
         Ok(settings.chain(rates.into_iter().filter_map(ConfigEntry::of_rate)).collect())
     }
 

@@ -238,6 +238,7 @@ pub(super) fn code_for_group(error: &BrokerError) -> i16 {
             None => COORDINATOR_LOAD_IN_PROGRESS,
         },
         _ if Argument::from_error(error) == Some(Argument::Group) => INVALID_GROUP_ID,
+        _ if Argument::from_error(error) == Some(Argument::GroupType) => GROUP_ID_NOT_FOUND,
         _ if Argument::from_error(error) == Some(Argument::OffsetMetadata) => {
             OFFSET_METADATA_TOO_LARGE
         }

@@ -11,6 +11,9 @@ use crate::groups::classic::consumer::{self, CONSUMER};
 use crate::groups::classic::{ClassicDescription, ClassicMember, Phase};
 use crate::groups::{DescribedGroup, GroupStatus, GroupSummary, GroupType};
 
+/// The group type and the protocol type of a share group.
+const SHARE: &str = "share";
+
 /// Returns Kafka's name for a group state.
 fn state(phase: Phase) -> &'static str {
     match phase {
@@ -21,7 +24,7 @@ fn state(phase: Phase) -> &'static str {
     }
 }
 
-/// Returns Kafka's name for the state of a KIP-848 group.
+/// Returns Kafka's name for the state of a KIP-848 group or a share group.
 pub(super) fn consumer_state(status: GroupStatus) -> &'static str {
     match status {
         GroupStatus::Empty => "Empty",
@@ -45,11 +48,13 @@ struct ListedGroup {
 
 impl From<GroupSummary> for ListedGroup {
     fn from(summary: GroupSummary) -> Self {
+        let protocol_type = if summary.group_type == GroupType::Share { SHARE } else { CONSUMER };
         let (classic_phase, protocol_type) =
-            summary.classic.unwrap_or_else(|| (phase(summary.status), CONSUMER.to_owned()));
+            summary.classic.unwrap_or_else(|| (phase(summary.status), protocol_type.to_owned()));
         let (state, group_type) = match summary.group_type {
             GroupType::Classic => (state(classic_phase), "classic"),
             GroupType::Consumer => (consumer_state(summary.status), "consumer"),
+            GroupType::Share => (consumer_state(summary.status), SHARE),
         };
         Self { name: summary.group, protocol_type, state, group_type }
     }
@@ -61,6 +66,11 @@ fn phase(status: GroupStatus) -> Phase {
         GroupStatus::Rebalancing => Phase::Preparing,
         GroupStatus::Stable => Phase::Stable,
     }
+}
+
+/// Whether no consumer group has the name.
+fn is_not_found(error: &BrokerError) -> bool {
+    errors::code_for_group(error) == errors::GROUP_ID_NOT_FOUND
 }
 
 /// Describes any group in the terms of the classic protocol.
@@ -109,13 +119,12 @@ impl Kafka {
             let (code, message, state, it) = match described {
                 Ok(it) => (errors::NONE, None, state(it.phase), it),
                 // Before version 6, Kafka reports an unknown group as `Dead`, not as an error.
-                Err(BrokerError::UnknownGroup { .. }) if version < 6 => {
+                Err(error) if version < 6 && is_not_found(&error) => {
                     (errors::NONE, None, "Dead", ClassicDescription::default())
                 }
                 Err(error) => {
                     let message = Some(error.to_string());
-                    let is_unknown = matches!(error, BrokerError::UnknownGroup { .. });
-                    let state = if is_unknown { "Dead" } else { "" };
+                    let state = if is_not_found(&error) { "Dead" } else { "" };
                     (errors::code_for_group(&error), message, state, ClassicDescription::default())
                 }
             };

@@ -1,4 +1,4 @@
-//! GroupService of one listener. The Join stream is in `membership`.
+//! GroupService and ShareGroupService of one listener. The Join stream is in `membership`.
 
 use highwater_proto::coverage::COVERAGE_KEY;
 use highwater_proto::v1;
@@ -8,6 +8,8 @@ use super::calls::{Calls, ResponseStream};
 use super::listener_context::{ListenerContext, deadline};
 use super::methods::Admission;
 use super::{caller_of, membership};
+use crate::access::Principal;
+use crate::service::GroupKind;
 
 pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.stream("/highwater.v1.GroupService/Join", context, join).admit(Admission::Session);
@@ -17,6 +19,7 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.GroupService/CommitOffsets", context, commit_offsets);
     calls.unary("/highwater.v1.GroupService/FetchOffsets", context, fetch_offsets);
     calls.unary("/highwater.v1.GroupService/ResetOffsets", context, reset_offsets);
+    calls.unary("/highwater.v1.ShareGroupService/List", context, list_share_groups);
 }
 
 async fn join(
@@ -33,7 +36,27 @@ async fn list(
     context: ListenerContext,
     request: Request<v1::GroupServiceListRequest>,
 ) -> Result<Response<v1::GroupServiceListResponse>, Status> {
-    let listed = context.list_coordinated_groups(&caller_of(&request)?).await;
+    let listed = list_with_coverage(&context, &caller_of(&request)?, GroupKind::Consumer).await?;
+    Ok(listed.map(|listings| {
+        let groups = listings.iter().map(|it| it.group.clone()).collect();
+        v1::GroupServiceListResponse { groups, listings }
+    }))
+}
+
+async fn list_share_groups(
+    context: ListenerContext,
+    request: Request<v1::ShareGroupServiceListRequest>,
+) -> Result<Response<v1::ShareGroupServiceListResponse>, Status> {
+    let listed = list_with_coverage(&context, &caller_of(&request)?, GroupKind::Share).await?;
+    Ok(listed.map(|listings| v1::ShareGroupServiceListResponse { listings }))
+}
+
+async fn list_with_coverage(
+    context: &ListenerContext,
+    caller: &Principal,
+    kind: GroupKind,
+) -> Result<Response<Vec<v1::GroupListing>>, Status> {
+    let listed = context.list_coordinated_groups(caller, kind).await;
     let (listed, coverage) = listed.map_err(|error| context.status(&error.into()))?;
     let mut response = Response::new(listed);
     let coverage = coverage.to_string().parse().expect("digits are a valid metadata value");

@@ -1,6 +1,7 @@
 //! Configuration as Kafka's tools read and change it: by resource, with Kafka's own keys.
 
 mod broker;
+mod group;
 mod rates;
 
 use std::collections::BTreeMap;
@@ -13,6 +14,8 @@ use super::{Service, TopicView, replication_factor};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::error::{Argument, BrokerError};
+
+const NOT_CONFIGURABLE: &str = "only topics, brokers and groups have a configuration";
 
 /// A resource that has a configuration in Kafka.
 #[derive(Clone, Copy, Debug)]
@@ -79,9 +82,8 @@ impl Service {
         match target {
             ConfigResource::Topic(name) => Ok(topic_settings(&*self.known_topic(name)?)),
             ConfigResource::Broker(id) => self.broker_settings(id),
-            ConfigResource::Group(_) | ConfigResource::Other => {
-                Err(invalid_resource("only topics and brokers have a configuration".to_owned()))
-            }
+            ConfigResource::Group(name) => self.group_settings(name),
+            ConfigResource::Other => Err(invalid_resource(NOT_CONFIGURABLE.to_owned())),
         }
     }
 
@@ -95,10 +97,13 @@ impl Service {
         if let ConfigResource::Broker(id) = target {
             return self.alter_rates(principal, id, change, validate_only).await;
         }
+        if let ConfigResource::Group(name) = target {
+            return self.alter_group_config(principal, name, change, validate_only).await;
+        }
         let ConfigResource::Topic(name) = target else {
             let operation = Operation::ALTER_CONFIGS;
             self.authorize_operation(principal, operation, target.resource(), Right::Admin)?;
-            return Err(invalid_resource("only topics and brokers can be configured".to_owned()));
+            return Err(invalid_resource(NOT_CONFIGURABLE.to_owned()));
         };
         let node = self.authorize_on_topic(principal, &[Operation::ALTER_CONFIGS], name).await?;
         let ConfigChange { mut set, unset, list_changes, .. } = change;
@@ -125,11 +130,15 @@ impl ListChange {
     fn applied_to(&self, topic: &TopicView) -> Result<String, BrokerError> {
         let settings = topic_settings(topic);
         let list = settings.iter().find(|it| it.name == self.key && it.kind == ValueKind::List);
-        let list = list.ok_or_else(|| BrokerError::InvalidArgument {
+        let list = list.ok_or_else(|| self.not_a_list())?;
+        Ok(changed_list(&list.value, self.is_append, &self.items))
+    }
+
+    fn not_a_list(&self) -> BrokerError {
+        BrokerError::InvalidArgument {
             field: Argument::TopicConfig.with_value(&self.key),
             why: "is not a list, so items cannot be appended or subtracted".to_owned(),
-        })?;
-        Ok(changed_list(&list.value, self.is_append, &self.items))
+        }
     }
 }
 

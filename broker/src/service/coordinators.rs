@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use highwater_proto::coverage::Coverage;
 use highwater_proto::v1;
 
-use super::{DescribeFor, NodeId, Service, SharedView, offset_range};
+use super::{DescribeFor, GroupKind, NodeId, Service, SharedView, offset_range};
 use crate::error::BrokerError;
 use crate::groups::OFFSETS_TOPIC;
 
@@ -17,9 +17,10 @@ impl Service {
     /// Lists the groups that this node coordinates, with the partitions that the list covers.
     pub(super) async fn groups_here_with_coverage(
         &self,
-    ) -> Result<(v1::GroupServiceListResponse, Coverage), BrokerError> {
+        kind: GroupKind,
+    ) -> Result<(Vec<v1::GroupListing>, Coverage), BrokerError> {
         let before = self.coordinator_epochs_here();
-        let listed = self.groups_here().await?;
+        let listed = self.listings_here(kind).await?;
         let after = self.coordinator_epochs_here();
         // The same epoch before and after means that this node led the partition throughout.
         let is_covered = |(partition, epoch): (usize, &Option<u64>)| {

@@ -7,7 +7,7 @@ use highwater_proto::coverage::Coverage;
 use highwater_proto::v1;
 
 use super::group_visibility::{hide_topics, hide_topics_of_members};
-use super::{CallError, GatheredResults, GroupReport, Service};
+use super::{CallError, GatheredResults, GroupKind, GroupReport, Service};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::error::BrokerError;
@@ -29,10 +29,10 @@ impl Service {
     pub(crate) async fn list_coordinated_groups(
         &self,
         principal: &Principal,
-    ) -> Result<(v1::GroupServiceListResponse, Coverage), BrokerError> {
-        let (mut listed, coverage) = self.groups_here_with_coverage().await?;
-        listed.listings.retain(|it| self.may_list_group(principal, &it.group));
-        listed.groups = listed.listings.iter().map(|it| it.group.clone()).collect();
+        kind: GroupKind,
+    ) -> Result<(Vec<v1::GroupListing>, Coverage), BrokerError> {
+        let (mut listed, coverage) = self.groups_here_with_coverage(kind).await?;
+        listed.retain(|it| self.may_list_group(principal, &it.group));
         Ok((listed, coverage))
     }
 

@@ -9,11 +9,18 @@ use super::{Service, SharedView};
 use crate::cluster::NodeId;
 use crate::cluster::peer::PeerError;
 use crate::error::BrokerError;
-use crate::groups::{Activity, DescribedGroup, GroupStatus, OFFSETS_TOPIC};
+use crate::groups::{Activity, DescribedGroup, GroupStatus, GroupType, OFFSETS_TOPIC};
 use crate::join::join_all;
 
 /// The most groups that a node describes in response to a query by topic.
 const DESCRIBED_MAX: usize = 100;
+
+/// The kinds of groups, which are listed separately except through Kafka's protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum GroupKind {
+    Consumer,
+    Share,
+}
 
 /// The results from all nodes.
 #[derive(Debug)]
@@ -24,18 +31,25 @@ pub(crate) struct GatheredResults<T> {
 }
 
 impl Service {
-    /// The groups that this node coordinates, by name.
+    /// The groups of one kind that this node coordinates, by name.
+    pub(super) async fn listings_here(
+        &self,
+        kind: GroupKind,
+    ) -> Result<Vec<v1::GroupListing>, BrokerError> {
+        let mut listed = self.groups.list().await?;
+        listed.retain(|it| (it.group_type == GroupType::Share) == (kind == GroupKind::Share));
+        let listings = listed.into_iter().map(|listed| v1::GroupListing {
+            group: listed.group,
+            state: state(listed.status).into(),
+            members: count(listed.members),
+            coordinator_node_id: self.node.id(),
+        });
+        Ok(listings.collect())
+    }
+
+    /// The consumer groups that this node coordinates, by name.
     pub(crate) async fn groups_here(&self) -> Result<v1::GroupServiceListResponse, BrokerError> {
-        let listed = self.groups.list().await?;
-        let listings: Vec<v1::GroupListing> = listed
-            .into_iter()
-            .map(|listed| v1::GroupListing {
-                group: listed.group,
-                state: state(listed.status).into(),
-                members: count(listed.members),
-                coordinator_node_id: self.node.id(),
-            })
-            .collect();
+        let listings = self.listings_here(GroupKind::Consumer).await?;
         let groups = listings.iter().map(|listing| listing.group.clone()).collect();
         Ok(v1::GroupServiceListResponse { groups, listings })
     }

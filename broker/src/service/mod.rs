@@ -114,7 +114,7 @@ pub use fault_hook::{AFTER_TRANSACTION_COMMIT, BEFORE_TRANSACTION_COMMIT, FaultH
 pub(crate) use features::{FeatureUpdateError, Features};
 pub(crate) use group_reports::{ConsumptionState, GroupReport, PartitionReport};
 pub(crate) use group_session::GroupSession;
-pub(crate) use groups_everywhere::GatheredResults;
+pub(crate) use groups_everywhere::{GatheredResults, GroupKind};
 pub(crate) use health::{Health, Severity};
 pub(crate) use isolation::Isolation;
 pub(crate) use kafka_members::{HeartbeatError, JoinError};

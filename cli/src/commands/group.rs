@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures::future::try_join;
 use highwater_client::{Admin, GroupMember, Start, reason};
 
 use super::Session;
@@ -16,19 +17,7 @@ use crate::views::{GroupListView, GroupView, LagView, OffsetChangeView, ResetVie
 
 pub(crate) async fn run(session: &Session, subcommand: Group) -> Result<(), Failure> {
     match subcommand {
-        Group::List { out } => {
-            let admin = session.connect().await?.admin();
-            let listed =
-                session.with_timeout("listing groups", admin.list_available_groups()).await?;
-            let format = session.format(out);
-            // Print a partial list only as a table. A user sees the error below it, but a script
-            // could mistake the list for a complete one.
-            if listed.is_complete() || (format == Format::Table && !listed.groups.is_empty()) {
-                let groups: Vec<_> = listed.groups.iter().cloned().map(Into::into).collect();
-                output::show(format, &groups, |groups| group_table(groups))?;
-            }
-            Ok(listed.into_complete().map(drop)?)
-        }
+        Group::List { out } => list_groups(session, session.format(out)).await,
         Group::Describe { name, out } => {
             let admin = session.connect().await?.admin();
             let context = format!("describing group '{name}'");
@@ -186,15 +175,32 @@ async fn reset_topics(
     Ok(moved)
 }
 
+async fn list_groups(session: &Session, format: Format) -> Result<(), Failure> {
+    let admin = session.connect().await?.admin();
+    let listed = try_join(admin.list_available_groups(), admin.list_available_share_groups());
+    let (consumer, share) = session.with_timeout("listing groups", listed).await?;
+    let mut groups: Vec<GroupListView> = consumer.groups.iter().cloned().map(Into::into).collect();
+    groups.extend(share.groups.iter().cloned().map(GroupListView::of_share_group));
+    groups.sort_by(|a, b| a.group.cmp(&b.group));
+    let complete = consumer.into_complete().and(share.into_complete());
+    // Print a partial list only as a table. A user sees the error below it, but a script could
+    // mistake the list for a complete one.
+    if complete.is_ok() || (format == Format::Table && !groups.is_empty()) {
+        output::show(format, &groups, |groups| group_table(groups))?;
+    }
+    Ok(complete.map(drop)?)
+}
+
 fn group_table(groups: &[GroupListView]) -> String {
     table(
-        &["group", "state", "members", "coordinator"],
+        &["group", "state", "members", "coordinator", "type"],
         groups.iter().map(|group| {
             [
                 group.group.clone(),
                 group.state.clone(),
                 group.members.to_string(),
                 group.coordinator.to_string(),
+                group.kind.to_owned(),
             ]
         }),
     )

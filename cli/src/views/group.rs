@@ -14,12 +14,20 @@ pub(crate) struct GroupListView {
     pub(crate) state: String,
     pub(crate) members: u32,
     pub(crate) coordinator: u64,
+    #[serde(rename = "type")]
+    pub(crate) kind: &'static str,
+}
+
+impl GroupListView {
+    pub(crate) fn of_share_group(listing: GroupListing) -> Self {
+        Self { kind: "share", ..listing.into() }
+    }
 }
 
 impl From<GroupListing> for GroupListView {
     fn from(listing: GroupListing) -> Self {
         let GroupListing { group, state, members, coordinator } = listing;
-        Self { group, state: state.to_string(), members, coordinator }
+        Self { group, state: state.to_string(), members, coordinator, kind: "consumer" }
     }
 }
 
@@ -244,7 +252,7 @@ mod tests {
         };
         assert_snapshot!(
             json(&GroupListView::from(listing)),
-            @r#"{"group":"billing","state":"empty","members":0,"coordinator":3}"#
+            @r#"{"group":"billing","state":"empty","members":0,"coordinator":3,"type":"consumer"}"#
         );
         assert_snapshot!(
             json(&GroupView::from(group())),

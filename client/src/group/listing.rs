@@ -1,4 +1,4 @@
-//! Lists the consumer groups of the whole cluster, and establishes whether the list is complete.
+//! Lists the groups of the whole cluster, and establishes whether the list is complete.
 //!
 //! Each partition of the offsets topic holds some of the groups, and its leader coordinates them.
 //! While a partition is electing a leader, no node lists its groups, so responses from all live
@@ -15,14 +15,14 @@ use tonic::Code;
 
 use super::types::GroupListing;
 use crate::admin::Admin;
-use crate::connections::group_service;
+use crate::connections::{group_service, share_group_service};
 use crate::error::{AdminError, Refusal, reason};
 use crate::metadata::with_timeout;
 use crate::types::{ClusterInfo, NodeDescription, format_numbers};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-/// The consumer groups that could be listed, and the coordinators that did not respond.
+/// The groups that could be listed, and the coordinators that did not respond.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupList {
@@ -61,6 +61,12 @@ impl GroupList {
 /// One node's response. The coverage is `None` if the node is too old to report it.
 type NodeListing = (Vec<v1::GroupListing>, Option<Coverage>);
 
+#[derive(Clone, Copy)]
+enum GroupKind {
+    Consumer,
+    Share,
+}
+
 impl Admin {
     /// Lists all consumer groups by name.
     ///
@@ -73,16 +79,24 @@ impl Admin {
     /// Lists consumer groups like [`Admin::list_groups`], but returns an incomplete list, marked as
     /// such, if a coordinator is still unavailable after the request timeout.
     pub async fn list_available_groups(&self) -> Result<GroupList, AdminError> {
-        self.retry_until_complete(|| self.list_groups_once(), GroupList::is_complete).await
+        let list = || self.list_groups_once(GroupKind::Consumer);
+        self.retry_until_complete(list, GroupList::is_complete).await
     }
 
-    async fn list_groups_once(&self) -> Result<GroupList, AdminError> {
+    /// Lists Kafka's share groups (KIP-932) like [`Admin::list_available_groups`]. Their progress
+    /// is in their queues, and [`Admin::delete_group`] deletes them.
+    pub async fn list_available_share_groups(&self) -> Result<GroupList, AdminError> {
+        let list = || self.list_groups_once(GroupKind::Share);
+        self.retry_until_complete(list, GroupList::is_complete).await
+    }
+
+    async fn list_groups_once(&self, kind: GroupKind) -> Result<GroupList, AdminError> {
         let ClusterInfo { nodes, metadata_leader, .. } = self.cluster_info().await?;
         // Use half the timeout, so that if a node stalls there is time to try again after its
         // partitions have new leaders.
         let timeout = self.client.shared.config.request_timeout / 2;
         let mut responses: FuturesUnordered<_> =
-            nodes.iter().map(|node| self.list_groups_on(node, timeout)).collect();
+            nodes.iter().map(|node| self.list_groups_on(node, kind, timeout)).collect();
         let mut groups = BTreeMap::new();
         let mut coverage = Coverage::default();
         let mut unavailable_nodes = BTreeMap::new();
@@ -141,6 +155,7 @@ impl Admin {
     async fn list_groups_on(
         &self,
         node: &NodeDescription,
+        kind: GroupKind,
         timeout: Duration,
     ) -> (u64, Result<NodeListing, Refusal>) {
         if !node.alive {
@@ -148,10 +163,25 @@ impl Admin {
         }
         let list = |channel| {
             with_timeout(timeout, async move {
-                let response = group_service(channel).list(v1::GroupServiceListRequest {}).await?;
+                let response = match kind {
+                    GroupKind::Consumer => {
+                        let request = v1::GroupServiceListRequest {};
+                        group_service(channel).list(request).await?.map(|it| it.listings)
+                    }
+                    GroupKind::Share => {
+                        let request = v1::ShareGroupServiceListRequest {};
+                        match share_group_service(channel).list(request).await {
+                            // An older node has no share groups.
+                            Err(status) if status.code() == Code::Unimplemented => {
+                                tonic::Response::new(Vec::new())
+                            }
+                            response => response?.map(|it| it.listings),
+                        }
+                    }
+                };
                 let coverage = response.metadata().get(COVERAGE_KEY);
                 let coverage = coverage.and_then(|value| Coverage::parse(value.to_str().ok()?));
-                Ok(response.map(|listed| (listed.listings, coverage)))
+                Ok(response.map(|listings| (listings, coverage)))
             })
         };
         (node.id, self.client.shared.connections.call_node(node, list).await)

@@ -388,6 +388,7 @@ impl Subject for Clients {
             Command::RaiseFeatureLevel(_) => "feature levels raised",
             Command::RecoverMetadata(_) => "metadata recoveries",
             Command::ChangeAccess(_) | Command::EditAccess(_) => "users or permissions changed",
+            Command::SetGroupConfig(_) => "groups configured",
             Command::ForgetTopics(_) => "tombstones expired",
             Command::RecordRecovery(_) => "recoveries recorded",
             Command::SetReplicationRates(_) => "replication rates changed",

@@ -81,6 +81,7 @@ impl Shard {
         group: &str,
         offsets: &[NewOffset],
     ) -> Result<(), BrokerError> {
+        self.check_not_share_group(group)?;
         let members = self.groups.get(group).map_or(0, GroupState::members);
         if members > 0 {
             return Err(BrokerError::GroupNotEmpty { group: group.to_owned(), members });

@@ -25,6 +25,10 @@ impl Shard {
         let now = self.now();
         match call {
             ClassicCall::Join { request, reply_to } => {
+                if self.share_groups.contains_key(&group) {
+                    let rejection = Reply::Error(ClassicError::InconsistentProtocol);
+                    return self.respond(reply_to, Ok(rejection));
+                }
                 if let Err(error) = self.create_group(&group) {
                     self.record_rejected_join(&group, &error);
                     return self.respond(reply_to, Err(error));
@@ -75,6 +79,9 @@ impl Shard {
         reply_to: ResponseSender<Result<HeartbeatResponse, MemberError>>,
     ) {
         let name = &request.group;
+        if let Err(error) = self.check_not_share_group(name) {
+            return self.respond(reply_to, Err(error));
+        }
         if request.epoch == JOIN_EPOCH
             && let Err(error) = self.create_group(name)
         {

@@ -307,7 +307,7 @@ pub(crate) enum Topic {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Group {
-    /// List the consumer groups.
+    /// List the consumer groups and Kafka's share groups.
     List {
         #[command(flatten)]
         out: OutputArgs,

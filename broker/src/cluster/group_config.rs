@@ -342,9 +342,10 @@ mod tests {
             assert_eq!(parse_duration(text), Some(Duration::from_millis(millis)), "{text}");
         }
         let too_long = format!("P{}D", "9".repeat(30));
-        for text in
-            ["", "P", "PT", "P1DT", "1H", "P1H", "PT1D", "PT1S1M", "PT-1S", "PT1.5H", "PTS", &too_long]
-        {
+        for text in [
+            "", "P", "PT", "P1DT", "1H", "P1H", "PT1D", "PT1S1M", "PT-1S", "PT1.5H", "PTS",
+            &too_long,
+        ] {
             assert_eq!(parse_duration(text), None, "{text}");
         }
     }

@@ -75,8 +75,8 @@ fn check_heartbeat(request: &ShareHeartbeat) -> Result<(), BrokerError> {
     let has_topics = request.topics.as_ref().is_some_and(|topics| !topics.is_empty());
     let (field, why) = match request.epoch {
         JOIN_EPOCH if !has_topics => ("subscribed_topic_names", "must be set when a member joins"),
-        ..LEAVE_EPOCH => ("member_epoch", "must be -1 to leave, 0 to join, or the member's epoch"),
-        _ => return Ok(()),
+        LEAVE_EPOCH.. => return Ok(()),
+        _ => ("member_epoch", "must be -1 to leave, 0 to join, or the member's epoch"),
     };
     Err(BrokerError::InvalidArgument { field: field.to_owned(), why: why.to_owned() })
 }

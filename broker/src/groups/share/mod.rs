@@ -170,7 +170,12 @@ impl ShareGroup {
         member.sent = Some((epoch, assignment.clone()));
         self.members.insert(member_id, member);
         let is_new = is_full_request || is_reassigned || !is_in_sync;
-        Ok(ShareHeartbeatResponse { epoch, interval: config.heartbeat_interval(), assignment, is_new })
+        Ok(ShareHeartbeatResponse {
+            epoch,
+            interval: config.heartbeat_interval(),
+            assignment,
+            is_new,
+        })
     }
 
     fn check_epoch(&self, request: &ShareHeartbeat) -> Result<(), MemberError> {

@@ -23,6 +23,7 @@ pub mod permission;
 pub mod quantity;
 pub mod quota_mask;
 pub mod responder;
+pub mod schedule;
 pub mod stall;
 pub mod transaction;
 pub mod typed;

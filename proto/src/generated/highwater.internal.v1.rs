@@ -862,6 +862,145 @@ pub struct SetReplicationRates {
     #[prost(string, repeated, tag = "3")]
     pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+/// A schedule. Its key is the byte 1 followed by its ID.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScheduleRecord {
+    /// Never in the state PUBLISHING, which follows from the routes. A published or cancelled schedule
+    /// has no record.
+    #[prost(message, optional, tag = "1")]
+    pub schedule: ::core::option::Option<super::super::v1::Schedule>,
+    /// The topic's ID, so that the record never enters another topic of that name.
+    #[prost(string, tag = "2")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// A metadata index at which the topic existed.
+    #[prost(uint64, tag = "3")]
+    pub metadata_index: u64,
+    /// The last requests that changed this ID, oldest first.
+    #[prost(fixed64, repeated, tag = "4")]
+    pub request_ids: ::prost::alloc::vec::Vec<u64>,
+    /// When it failed, was published or was cancelled, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "5")]
+    pub ended_at_ms: i64,
+}
+/// The relay's producer. Its key is the byte 2.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScheduleProducerRecord {
+    /// The producer ID of new intents.
+    #[prost(int64, tag = "1")]
+    pub producer_id: i64,
+    /// The leader epoch of the partition's last recovery when the ID was allocated; 0 if it had none.
+    #[prost(uint64, tag = "2")]
+    pub recovery_epoch: u64,
+}
+/// The relay's state for one target. Its key is the byte 3 followed by the target's Raft group, in
+/// big-endian order.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScheduleRouteRecord {
+    /// The producer ID of the batches.
+    #[prost(int64, tag = "1")]
+    pub producer_id: i64,
+    /// The sequence number of the intent's first record, or of the next intent's.
+    #[prost(int32, tag = "2")]
+    pub first_sequence: i32,
+    /// The schedules that are being published, in order.
+    #[prost(message, repeated, tag = "3")]
+    pub intent: ::prost::alloc::vec::Vec<ScheduleTimer>,
+    /// A metadata index at which the target existed.
+    #[prost(uint64, tag = "4")]
+    pub metadata_index: u64,
+}
+/// A schedule's position in the time order of its partition.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScheduleTimer {
+    /// Milliseconds since the Unix epoch.
+    #[prost(int64, tag = "1")]
+    pub time_ms: i64,
+    /// The offset of its ScheduleRecord.
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+}
+/// An authorized and validated request to the leader of a partition of `__scheduled`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CallScheduleCoordinatorRequest {
+    /// The partition.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// The request.
+    #[prost(oneof = "call_schedule_coordinator_request::Request", tags = "2, 3, 4, 5")]
+    pub request: ::core::option::Option<call_schedule_coordinator_request::Request>,
+}
+/// Nested message and enum types in `CallScheduleCoordinatorRequest`.
+pub mod call_schedule_coordinator_request {
+    /// The request.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Request {
+        /// Stores schedules.
+        #[prost(message, tag = "2")]
+        Create(super::CreateSchedules),
+        /// Cancels a schedule of the given topic.
+        #[prost(message, tag = "3")]
+        Cancel(super::super::super::v1::ScheduleServiceCancelRequest),
+        /// Returns the schedule with this ID, in any state.
+        #[prost(string, tag = "4")]
+        Get(::prost::alloc::string::String),
+        /// Lists schedules.
+        #[prost(message, tag = "5")]
+        List(super::ListSchedules),
+    }
+}
+/// Schedules whose IDs belong to one partition.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CreateSchedules {
+    /// Every schedule has an ID, and the request ID is set.
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<super::super::v1::ScheduleServiceCreateRequest>,
+    /// The topic's ID.
+    #[prost(string, tag = "2")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// A metadata index at which the topic existed.
+    #[prost(uint64, tag = "3")]
+    pub metadata_index: u64,
+}
+/// Requests one partition's share of a page.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSchedules {
+    /// The filters and the limit. The page token is not used.
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<super::super::v1::ScheduleServiceListRequest>,
+    /// The position at which to start, inclusive.
+    #[prost(message, optional, tag = "2")]
+    pub from: ::core::option::Option<ScheduleTimer>,
+}
+/// The result of any request.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CallScheduleCoordinatorResponse {
+    /// The schedules that the request stored, cancelled or found.
+    #[prost(message, repeated, tag = "1")]
+    pub schedules: ::prost::alloc::vec::Vec<super::super::v1::Schedule>,
+    /// For a list: the position of each schedule.
+    #[prost(message, repeated, tag = "2")]
+    pub positions: ::prost::alloc::vec::Vec<ScheduleTimer>,
+    /// For a list: the first position that was not examined, if there is one.
+    #[prost(message, optional, tag = "3")]
+    pub next: ::core::option::Option<ScheduleTimer>,
+}
+/// A relay's batch for a partition that this node leads.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendRelayedRequest {
+    /// The partition's Raft group.
+    #[prost(uint64, tag = "1")]
+    pub raft_group: u64,
+    /// One record batch with a relay's producer ID.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub batch: ::prost::bytes::Bytes,
+}
+/// The result of appending a relay's batch.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendRelayedResponse {
+    /// Absent if the batch is committed. Otherwise the partition expects this sequence number.
+    #[prost(int32, optional, tag = "1")]
+    pub expected_sequence: ::core::option::Option<i32>,
+}
 /// Requests a node's statistics.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetStatisticsRequest {}
@@ -3123,6 +3262,63 @@ pub mod node_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Calls a schedule coordinator on this node. Requires feature level 6.
+        pub async fn call_schedule_coordinator(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CallScheduleCoordinatorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CallScheduleCoordinatorResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.NodeService/CallScheduleCoordinator",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.NodeService",
+                        "CallScheduleCoordinator",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Appends a relay's batch to a partition that this node leads. Requires feature level 6.
+        pub async fn append_relayed(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AppendRelayedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AppendRelayedResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.NodeService/AppendRelayed",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.internal.v1.NodeService", "AppendRelayed"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Measures ranges of the partitions that this node leads. Requires feature level 6.
         pub async fn measure_backlogs(
             &mut self,
@@ -3619,6 +3815,22 @@ pub mod node_service_server {
             request: tonic::Request<super::WriteMarkersRequest>,
         ) -> std::result::Result<
             tonic::Response<super::WriteMarkersResponse>,
+            tonic::Status,
+        >;
+        /// Calls a schedule coordinator on this node. Requires feature level 6.
+        async fn call_schedule_coordinator(
+            &self,
+            request: tonic::Request<super::CallScheduleCoordinatorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CallScheduleCoordinatorResponse>,
+            tonic::Status,
+        >;
+        /// Appends a relay's batch to a partition that this node leads. Requires feature level 6.
+        async fn append_relayed(
+            &self,
+            request: tonic::Request<super::AppendRelayedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AppendRelayedResponse>,
             tonic::Status,
         >;
         /// Measures ranges of the partitions that this node leads. Requires feature level 6.
@@ -4911,6 +5123,102 @@ pub mod node_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = WriteMarkersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.NodeService/CallScheduleCoordinator" => {
+                    #[allow(non_camel_case_types)]
+                    struct CallScheduleCoordinatorSvc<T: NodeService>(pub Arc<T>);
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<super::CallScheduleCoordinatorRequest>
+                    for CallScheduleCoordinatorSvc<T> {
+                        type Response = super::CallScheduleCoordinatorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::CallScheduleCoordinatorRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeService>::call_schedule_coordinator(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CallScheduleCoordinatorSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.NodeService/AppendRelayed" => {
+                    #[allow(non_camel_case_types)]
+                    struct AppendRelayedSvc<T: NodeService>(pub Arc<T>);
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<super::AppendRelayedRequest>
+                    for AppendRelayedSvc<T> {
+                        type Response = super::AppendRelayedResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AppendRelayedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeService>::append_relayed(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AppendRelayedSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -9705,6 +9705,650 @@ pub mod topic_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// A record to publish later.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NewSchedule {
+    /// Unique in the cluster: 1 to 256 bytes, without control characters. If empty, the broker
+    /// generates one, and a repeated request creates a second schedule. An existing schedule of the
+    /// same topic is replaced. Schedules whose IDs have the same text before a `~` are published in the
+    /// order of their times, and then of their creation.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// The partition; if absent, it is chosen by key when the record is due.
+    #[prost(uint32, optional, tag = "4")]
+    pub partition: ::core::option::Option<u32>,
+    /// The record, of at most 3 MiB. Without a timestamp, it gets the time of its publication.
+    #[prost(message, optional, tag = "5")]
+    pub record: ::core::option::Option<Record>,
+    /// When to publish the record; required.
+    #[prost(oneof = "new_schedule::Time", tags = "2, 3")]
+    pub time: ::core::option::Option<new_schedule::Time>,
+}
+/// Nested message and enum types in `NewSchedule`.
+pub mod new_schedule {
+    /// When to publish the record; required.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Time {
+        /// Milliseconds since the Unix epoch. A time in the past means now.
+        #[prost(int64, tag = "2")]
+        AtMs(i64),
+        /// Milliseconds from now, by the broker's clock.
+        #[prost(uint64, tag = "3")]
+        DelayMs(u64),
+    }
+}
+/// A stored schedule.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Schedule {
+    /// Its ID.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// The topic's name.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition, if one was requested.
+    #[prost(uint32, optional, tag = "3")]
+    pub partition: ::core::option::Option<u32>,
+    /// When it is due, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "4")]
+    pub at_ms: i64,
+    /// Its stage.
+    #[prost(enumeration = "ScheduleState", tag = "5")]
+    pub state: i32,
+    /// Why it failed; empty in other states.
+    #[prost(string, tag = "6")]
+    pub error: ::prost::alloc::string::String,
+    /// The record; only in a list with `include_records`.
+    #[prost(message, optional, tag = "7")]
+    pub record: ::core::option::Option<Record>,
+}
+/// Schedules records for one topic.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScheduleServiceCreateRequest {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// 1 to 10,000 schedules with distinct IDs, of at most 4 MiB together.
+    #[prost(message, repeated, tag = "2")]
+    pub schedules: ::prost::alloc::vec::Vec<NewSchedule>,
+    /// A random number that stays the same when the request is retried. A retry then changes nothing,
+    /// up to 5 minutes after the schedule was published or cancelled. 0 means none.
+    #[prost(fixed64, tag = "3")]
+    pub request_id: u64,
+}
+/// The stored schedules.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScheduleServiceCreateResponse {
+    /// In the order of the request.
+    #[prost(message, repeated, tag = "1")]
+    pub schedules: ::prost::alloc::vec::Vec<Schedule>,
+}
+/// Cancels one schedule.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScheduleServiceCancelRequest {
+    /// The schedule's ID.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// If set, the schedule must belong to this topic, which saves the broker a lookup.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// A random number that stays the same when the request is retried, so that the retry succeeds
+    /// too. 0 means none.
+    #[prost(fixed64, tag = "3")]
+    pub request_id: u64,
+}
+/// The result of a cancellation.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScheduleServiceCancelResponse {
+    /// The cancelled schedule.
+    #[prost(message, optional, tag = "1")]
+    pub schedule: ::core::option::Option<Schedule>,
+}
+/// Requests one page of schedules, in the order of their times.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScheduleServiceListRequest {
+    /// Only this topic's schedules; empty means all.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Only IDs that begin with this text.
+    #[prost(string, tag = "2")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Only schedules in this state.
+    #[prost(enumeration = "ScheduleState", tag = "3")]
+    pub state: i32,
+    /// The maximum size of the page: 1 to 1,000. 0 means 100.
+    #[prost(uint32, tag = "4")]
+    pub limit: u32,
+    /// The previous response's `next_page_token`; empty for the first page.
+    #[prost(string, tag = "5")]
+    pub page_token: ::prost::alloc::string::String,
+    /// Whether to return the records, which needs the permission to consume their topics. Only
+    /// schedules whose IDs have the same text before a `~` are then in order.
+    #[prost(bool, tag = "6")]
+    pub include_records: bool,
+}
+/// One page of schedules.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScheduleServiceListResponse {
+    /// A page may be short, or even empty, although more follow.
+    #[prost(message, repeated, tag = "1")]
+    pub schedules: ::prost::alloc::vec::Vec<Schedule>,
+    /// Requests the next page; empty after the last one.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// The stages of a schedule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ScheduleState {
+    /// In a filter: any state.
+    Unspecified = 0,
+    /// It waits for its time, and can be cancelled or replaced.
+    Scheduled = 1,
+    /// It is due within 500 ms, or waits for its partition. It can no longer be changed.
+    Publishing = 2,
+    /// Its topic was deleted or no longer accepts the record. It is listed for a day.
+    Failed = 3,
+    /// It is in its topic. Not listed.
+    Published = 4,
+    /// It was cancelled. Not listed.
+    Cancelled = 5,
+}
+impl ScheduleState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SCHEDULE_STATE_UNSPECIFIED",
+            Self::Scheduled => "SCHEDULE_STATE_SCHEDULED",
+            Self::Publishing => "SCHEDULE_STATE_PUBLISHING",
+            Self::Failed => "SCHEDULE_STATE_FAILED",
+            Self::Published => "SCHEDULE_STATE_PUBLISHED",
+            Self::Cancelled => "SCHEDULE_STATE_CANCELLED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SCHEDULE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "SCHEDULE_STATE_SCHEDULED" => Some(Self::Scheduled),
+            "SCHEDULE_STATE_PUBLISHING" => Some(Self::Publishing),
+            "SCHEDULE_STATE_FAILED" => Some(Self::Failed),
+            "SCHEDULE_STATE_PUBLISHED" => Some(Self::Published),
+            "SCHEDULE_STATE_CANCELLED" => Some(Self::Cancelled),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod schedule_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Manages schedules. Any node accepts a request and forwards it. Requires feature level 6.
+    #[derive(Debug, Clone)]
+    pub struct ScheduleServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl ScheduleServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> ScheduleServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ScheduleServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            ScheduleServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Stores records durably. Each is published exactly once, and not before its time. Fails with
+        /// BEYOND_HORIZON for a time more than 365 days ahead, and with TOO_LATE for an ID that is being
+        /// published. An invalid record rejects the whole request. After any other error, some schedules
+        /// may have been stored, unless all IDs have the same text before a `~`.
+        pub async fn create(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ScheduleServiceCreateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ScheduleServiceCreateResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ScheduleService/Create",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.ScheduleService", "Create"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes a schedule, so that it is never published. Fails with TOO_LATE if it is being published
+        /// or was published in the last 5 minutes, and with UNKNOWN_SCHEDULE if it does not exist.
+        pub async fn cancel(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ScheduleServiceCancelRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ScheduleServiceCancelResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ScheduleService/Cancel",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.ScheduleService", "Cancel"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the pending and failed schedules of the topics that the caller may see.
+        pub async fn list(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ScheduleServiceListRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ScheduleServiceListResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ScheduleService/List",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.ScheduleService", "List"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod schedule_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with ScheduleServiceServer.
+    #[async_trait]
+    pub trait ScheduleService: std::marker::Send + std::marker::Sync + 'static {
+        /// Stores records durably. Each is published exactly once, and not before its time. Fails with
+        /// BEYOND_HORIZON for a time more than 365 days ahead, and with TOO_LATE for an ID that is being
+        /// published. An invalid record rejects the whole request. After any other error, some schedules
+        /// may have been stored, unless all IDs have the same text before a `~`.
+        async fn create(
+            &self,
+            request: tonic::Request<super::ScheduleServiceCreateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ScheduleServiceCreateResponse>,
+            tonic::Status,
+        >;
+        /// Removes a schedule, so that it is never published. Fails with TOO_LATE if it is being published
+        /// or was published in the last 5 minutes, and with UNKNOWN_SCHEDULE if it does not exist.
+        async fn cancel(
+            &self,
+            request: tonic::Request<super::ScheduleServiceCancelRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ScheduleServiceCancelResponse>,
+            tonic::Status,
+        >;
+        /// Lists the pending and failed schedules of the topics that the caller may see.
+        async fn list(
+            &self,
+            request: tonic::Request<super::ScheduleServiceListRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ScheduleServiceListResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Manages schedules. Any node accepts a request and forwards it. Requires feature level 6.
+    #[derive(Debug)]
+    pub struct ScheduleServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> ScheduleServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for ScheduleServiceServer<T>
+    where
+        T: ScheduleService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.ScheduleService/Create" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateSvc<T: ScheduleService>(pub Arc<T>);
+                    impl<
+                        T: ScheduleService,
+                    > tonic::server::UnaryService<super::ScheduleServiceCreateRequest>
+                    for CreateSvc<T> {
+                        type Response = super::ScheduleServiceCreateResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ScheduleServiceCreateRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ScheduleService>::create(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.ScheduleService/Cancel" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelSvc<T: ScheduleService>(pub Arc<T>);
+                    impl<
+                        T: ScheduleService,
+                    > tonic::server::UnaryService<super::ScheduleServiceCancelRequest>
+                    for CancelSvc<T> {
+                        type Response = super::ScheduleServiceCancelResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ScheduleServiceCancelRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ScheduleService>::cancel(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.ScheduleService/List" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSvc<T: ScheduleService>(pub Arc<T>);
+                    impl<
+                        T: ScheduleService,
+                    > tonic::server::UnaryService<super::ScheduleServiceListRequest>
+                    for ListSvc<T> {
+                        type Response = super::ScheduleServiceListResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ScheduleServiceListRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ScheduleService>::list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for ScheduleServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.ScheduleService";
+    impl<T> tonic::server::NamedService for ScheduleServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// The producer that may write under a name.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransactionProducer {

@@ -1,0 +1,42 @@
+//! The limits of scheduled publishing, and the format of schedule IDs.
+
+/// The maximum size of a schedule's ID, in bytes.
+pub const ID_BYTES_MAX: usize = 256;
+
+/// How far ahead a record can be scheduled, in milliseconds: 365 days.
+pub const HORIZON_MS: u64 = 365 * 24 * 3_600_000;
+
+/// The maximum size of a scheduled record's key, value and headers, whatever its topic allows.
+pub const RECORD_BYTES_MAX: usize = 3 << 20;
+
+/// The maximum number of schedules in one request.
+pub const REQUEST_SCHEDULES_MAX: usize = 10_000;
+
+/// The maximum encoded size of one request.
+pub const REQUEST_BYTES_MAX: usize = 4 << 20;
+
+/// The maximum number of schedules in one page of a list.
+pub const PAGE_MAX: u32 = 1_000;
+
+/// Returns the text that selects the partition in which a schedule is stored: its ID up to the
+/// first `~`. Schedules of one series are therefore published in order.
+pub fn series_of(id: &str) -> &str {
+    id.split_once('~').map_or(id, |(series, _)| series)
+}
+
+/// Formats a generated ID in a series. `unique` must be random, or follow a random number.
+pub fn generated_id(series: u16, unique: u128) -> String {
+    format!("{series:04x}~{unique:032x}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_series_ends_at_the_first_tilde() {
+        assert_eq!(series_of("order-7"), "order-7");
+        assert_eq!(series_of("order-7~reminder~2"), "order-7");
+        assert_eq!(series_of(&generated_id(0xab, 1)), "00ab");
+    }
+}

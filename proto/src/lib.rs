@@ -8,6 +8,7 @@ pub mod admin_socket;
 pub mod batch;
 pub mod bounded;
 pub mod client_id;
+pub mod conditions;
 mod convert;
 pub mod coverage;
 pub mod deletion;

@@ -31,6 +31,8 @@ use tonic::{Code, Request, Response, Status};
 
 /// The path of the streaming produce method.
 pub const PRODUCE_STREAM: &str = "/highwater.v1.ProducerService/ProduceStream";
+/// The path of the streaming produce method that accepts conditions.
+pub const CONDITIONAL_STREAM: &str = "/highwater.v1.ConditionalProducerService/ProduceStream";
 /// The path of the subscribe method.
 pub const SUBSCRIBE: &str = "/highwater.v1.ConsumerService/Subscribe";
 /// The path of the method that carries Raft messages between nodes.

@@ -2774,6 +2774,68 @@ pub mod node_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Appends one encoded batch with conditions to a partition that this node leads.
+        pub async fn forward_conditional_produce(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                super::super::super::v1::ConditionalProduceRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::v1::ProduceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.NodeService/ForwardConditionalProduce",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.NodeService",
+                        "ForwardConditionalProduce",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Claims a fence in a partition that this node leads.
+        pub async fn forward_claim_fence(
+            &mut self,
+            request: impl tonic::IntoRequest<super::super::super::v1::ClaimFenceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::v1::ClaimFenceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.NodeService/ForwardClaimFence",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.NodeService",
+                        "ForwardClaimFence",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// A client's Fetch, for a partition this node leads.
         pub async fn forward_fetch(
             &mut self,
@@ -3678,6 +3740,22 @@ pub mod node_service_server {
             tonic::Response<super::super::super::v1::ProduceResponse>,
             tonic::Status,
         >;
+        /// Appends one encoded batch with conditions to a partition that this node leads.
+        async fn forward_conditional_produce(
+            &self,
+            request: tonic::Request<super::super::super::v1::ConditionalProduceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::v1::ProduceResponse>,
+            tonic::Status,
+        >;
+        /// Claims a fence in a partition that this node leads.
+        async fn forward_claim_fence(
+            &self,
+            request: tonic::Request<super::super::super::v1::ClaimFenceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::v1::ClaimFenceResponse>,
+            tonic::Status,
+        >;
         /// A client's Fetch, for a partition this node leads.
         async fn forward_fetch(
             &self,
@@ -4333,6 +4411,107 @@ pub mod node_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ForwardProduceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.NodeService/ForwardConditionalProduce" => {
+                    #[allow(non_camel_case_types)]
+                    struct ForwardConditionalProduceSvc<T: NodeService>(pub Arc<T>);
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<
+                        super::super::super::v1::ConditionalProduceRequest,
+                    > for ForwardConditionalProduceSvc<T> {
+                        type Response = super::super::super::v1::ProduceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::super::super::v1::ConditionalProduceRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeService>::forward_conditional_produce(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ForwardConditionalProduceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.NodeService/ForwardClaimFence" => {
+                    #[allow(non_camel_case_types)]
+                    struct ForwardClaimFenceSvc<T: NodeService>(pub Arc<T>);
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<
+                        super::super::super::v1::ClaimFenceRequest,
+                    > for ForwardClaimFenceSvc<T> {
+                        type Response = super::super::super::v1::ClaimFenceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::super::super::v1::ClaimFenceRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeService>::forward_claim_fence(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ForwardClaimFenceSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -6434,6 +6613,16 @@ pub struct ReplicaCheckpoint {
     /// Absent until the partition's first transactional entry.
     #[prost(message, optional, tag = "24")]
     pub transactions: ::core::option::Option<TransactionsImage>,
+    /// The epoch of each writer fence's newest claim, by name.
+    #[prost(btree_map = "string, uint64", tag = "25")]
+    pub fences: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
+    /// The batches with an idempotency key, oldest first, in 44 big-endian bytes each: the key's
+    /// producer id, base offset, entry index, term and append time (8 bytes each), and record count.
+    #[prost(bytes = "bytes", tag = "26")]
+    pub keyed_batches: ::prost::bytes::Bytes,
 }
 /// The compacted part of a partition: immutable segment files, with gaps in indexes and offsets.
 #[derive(Clone, PartialEq, ::prost::Message)]

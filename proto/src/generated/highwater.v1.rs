@@ -5459,6 +5459,1204 @@ pub mod client_quota_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Records for one topic.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProduceRequest {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition; absent means by key (murmur2, as Kafka's Java client; librdkafka's default is
+    /// CRC-32), or any when there is no key.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
+    /// The durability required before the response.
+    #[prost(enumeration = "Acks", tag = "3")]
+    pub acks: i32,
+    /// The records; at least one, unless `batch` is given.
+    #[prost(message, repeated, tag = "4")]
+    pub records: ::prost::alloc::vec::Vec<Record>,
+    /// The codec with which the broker compresses `records`.
+    #[prost(enumeration = "Compression", tag = "5")]
+    pub compression: i32,
+    /// Instead of `records`: one encoded record batch (Kafka's format, magic 2). Needs `partition`.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub batch: ::prost::bytes::Bytes,
+    /// The maximum wait for durability; 0 means the broker's default (30 s). A gRPC deadline also
+    /// applies.
+    #[prost(uint32, tag = "7")]
+    pub timeout_ms: u32,
+}
+/// The partitions and offsets of the published records.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProduceResponse {
+    /// One acknowledgement for each partition that got records.
+    #[prost(message, repeated, tag = "1")]
+    pub acks: ::prost::alloc::vec::Vec<ProduceAck>,
+}
+/// Acknowledges records of one partition that have reached the requested durability.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProduceAck {
+    /// The `request_id` of the batch; 0 on the unary call.
+    #[prost(uint64, tag = "1")]
+    pub request_id: u64,
+    /// The topic's name.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    /// Offset of the first record.
+    #[prost(int64, tag = "4")]
+    pub base_offset: i64,
+    /// Number of records; they have the offsets base_offset .. base_offset + record_count.
+    #[prost(uint32, tag = "5")]
+    pub record_count: u32,
+    /// The leader epoch they were appended in.
+    #[prost(uint64, tag = "6")]
+    pub leader_epoch: u64,
+    /// Whether this batch was already written. If so, `base_offset` is that of the original.
+    #[prost(bool, tag = "7")]
+    pub duplicate: bool,
+    /// The durability that was reached.
+    #[prost(enumeration = "Acks", tag = "8")]
+    pub reached: i32,
+    /// When the leader appended them, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "9")]
+    pub append_time_ms: i64,
+    /// How long the broker pauses reading from the producer to enforce its user's quota, in
+    /// milliseconds.
+    #[prost(uint32, tag = "10")]
+    pub throttled_ms: u32,
+}
+/// What a producer sends on a ProduceStream.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProduceStreamRequest {
+    /// The message type.
+    #[prost(oneof = "produce_stream_request::Message", tags = "1, 2")]
+    pub message: ::core::option::Option<produce_stream_request::Message>,
+}
+/// Nested message and enum types in `ProduceStreamRequest`.
+pub mod produce_stream_request {
+    /// The message type.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Message {
+        /// Sent first, exactly once.
+        #[prost(message, tag = "1")]
+        Init(super::ProduceInit),
+        /// A batch to publish.
+        #[prost(message, tag = "2")]
+        Batch(super::ProduceBatch),
+    }
+}
+/// Opens a ProduceStream.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProduceInit {
+    /// Identifies the client.
+    #[prost(message, optional, tag = "1")]
+    pub client: ::core::option::Option<ClientInfo>,
+    /// A producer id previously assigned to this client, so that any leader can deduplicate its
+    /// retries. With `idempotent`, 0 requests a new id.
+    #[prost(int64, tag = "2")]
+    pub producer_id: i64,
+    /// Whether batches carry a producer id and sequence numbers and are deduplicated.
+    #[prost(bool, tag = "3")]
+    pub idempotent: bool,
+}
+/// One encoded record batch for one partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProduceBatch {
+    /// Chosen by the client and echoed in the response. Must be unique among the stream's batches in
+    /// flight.
+    #[prost(uint64, tag = "1")]
+    pub request_id: u64,
+    /// The topic's name.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// The topic's id, if the client knows it. The batch then fails with TOPIC_ID_MISMATCH if the
+    /// topic was deleted and recreated.
+    #[prost(string, tag = "3")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// The partition, which this node must lead.
+    #[prost(uint32, tag = "4")]
+    pub partition: u32,
+    /// The durability required before the response.
+    #[prost(enumeration = "Acks", tag = "5")]
+    pub acks: i32,
+    /// One record batch in Kafka's format, magic 2. Base offset and leader epoch are stamped by the
+    /// broker.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub batch: ::prost::bytes::Bytes,
+    /// The maximum wait for durability; 0 means the broker's default (30 s). On expiry the outcome is
+    /// unknown.
+    #[prost(uint32, tag = "7")]
+    pub timeout_ms: u32,
+}
+/// What a broker sends on a ProduceStream.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProduceStreamResponse {
+    /// The message type.
+    #[prost(oneof = "produce_stream_response::Message", tags = "1, 2, 3, 4")]
+    pub message: ::core::option::Option<produce_stream_response::Message>,
+}
+/// Nested message and enum types in `ProduceStreamResponse`.
+pub mod produce_stream_response {
+    /// The message type.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Message {
+        /// Sent first, exactly once.
+        #[prost(message, tag = "1")]
+        Initialized(super::ProduceInitialized),
+        /// A batch succeeded.
+        #[prost(message, tag = "2")]
+        Ack(super::ProduceAck),
+        /// A batch failed; the stream stays open.
+        #[prost(message, tag = "3")]
+        Failure(super::ProduceFailure),
+        /// The node is shutting down. The client should stop sending, wait for pending responses, and
+        /// switch to the new leaders.
+        #[prost(message, tag = "4")]
+        Goodbye(super::Goodbye),
+    }
+}
+/// The response to `init`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProduceInitialized {
+    /// The responding broker.
+    #[prost(message, optional, tag = "1")]
+    pub broker: ::core::option::Option<BrokerInfo>,
+    /// The producer id to put into batches; 0 if not idempotent.
+    #[prost(int64, tag = "2")]
+    pub producer_id: i64,
+    /// The producer epoch.
+    #[prost(uint32, tag = "3")]
+    pub producer_epoch: u32,
+    /// Largest encoded batch that every topic accepts, in bytes. A topic with a higher
+    /// `max.message.bytes` also accepts a batch of that size plus 64 KiB.
+    #[prost(uint32, tag = "4")]
+    pub batch_bytes_max: u32,
+    /// The unacknowledged bytes that the broker buffers per connection before it stops reading.
+    #[prost(uint32, tag = "5")]
+    pub in_flight_bytes_max: u32,
+}
+/// One batch failed.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProduceFailure {
+    /// The `request_id` of the batch.
+    #[prost(uint64, tag = "1")]
+    pub request_id: u64,
+    /// The cause, and whether to retry.
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<ErrorDetail>,
+}
+/// The node will close the stream.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Goodbye {
+    /// A human-readable reason.
+    #[prost(string, tag = "1")]
+    pub message: ::prost::alloc::string::String,
+}
+/// Generated client implementations.
+pub mod producer_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Publishes events to partitions.
+    #[derive(Debug, Clone)]
+    pub struct ProducerServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl ProducerServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> ProducerServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ProducerServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            ProducerServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Publishes a few structured records, for grpcurl, gateways and scripts. Any node accepts the
+        /// request and forwards it to the partition's leader. Retries are not deduplicated.
+        pub async fn produce(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ProduceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ProduceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ProducerService/Produce",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.ProducerService", "Produce"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Publishes encoded batches with high throughput. The first message is `init`, followed by
+        /// batches for partitions that this node leads. Responses are in order for each partition.
+        pub async fn produce_stream(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::ProduceStreamRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ProduceStreamResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ProducerService/ProduceStream",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.ProducerService", "ProduceStream"),
+                );
+            self.inner.streaming(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod producer_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with ProducerServiceServer.
+    #[async_trait]
+    pub trait ProducerService: std::marker::Send + std::marker::Sync + 'static {
+        /// Publishes a few structured records, for grpcurl, gateways and scripts. Any node accepts the
+        /// request and forwards it to the partition's leader. Retries are not deduplicated.
+        async fn produce(
+            &self,
+            request: tonic::Request<super::ProduceRequest>,
+        ) -> std::result::Result<tonic::Response<super::ProduceResponse>, tonic::Status>;
+        /// Server streaming response type for the ProduceStream method.
+        type ProduceStreamStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ProduceStreamResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Publishes encoded batches with high throughput. The first message is `init`, followed by
+        /// batches for partitions that this node leads. Responses are in order for each partition.
+        async fn produce_stream(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ProduceStreamRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::ProduceStreamStream>,
+            tonic::Status,
+        >;
+    }
+    /// Publishes events to partitions.
+    #[derive(Debug)]
+    pub struct ProducerServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> ProducerServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for ProducerServiceServer<T>
+    where
+        T: ProducerService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.ProducerService/Produce" => {
+                    #[allow(non_camel_case_types)]
+                    struct ProduceSvc<T: ProducerService>(pub Arc<T>);
+                    impl<
+                        T: ProducerService,
+                    > tonic::server::UnaryService<super::ProduceRequest>
+                    for ProduceSvc<T> {
+                        type Response = super::ProduceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ProduceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ProducerService>::produce(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ProduceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.ProducerService/ProduceStream" => {
+                    #[allow(non_camel_case_types)]
+                    struct ProduceStreamSvc<T: ProducerService>(pub Arc<T>);
+                    impl<
+                        T: ProducerService,
+                    > tonic::server::StreamingService<super::ProduceStreamRequest>
+                    for ProduceStreamSvc<T> {
+                        type Response = super::ProduceStreamResponse;
+                        type ResponseStream = T::ProduceStreamStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ProduceStreamRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ProducerService>::produce_stream(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ProduceStreamSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for ProducerServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.ProducerService";
+    impl<T> tonic::server::NamedService for ProducerServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// What a partition's leader checks before it appends a batch. A batch with any condition needs
+/// ACKS_QUORUM_FSYNC, and cannot be part of a transaction. A duplicate is acknowledged without
+/// checking the other conditions.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PublishConditions {
+    /// The offset that the first record must get. Otherwise the batch fails with WRONG_OFFSET, whose
+    /// metadata has "next_offset".
+    #[prost(int64, optional, tag = "1")]
+    pub expected_offset: ::core::option::Option<i64>,
+    /// The claim that must be its fence's newest. Otherwise the batch fails with WRITER_FENCED, whose
+    /// metadata has the "newest" epoch, or with UNKNOWN_FENCE if the partition has no such claim.
+    #[prost(message, optional, tag = "2")]
+    pub fence: ::core::option::Option<FenceClaim>,
+    /// Identifies the batch among the partition's last 50,000 keyed batches; 1 to 255 bytes. A repeat
+    /// is acknowledged as a duplicate, or fails with ID_REUSED if its record count differs. The key
+    /// replaces the batch's producer id, so the batch consumes no sequence number.
+    #[prost(string, optional, tag = "3")]
+    pub idempotency_key: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// A writer's claim of a fence in one partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FenceClaim {
+    /// The fence's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The epoch that ClaimFence returned.
+    #[prost(uint64, tag = "2")]
+    pub epoch: u64,
+}
+/// Records for one topic, with conditions.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConditionalProduceRequest {
+    /// The records. Those without a key or partition go with the other records if an offset or fence
+    /// is set, and otherwise to the partition that the idempotency key selects.
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<ProduceRequest>,
+    /// The conditions.
+    #[prost(message, optional, tag = "2")]
+    pub conditions: ::core::option::Option<PublishConditions>,
+    /// The topic's id, if the client knows it. The call then fails with TOPIC_ID_MISMATCH if the topic
+    /// was deleted and recreated.
+    #[prost(string, tag = "3")]
+    pub topic_id: ::prost::alloc::string::String,
+}
+/// What a producer sends on a conditional stream. It extends ProduceStreamRequest by one case.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConditionalStreamRequest {
+    /// The message type.
+    #[prost(oneof = "conditional_stream_request::Message", tags = "1, 2, 3")]
+    pub message: ::core::option::Option<conditional_stream_request::Message>,
+}
+/// Nested message and enum types in `ConditionalStreamRequest`.
+pub mod conditional_stream_request {
+    /// The message type.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Message {
+        /// Sent first, exactly once.
+        #[prost(message, tag = "1")]
+        Init(super::ProduceInit),
+        /// A batch without conditions.
+        #[prost(message, tag = "2")]
+        Batch(super::ProduceBatch),
+        /// A batch with conditions.
+        #[prost(message, tag = "3")]
+        Conditional(super::ConditionalBatch),
+    }
+}
+/// One encoded record batch for one partition, with conditions.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConditionalBatch {
+    /// The batch.
+    #[prost(message, optional, tag = "1")]
+    pub batch: ::core::option::Option<ProduceBatch>,
+    /// The conditions.
+    #[prost(message, optional, tag = "2")]
+    pub conditions: ::core::option::Option<PublishConditions>,
+}
+/// Claims a fence.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClaimFenceRequest {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The topic's id, if the client knows it.
+    #[prost(string, tag = "2")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    /// The fence's name; 1 to 255 bytes.
+    #[prost(string, tag = "4")]
+    pub name: ::prost::alloc::string::String,
+}
+/// A committed claim.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClaimFenceResponse {
+    /// The claim's epoch, which is higher than that of every earlier claim in the partition.
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    /// The end of the partition at the claim. Every record of an earlier holder is below it.
+    #[prost(int64, tag = "2")]
+    pub next_offset: i64,
+}
+/// Generated client implementations.
+pub mod conditional_producer_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Publishes batches that are appended only if their conditions hold. Needs feature level 6.
+    ///
+    /// These methods are separate from ProducerService so that an older node rejects a call instead of
+    /// ignoring its conditions. Every call needs the permission to publish to its topic.
+    #[derive(Debug, Clone)]
+    pub struct ConditionalProducerServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl ConditionalProducerServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> ConditionalProducerServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ConditionalProducerServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            ConditionalProducerServiceClient::new(
+                InterceptedService::new(inner, interceptor),
+            )
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Like ProducerService.Produce. With an expected offset or a fence, all records must belong to
+        /// one partition, or the call fails with SEVERAL_PARTITIONS.
+        pub async fn produce(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ConditionalProduceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ProduceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ConditionalProducerService/Produce",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.ConditionalProducerService", "Produce"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Like ProducerService.ProduceStream, and each batch may have conditions. A rejected batch
+        /// consumes no sequence number, so an idempotent producer's later batches fail too.
+        pub async fn produce_stream(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::ConditionalStreamRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ProduceStreamResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ConditionalProducerService/ProduceStream",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.v1.ConditionalProducerService",
+                        "ProduceStream",
+                    ),
+                );
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Takes over a named fence in one partition, and responds once the claim is committed. Batches
+        /// that name an earlier claim then fail. Any node accepts the request.
+        pub async fn claim_fence(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ClaimFenceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ClaimFenceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ConditionalProducerService/ClaimFence",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.v1.ConditionalProducerService",
+                        "ClaimFence",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod conditional_producer_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with ConditionalProducerServiceServer.
+    #[async_trait]
+    pub trait ConditionalProducerService: std::marker::Send + std::marker::Sync + 'static {
+        /// Like ProducerService.Produce. With an expected offset or a fence, all records must belong to
+        /// one partition, or the call fails with SEVERAL_PARTITIONS.
+        async fn produce(
+            &self,
+            request: tonic::Request<super::ConditionalProduceRequest>,
+        ) -> std::result::Result<tonic::Response<super::ProduceResponse>, tonic::Status>;
+        /// Server streaming response type for the ProduceStream method.
+        type ProduceStreamStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ProduceStreamResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Like ProducerService.ProduceStream, and each batch may have conditions. A rejected batch
+        /// consumes no sequence number, so an idempotent producer's later batches fail too.
+        async fn produce_stream(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ConditionalStreamRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::ProduceStreamStream>,
+            tonic::Status,
+        >;
+        /// Takes over a named fence in one partition, and responds once the claim is committed. Batches
+        /// that name an earlier claim then fail. Any node accepts the request.
+        async fn claim_fence(
+            &self,
+            request: tonic::Request<super::ClaimFenceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ClaimFenceResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Publishes batches that are appended only if their conditions hold. Needs feature level 6.
+    ///
+    /// These methods are separate from ProducerService so that an older node rejects a call instead of
+    /// ignoring its conditions. Every call needs the permission to publish to its topic.
+    #[derive(Debug)]
+    pub struct ConditionalProducerServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> ConditionalProducerServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>>
+    for ConditionalProducerServiceServer<T>
+    where
+        T: ConditionalProducerService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.ConditionalProducerService/Produce" => {
+                    #[allow(non_camel_case_types)]
+                    struct ProduceSvc<T: ConditionalProducerService>(pub Arc<T>);
+                    impl<
+                        T: ConditionalProducerService,
+                    > tonic::server::UnaryService<super::ConditionalProduceRequest>
+                    for ProduceSvc<T> {
+                        type Response = super::ProduceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ConditionalProduceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ConditionalProducerService>::produce(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ProduceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.ConditionalProducerService/ProduceStream" => {
+                    #[allow(non_camel_case_types)]
+                    struct ProduceStreamSvc<T: ConditionalProducerService>(pub Arc<T>);
+                    impl<
+                        T: ConditionalProducerService,
+                    > tonic::server::StreamingService<super::ConditionalStreamRequest>
+                    for ProduceStreamSvc<T> {
+                        type Response = super::ProduceStreamResponse;
+                        type ResponseStream = T::ProduceStreamStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ConditionalStreamRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ConditionalProducerService>::produce_stream(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ProduceStreamSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.ConditionalProducerService/ClaimFence" => {
+                    #[allow(non_camel_case_types)]
+                    struct ClaimFenceSvc<T: ConditionalProducerService>(pub Arc<T>);
+                    impl<
+                        T: ConditionalProducerService,
+                    > tonic::server::UnaryService<super::ClaimFenceRequest>
+                    for ClaimFenceSvc<T> {
+                        type Response = super::ClaimFenceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ClaimFenceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ConditionalProducerService>::claim_fence(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ClaimFenceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for ConditionalProducerServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.ConditionalProducerService";
+    impl<T> tonic::server::NamedService for ConditionalProducerServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// Requests records from one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchRequest {
@@ -7853,598 +9051,6 @@ pub mod group_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "highwater.v1.GroupService";
     impl<T> tonic::server::NamedService for GroupServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-/// Records for one topic.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ProduceRequest {
-    /// The topic's name.
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    /// The partition; absent means by key (murmur2, as Kafka's Java client; librdkafka's default is
-    /// CRC-32), or any when there is no key.
-    #[prost(uint32, optional, tag = "2")]
-    pub partition: ::core::option::Option<u32>,
-    /// The durability required before the response.
-    #[prost(enumeration = "Acks", tag = "3")]
-    pub acks: i32,
-    /// The records; at least one, unless `batch` is given.
-    #[prost(message, repeated, tag = "4")]
-    pub records: ::prost::alloc::vec::Vec<Record>,
-    /// The codec with which the broker compresses `records`.
-    #[prost(enumeration = "Compression", tag = "5")]
-    pub compression: i32,
-    /// Instead of `records`: one encoded record batch (Kafka's format, magic 2). Needs `partition`.
-    #[prost(bytes = "bytes", tag = "6")]
-    pub batch: ::prost::bytes::Bytes,
-    /// The maximum wait for durability; 0 means the broker's default (30 s). A gRPC deadline also
-    /// applies.
-    #[prost(uint32, tag = "7")]
-    pub timeout_ms: u32,
-}
-/// The partitions and offsets of the published records.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ProduceResponse {
-    /// One acknowledgement for each partition that got records.
-    #[prost(message, repeated, tag = "1")]
-    pub acks: ::prost::alloc::vec::Vec<ProduceAck>,
-}
-/// Acknowledges records of one partition that have reached the requested durability.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ProduceAck {
-    /// The `request_id` of the batch; 0 on the unary call.
-    #[prost(uint64, tag = "1")]
-    pub request_id: u64,
-    /// The topic's name.
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    /// The partition.
-    #[prost(uint32, tag = "3")]
-    pub partition: u32,
-    /// Offset of the first record.
-    #[prost(int64, tag = "4")]
-    pub base_offset: i64,
-    /// Number of records; they have the offsets base_offset .. base_offset + record_count.
-    #[prost(uint32, tag = "5")]
-    pub record_count: u32,
-    /// The leader epoch they were appended in.
-    #[prost(uint64, tag = "6")]
-    pub leader_epoch: u64,
-    /// Whether this batch was already written. If so, `base_offset` is that of the original.
-    #[prost(bool, tag = "7")]
-    pub duplicate: bool,
-    /// The durability that was reached.
-    #[prost(enumeration = "Acks", tag = "8")]
-    pub reached: i32,
-    /// When the leader appended them, in milliseconds since the Unix epoch.
-    #[prost(int64, tag = "9")]
-    pub append_time_ms: i64,
-    /// How long the broker pauses reading from the producer to enforce its user's quota, in
-    /// milliseconds.
-    #[prost(uint32, tag = "10")]
-    pub throttled_ms: u32,
-}
-/// What a producer sends on a ProduceStream.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ProduceStreamRequest {
-    /// The message type.
-    #[prost(oneof = "produce_stream_request::Message", tags = "1, 2")]
-    pub message: ::core::option::Option<produce_stream_request::Message>,
-}
-/// Nested message and enum types in `ProduceStreamRequest`.
-pub mod produce_stream_request {
-    /// The message type.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Message {
-        /// Sent first, exactly once.
-        #[prost(message, tag = "1")]
-        Init(super::ProduceInit),
-        /// A batch to publish.
-        #[prost(message, tag = "2")]
-        Batch(super::ProduceBatch),
-    }
-}
-/// Opens a ProduceStream.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ProduceInit {
-    /// Identifies the client.
-    #[prost(message, optional, tag = "1")]
-    pub client: ::core::option::Option<ClientInfo>,
-    /// A producer id previously assigned to this client, so that any leader can deduplicate its
-    /// retries. With `idempotent`, 0 requests a new id.
-    #[prost(int64, tag = "2")]
-    pub producer_id: i64,
-    /// Whether batches carry a producer id and sequence numbers and are deduplicated.
-    #[prost(bool, tag = "3")]
-    pub idempotent: bool,
-}
-/// One encoded record batch for one partition.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ProduceBatch {
-    /// Chosen by the client and echoed in the response. Must be unique among the stream's batches in
-    /// flight.
-    #[prost(uint64, tag = "1")]
-    pub request_id: u64,
-    /// The topic's name.
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    /// The topic's id, if the client knows it. The batch then fails with TOPIC_ID_MISMATCH if the
-    /// topic was deleted and recreated.
-    #[prost(string, tag = "3")]
-    pub topic_id: ::prost::alloc::string::String,
-    /// The partition, which this node must lead.
-    #[prost(uint32, tag = "4")]
-    pub partition: u32,
-    /// The durability required before the response.
-    #[prost(enumeration = "Acks", tag = "5")]
-    pub acks: i32,
-    /// One record batch in Kafka's format, magic 2. Base offset and leader epoch are stamped by the
-    /// broker.
-    #[prost(bytes = "bytes", tag = "6")]
-    pub batch: ::prost::bytes::Bytes,
-    /// The maximum wait for durability; 0 means the broker's default (30 s). On expiry the outcome is
-    /// unknown.
-    #[prost(uint32, tag = "7")]
-    pub timeout_ms: u32,
-}
-/// What a broker sends on a ProduceStream.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ProduceStreamResponse {
-    /// The message type.
-    #[prost(oneof = "produce_stream_response::Message", tags = "1, 2, 3, 4")]
-    pub message: ::core::option::Option<produce_stream_response::Message>,
-}
-/// Nested message and enum types in `ProduceStreamResponse`.
-pub mod produce_stream_response {
-    /// The message type.
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Message {
-        /// Sent first, exactly once.
-        #[prost(message, tag = "1")]
-        Initialized(super::ProduceInitialized),
-        /// A batch succeeded.
-        #[prost(message, tag = "2")]
-        Ack(super::ProduceAck),
-        /// A batch failed; the stream stays open.
-        #[prost(message, tag = "3")]
-        Failure(super::ProduceFailure),
-        /// The node is shutting down. The client should stop sending, wait for pending responses, and
-        /// switch to the new leaders.
-        #[prost(message, tag = "4")]
-        Goodbye(super::Goodbye),
-    }
-}
-/// The response to `init`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ProduceInitialized {
-    /// The responding broker.
-    #[prost(message, optional, tag = "1")]
-    pub broker: ::core::option::Option<BrokerInfo>,
-    /// The producer id to put into batches; 0 if not idempotent.
-    #[prost(int64, tag = "2")]
-    pub producer_id: i64,
-    /// The producer epoch.
-    #[prost(uint32, tag = "3")]
-    pub producer_epoch: u32,
-    /// Largest encoded batch that every topic accepts, in bytes. A topic with a higher
-    /// `max.message.bytes` also accepts a batch of that size plus 64 KiB.
-    #[prost(uint32, tag = "4")]
-    pub batch_bytes_max: u32,
-    /// The unacknowledged bytes that the broker buffers per connection before it stops reading.
-    #[prost(uint32, tag = "5")]
-    pub in_flight_bytes_max: u32,
-}
-/// One batch failed.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ProduceFailure {
-    /// The `request_id` of the batch.
-    #[prost(uint64, tag = "1")]
-    pub request_id: u64,
-    /// The cause, and whether to retry.
-    #[prost(message, optional, tag = "2")]
-    pub error: ::core::option::Option<ErrorDetail>,
-}
-/// The node will close the stream.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Goodbye {
-    /// A human-readable reason.
-    #[prost(string, tag = "1")]
-    pub message: ::prost::alloc::string::String,
-}
-/// Generated client implementations.
-pub mod producer_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// Publishes events to partitions.
-    #[derive(Debug, Clone)]
-    pub struct ProducerServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl ProducerServiceClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> ProducerServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> ProducerServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            ProducerServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Publishes a few structured records, for grpcurl, gateways and scripts. Any node accepts the
-        /// request and forwards it to the partition's leader. Retries are not deduplicated.
-        pub async fn produce(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ProduceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ProduceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.ProducerService/Produce",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("highwater.v1.ProducerService", "Produce"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Publishes encoded batches with high throughput. The first message is `init`, followed by
-        /// batches for partitions that this node leads. Responses are in order for each partition.
-        pub async fn produce_stream(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<
-                Message = super::ProduceStreamRequest,
-            >,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::ProduceStreamResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/highwater.v1.ProducerService/ProduceStream",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("highwater.v1.ProducerService", "ProduceStream"),
-                );
-            self.inner.streaming(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod producer_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with ProducerServiceServer.
-    #[async_trait]
-    pub trait ProducerService: std::marker::Send + std::marker::Sync + 'static {
-        /// Publishes a few structured records, for grpcurl, gateways and scripts. Any node accepts the
-        /// request and forwards it to the partition's leader. Retries are not deduplicated.
-        async fn produce(
-            &self,
-            request: tonic::Request<super::ProduceRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProduceResponse>, tonic::Status>;
-        /// Server streaming response type for the ProduceStream method.
-        type ProduceStreamStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ProduceStreamResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Publishes encoded batches with high throughput. The first message is `init`, followed by
-        /// batches for partitions that this node leads. Responses are in order for each partition.
-        async fn produce_stream(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::ProduceStreamRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<Self::ProduceStreamStream>,
-            tonic::Status,
-        >;
-    }
-    /// Publishes events to partitions.
-    #[derive(Debug)]
-    pub struct ProducerServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> ProducerServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for ProducerServiceServer<T>
-    where
-        T: ProducerService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/highwater.v1.ProducerService/Produce" => {
-                    #[allow(non_camel_case_types)]
-                    struct ProduceSvc<T: ProducerService>(pub Arc<T>);
-                    impl<
-                        T: ProducerService,
-                    > tonic::server::UnaryService<super::ProduceRequest>
-                    for ProduceSvc<T> {
-                        type Response = super::ProduceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ProduceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ProducerService>::produce(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ProduceSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/highwater.v1.ProducerService/ProduceStream" => {
-                    #[allow(non_camel_case_types)]
-                    struct ProduceStreamSvc<T: ProducerService>(pub Arc<T>);
-                    impl<
-                        T: ProducerService,
-                    > tonic::server::StreamingService<super::ProduceStreamRequest>
-                    for ProduceStreamSvc<T> {
-                        type Response = super::ProduceStreamResponse;
-                        type ResponseStream = T::ProduceStreamStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::ProduceStreamRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ProducerService>::produce_stream(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ProduceStreamSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for ProducerServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "highwater.v1.ProducerService";
-    impl<T> tonic::server::NamedService for ProducerServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

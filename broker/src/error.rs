@@ -3,6 +3,7 @@
 
 mod argument;
 mod capacity;
+mod condition;
 mod file_access;
 mod transaction;
 
@@ -10,6 +11,7 @@ use highwater_proto::batch::BatchError;
 
 pub(crate) use self::argument::Argument;
 pub(crate) use self::capacity::CapacityLimit;
+pub use self::condition::ConditionError;
 pub(crate) use self::file_access::{data_dir_advice, read_advice};
 pub use self::transaction::TransactionErrorKind;
 use crate::ids::NodeId;
@@ -99,6 +101,9 @@ pub enum BrokerError {
         /// The producer.
         producer_id: i64,
     },
+    /// A batch's condition does not hold.
+    #[error(transparent)]
+    Condition(#[from] ConditionError),
     /// A transactional request failed.
     #[error("{why}")]
     Transaction {
@@ -289,6 +294,7 @@ impl BrokerError {
             Self::OutOfOrderSequence { .. } => "OUT_OF_ORDER_SEQUENCE",
             Self::ProducerFenced { .. } => "PRODUCER_FENCED",
             Self::UnknownProducer { .. } => "UNKNOWN_PRODUCER",
+            Self::Condition(error) => error.reason(),
             Self::Transaction { kind, .. } => kind.reason(),
             Self::OffsetOutOfRange { .. } => "OFFSET_OUT_OF_RANGE",
             Self::FencedLeaderEpoch { .. } => "FENCED_LEADER_EPOCH",

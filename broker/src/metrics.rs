@@ -3,6 +3,7 @@
 
 mod access;
 mod budget;
+mod conditions;
 mod groups;
 mod names;
 mod plain;
@@ -22,6 +23,7 @@ use prometheus_client::registry::Registry;
 
 use access::AccessSeries;
 use budget::BudgetSeries;
+use conditions::ConditionSeries;
 pub use groups::GroupGauges;
 use groups::GroupSeries;
 use names::TopicSeries;
@@ -182,6 +184,7 @@ pub struct Metrics {
     groups: GroupSeries,
     transactions: TransactionSeries,
     access: AccessSeries,
+    conditions: ConditionSeries,
     budget: BudgetSeries,
     topics: TopicSeries,
 }
@@ -247,6 +250,7 @@ impl Metrics {
             groups: GroupSeries::default(),
             transactions: TransactionSeries::default(),
             access: AccessSeries::default(),
+            conditions: ConditionSeries::default(),
             budget: BudgetSeries::default(),
             topics: TopicSeries::new(series_max),
         };
@@ -255,6 +259,7 @@ impl Metrics {
         metrics.groups.register(&mut metrics.registry);
         metrics.transactions.register(&mut metrics.registry);
         metrics.access.register(&mut metrics.registry);
+        metrics.conditions.register(&mut metrics.registry);
         metrics.budget.register(&mut metrics.registry);
         metrics
     }

@@ -194,6 +194,24 @@ pub trait PeerCalls: Send + Sync + 'static {
         let why = "this transport cannot forward FindEpoch".to_owned();
         Err(PeerError::Unreachable { address: address.to_owned(), why })
     }
+    /// NodeService.ForwardConditionalProduce. By default it fails, as it does on an older node.
+    async fn forward_conditional_produce(
+        &self,
+        address: &str,
+        _request: v1::ConditionalProduceRequest,
+    ) -> Result<v1::ProduceResponse, PeerError> {
+        let why = "ForwardConditionalProduce is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
+    /// NodeService.ForwardClaimFence. By default it fails, as it does on an older node.
+    async fn forward_claim_fence(
+        &self,
+        address: &str,
+        _request: v1::ClaimFenceRequest,
+    ) -> Result<v1::ClaimFenceResponse, PeerError> {
+        let why = "ForwardClaimFence is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
     /// NodeService.ForwardTrim.
     async fn forward_trim(
         &self,

@@ -148,7 +148,9 @@ pub(super) async fn begin(
                             batch.batch = converted.boxed().await?;
                         }
                         let (allowed, in_flight) = (&mut publish_cache, &client.in_flight);
-                        service.append(caller, allowed, in_flight, batch, origin, transaction).await
+                        service
+                            .append(caller, allowed, in_flight, batch, origin, transaction.into())
+                            .await
                     };
                     appended.await.map_err(|error| {
                         let rejection = kafka.rejection(&error, version);

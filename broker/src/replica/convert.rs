@@ -12,6 +12,7 @@ use highwater_storage::{CompactedManifest, CompactedSegment, LogStart};
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot};
 
 use super::envelope::{self, EntryKind};
+use super::fences::decode_claim;
 use super::marker_entry::MarkerEntry;
 
 /// Maximum entries per message, far above what `max_size_per_msg` allows for the smallest entries.
@@ -191,6 +192,9 @@ fn entry_from_wire(wire: RaftEntry) -> Result<Entry, InvalidMessage> {
             .map_err(|error| InvalidMessage(format!("entry {}: {error}", entry.index)))?;
     } else if parsed.meta.kind == EntryKind::Marker as u8 {
         MarkerEntry::decode(entry.index, &entry.data)
+            .map_err(|error| InvalidMessage(error.to_string()))?;
+    } else if parsed.meta.kind == EntryKind::Fence as u8 {
+        decode_claim(entry.index, &entry.data)
             .map_err(|error| InvalidMessage(error.to_string()))?;
     }
     Ok(entry)

@@ -6,10 +6,12 @@
 //! runs in a plain `#[test]` and in the simulator.
 //!
 //! This file has the entry points for drivers (the worker, the simulator, tests). In `core/`,
-//! `propose.rs` accepts proposals, `ready.rs` handles raft's `Ready`, `reads.rs` confirms
-//! leadership, `quiesce.rs` puts idle groups to sleep, `discard.rs` drops old segments,
-//! `transactions.rs` derives the stable offset, and `open.rs` creates and recovers a replica.
+//! `propose.rs` accepts proposals, `conditions.rs` checks their conditions, `ready.rs` handles
+//! raft's `Ready`, `reads.rs` confirms leadership, `quiesce.rs` puts idle groups to sleep,
+//! `discard.rs` drops old segments, `transactions.rs` derives the stable offset, and `open.rs`
+//! creates and recovers a replica.
 
+mod conditions;
 mod discard;
 #[cfg(test)]
 mod forged_message_tests;
@@ -65,6 +67,7 @@ use raft::{RawNode, StateRole};
 use rand::Rng;
 use rand::rngs::SmallRng;
 
+pub(crate) use conditions::Expectations;
 pub(crate) use discard::{DiscardRequest, DiscardedSegments, DurableDiscard};
 pub(crate) use open::{CoreConfig, NewCore, OpenError, durable_floor};
 pub(crate) use proposal::{Conditions, FirstSequence, Proposal, ProposalBody};
@@ -73,7 +76,7 @@ pub(crate) use state::STATE_BYTES_MAX;
 pub(crate) use transactions::UnstableTransaction;
 pub(crate) use view::ReplicaView;
 pub use waiters::Appended;
-pub(crate) use waiters::CoreResponse;
+pub(crate) use waiters::{ClaimedFence, CoreResponse};
 
 use self::quiesce::Quiescence;
 use self::reads::Reads;

@@ -12,6 +12,7 @@ use highwater_proto::batch::{self, BatchHeader};
 use highwater_storage::{EntryMeta, StorageError, StoredEntry};
 use raft::eraftpb::{Entry, EntryType};
 
+use super::fences::CONDITIONS_LEVEL;
 use super::marker::TRANSACTIONS_LEVEL;
 
 const VERSION: u8 = 1;
@@ -31,6 +32,8 @@ pub(crate) enum EntryKind {
     AdvanceLogStart = 4,
     /// A command for the metadata state machine.
     Command = 5,
+    /// A writer's claim of a fence.
+    Fence = 6,
     /// Commits or aborts a transaction, and occupies one offset.
     Marker = 8,
 }
@@ -43,6 +46,7 @@ impl EntryKind {
             3 => Self::Members,
             4 => Self::AdvanceLogStart,
             5 => Self::Command,
+            6 => Self::Fence,
             8 => Self::Marker,
             _ => return None,
         })
@@ -57,6 +61,7 @@ impl EntryKind {
             | Self::Members
             | Self::AdvanceLogStart
             | Self::Command => 1,
+            Self::Fence => CONDITIONS_LEVEL,
             Self::Marker => TRANSACTIONS_LEVEL,
         }
     }

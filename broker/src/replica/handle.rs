@@ -159,7 +159,7 @@ impl PartitionHandle {
         }
     }
 
-    fn propose(
+    pub(super) fn propose(
         &self,
         body: ProposalBody,
         may_sync: MaySync,
@@ -730,7 +730,7 @@ impl PartitionHandle {
     }
 }
 
-fn unexpected(
+pub(super) fn unexpected(
     response: Result<Result<CoreResponse, BrokerError>, oneshot::error::RecvError>,
 ) -> BrokerError {
     match response {

@@ -132,7 +132,10 @@ impl Input {
             Self::Step { message, .. } => {
                 message.entries.iter().map(|entry| entry.data.len()).sum()
             }
-            Self::Propose { body: ProposalBody::Batch { batch, .. }, .. } => batch.len(),
+            Self::Propose {
+                body: ProposalBody::Batch { batch, .. } | ProposalBody::Conditional { batch, .. },
+                ..
+            } => batch.len(),
             _ => 0,
         }
     }

@@ -29,6 +29,7 @@ mod compaction_policy;
 mod compactor;
 #[cfg(test)]
 mod compactor_tests;
+mod condition_handle;
 mod convert;
 mod core;
 mod create;
@@ -39,11 +40,13 @@ mod directories;
 pub mod engine;
 mod envelope;
 mod epochs;
+mod fences;
 mod file_tasks;
 pub mod handle;
 mod inbox;
 mod input;
 mod key_map;
+mod keyed_batches;
 mod logging;
 mod marker;
 mod marker_entry;
@@ -76,7 +79,7 @@ mod worker;
 mod worker_replica;
 
 pub use self::core::{Appended, Quarantine, StateMachine};
-pub(crate) use self::core::{Conditions, FirstSequence, STATE_BYTES_MAX};
+pub(crate) use self::core::{Conditions, Expectations, FirstSequence, STATE_BYTES_MAX};
 pub(crate) use aborted_index::AbortedTransaction;
 pub(crate) use compaction_policy::{CompactionTriggers, SettingsRequest};
 pub(crate) use deferral::{process_deferred_inputs, with_deferred_inputs};
@@ -86,8 +89,10 @@ pub use engine::{
     SegmentTransfer,
 };
 pub(crate) use epochs::EpochEnd;
+pub(crate) use fences::CONDITIONS_LEVEL;
 pub use handle::{AppendTicket, PartitionHandle, PartitionStatus, Source};
 pub(crate) use input::MaySync;
+pub(crate) use keyed_batches::stamp_idempotency_key;
 pub(crate) use marker::{
     Marker, OpenTransaction, Outcome, ProducerDescription, ProducerEpoch, TRANSACTIONS_LEVEL,
     Verification,

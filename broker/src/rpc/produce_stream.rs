@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 use highwater_proto::v1;
 use tokio::sync::{mpsc, watch};
 use tonic::{Status, Streaming};
-use v1::produce_stream_request::Message as Request;
+use v1::conditional_stream_request::Message as Request;
 use v1::produce_stream_response::Message as Response;
 
 use super::calls::ResponseStream;
@@ -25,7 +25,7 @@ use crate::error::BrokerError;
 use crate::metrics::GaugeGuard;
 use crate::net::InFlight;
 use crate::service::{
-    BatchOrigin, Enlist, OrderedLanes, PublishCache, Throttle, process_deferred_inputs,
+    AppendMode, BatchOrigin, Enlist, OrderedLanes, PublishCache, Throttle, process_deferred_inputs,
     with_deferred_inputs,
 };
 
@@ -38,6 +38,9 @@ const GOODBYE_LINGER: Duration = Duration::from_secs(1);
 
 /// The unit of ordering: a topic and partition.
 type PartitionKey = (Arc<str>, u32);
+
+/// A batch, and its conditions if it has any.
+type InboundBatch = (v1::ProduceBatch, Option<Box<v1::PublishConditions>>);
 
 /// An item that the reader queues for the writer.
 enum WriterItem {
@@ -56,7 +59,7 @@ pub(super) fn serve(
     caller: Principal,
     transaction: Option<Arc<str>>,
     in_flight: Arc<InFlight>,
-    inbound: Streaming<v1::ProduceStreamRequest>,
+    inbound: Streaming<v1::ConditionalStreamRequest>,
     deadline: Option<Duration>,
 ) -> ResponseStream<v1::ProduceStreamResponse> {
     let (queue, queued) = mpsc::channel(QUEUED_MAX);
@@ -111,7 +114,7 @@ impl Reader {
 
     async fn run(
         &self,
-        mut inbound: Streaming<v1::ProduceStreamRequest>,
+        mut inbound: Streaming<v1::ConditionalStreamRequest>,
         stopping: &mut watch::Receiver<bool>,
     ) {
         let (initialized, caller) = match self.initialize(&mut inbound).await {
@@ -136,10 +139,10 @@ impl Reader {
     /// the client disconnected first.
     async fn initialize(
         &self,
-        inbound: &mut Streaming<v1::ProduceStreamRequest>,
+        inbound: &mut Streaming<v1::ConditionalStreamRequest>,
     ) -> Result<Option<(v1::ProduceInitialized, Principal)>, Status> {
         let init = match inbound.message().await {
-            Ok(Some(v1::ProduceStreamRequest { message: Some(Request::Init(init)) })) => init,
+            Ok(Some(v1::ConditionalStreamRequest { message: Some(Request::Init(init)) })) => init,
             Ok(Some(_)) => return Err(Status::invalid_argument("the first message must be init")),
             Ok(None) => return Ok(None),
             Err(status) => return Err(status),
@@ -167,14 +170,14 @@ impl Reader {
     async fn read(
         &self,
         caller: &Principal,
-        inbound: &mut Streaming<v1::ProduceStreamRequest>,
+        inbound: &mut Streaming<v1::ConditionalStreamRequest>,
     ) -> Result<(), Status> {
         let mut publish_cache = PublishCache::default();
         let mut next = next_batch(inbound).await;
-        while let Some(batch) = next? {
+        while let Some((batch, conditions)) = next? {
             let throttle = self.context.throttle_publish(caller, batch.batch.len() as u64).await;
             let throttle = throttle.map_err(|_| permissions_changed())?;
-            let result = self.enqueue_batch(batch, throttle, &mut publish_cache).await;
+            let result = self.enqueue_batch(batch, conditions, throttle, &mut publish_cache).await;
             let arrived = next_batch(inbound).now_or_never();
             if arrived.is_none() {
                 // The runtime keeps the task that was woken last on this thread. That must be the
@@ -194,6 +197,7 @@ impl Reader {
     async fn enqueue_batch(
         &self,
         batch: v1::ProduceBatch,
+        conditions: Option<Box<v1::PublishConditions>>,
         throttle: Throttle,
         publish_cache: &mut PublishCache,
     ) -> WriterItem {
@@ -202,11 +206,21 @@ impl Reader {
         let partition = batch.partition;
         let partition_key = (Arc::from(topic.as_str()), partition);
         let Self { context, caller, in_flight, .. } = self;
-        let permit = |name| context.permit_transactional_write(caller, name, Enlist::Add);
-        let enqueued = match self.transaction.clone().map(permit).transpose() {
-            Ok(transaction) => {
+        let mode = match (self.transaction.clone(), conditions) {
+            (None, None) => Ok(AppendMode::Plain),
+            (None, Some(conditions)) => Ok(AppendMode::Conditional(conditions)),
+            (Some(name), None) => context
+                .permit_transactional_write(caller, name, Enlist::Add)
+                .map(AppendMode::Transactional),
+            (Some(_), Some(_)) => Err(BrokerError::InvalidArgument {
+                field: "conditions".to_owned(),
+                why: "a batch in a transaction cannot have conditions".to_owned(),
+            }),
+        };
+        let enqueued = match mode {
+            Ok(mode) => {
                 let origin = BatchOrigin::Native;
-                context.append(caller, publish_cache, in_flight, batch, origin, transaction).await
+                context.append(caller, publish_cache, in_flight, batch, origin, mode).await
             }
             Err(error) => Err(error),
         };
@@ -227,11 +241,11 @@ impl Reader {
 
     /// Sends `Goodbye`, then rejects batches still in flight, so the client knows that they were
     /// not written.
-    async fn send_goodbye(&self, inbound: &mut Streaming<v1::ProduceStreamRequest>) {
+    async fn send_goodbye(&self, inbound: &mut Streaming<v1::ConditionalStreamRequest>) {
         let message = "this node is shutting down; follow the new leaders".to_owned();
         self.send(WriterItem::Message(Response::Goodbye(v1::Goodbye { message }))).await;
         let reject = async {
-            while let Ok(Some(batch)) = next_batch(inbound).await {
+            while let Ok(Some((batch, _))) = next_batch(inbound).await {
                 let why = "it is shutting down".to_owned();
                 let error = BrokerError::NotReady { why };
                 let response = failure(&self.context, batch.request_id, &error);
@@ -247,15 +261,16 @@ impl Reader {
 
 /// The next batch; `None` when the client has sent its last one.
 async fn next_batch(
-    inbound: &mut Streaming<v1::ProduceStreamRequest>,
-) -> Result<Option<v1::ProduceBatch>, Status> {
-    match inbound.message().await? {
-        None => Ok(None),
-        Some(v1::ProduceStreamRequest { message: Some(Request::Batch(batch)) }) => Ok(Some(batch)),
-        Some(v1::ProduceStreamRequest { message: Some(Request::Init(_)) }) => {
-            Err(Status::invalid_argument("init must be sent only once"))
+    inbound: &mut Streaming<v1::ConditionalStreamRequest>,
+) -> Result<Option<InboundBatch>, Status> {
+    let Some(request) = inbound.message().await? else { return Ok(None) };
+    match request.message {
+        Some(Request::Batch(batch)) => Ok(Some((batch, None))),
+        Some(Request::Conditional(v1::ConditionalBatch { batch, conditions })) => {
+            Ok(Some((batch.unwrap_or_default(), Some(Box::new(conditions.unwrap_or_default())))))
         }
-        Some(v1::ProduceStreamRequest { message: None }) => Err(Status::invalid_argument(
+        Some(Request::Init(_)) => Err(Status::invalid_argument("init must be sent only once")),
+        None => Err(Status::invalid_argument(
             "the message is empty, or its type is unknown to this broker version",
         )),
     }
@@ -264,8 +279,8 @@ async fn next_batch(
 /// Like [`next_batch`], but always lets other tasks run first. Otherwise an acknowledgement could
 /// wait for the inline sync of the next batch.
 async fn yield_for_next_batch(
-    inbound: &mut Streaming<v1::ProduceStreamRequest>,
-) -> Result<Option<v1::ProduceBatch>, Status> {
+    inbound: &mut Streaming<v1::ConditionalStreamRequest>,
+) -> Result<Option<InboundBatch>, Status> {
     let Some(arrived) = next_batch(inbound).now_or_never() else {
         return next_batch(inbound).await;
     };

@@ -21,16 +21,21 @@ pub(super) fn code(reason: &str) -> Code {
         | "UNKNOWN_INSTANCE"
         | "UNKNOWN_TRANSACTION" => Code::NotFound,
         "TRANSACTION_ABORTED" => Code::Aborted,
-        "TOPIC_EXISTS" => Code::AlreadyExists,
-        "INVALID_BATCH" | "TOO_LARGE" | "INVALID_ARGUMENT" | "INVALID_TRANSACTION_TIMEOUT" => {
-            Code::InvalidArgument
-        }
+        "TOPIC_EXISTS" | "ID_REUSED" => Code::AlreadyExists,
+        "INVALID_BATCH"
+        | "TOO_LARGE"
+        | "INVALID_ARGUMENT"
+        | "SEVERAL_PARTITIONS"
+        | "INVALID_TRANSACTION_TIMEOUT" => Code::InvalidArgument,
         "OFFSET_OUT_OF_RANGE" => Code::OutOfRange,
         "TOPIC_ID_MISMATCH"
         | "OUT_OF_ORDER_SEQUENCE"
         | "PRODUCER_FENCED"
         | "FENCED_LEADER_EPOCH"
         | "UNKNOWN_PRODUCER"
+        | "WRONG_OFFSET"
+        | "WRITER_FENCED"
+        | "UNKNOWN_FENCE"
         | "GROUP_NOT_EMPTY"
         | "INVALID_TRANSACTION_STATE"
         | "MEMBER_FENCED" => Code::FailedPrecondition,
@@ -145,6 +150,7 @@ mod tests {
 
     use super::*;
     use crate::cluster::peer::PeerError;
+    use crate::error::ConditionError;
     use crate::rpc::peers::failures::peer_error;
     use crate::service::error::from_peer;
 
@@ -162,6 +168,11 @@ mod tests {
             BrokerError::OutOfOrderSequence { producer_id: 1, expected: 2, found: 3 },
             BrokerError::ProducerFenced { producer_id: 1, epoch: 2, current: 3 },
             BrokerError::UnknownProducer { producer_id: 1 },
+            ConditionError::WrongOffset { expected: 1, next_offset: 2 }.into(),
+            ConditionError::WriterFenced { fence: text(), epoch: 1, newest: 2 }.into(),
+            ConditionError::UnknownFence { fence: text(), epoch: 1 }.into(),
+            ConditionError::IdReused { records: 1, original_records: 2 }.into(),
+            ConditionError::SeveralPartitions(0, 1).into(),
             BrokerError::OffsetOutOfRange { offset: 9, log_start_offset: 1, high_watermark: 5 },
             BrokerError::NotCoordinator { leader: Some(2) },
             BrokerError::UnknownGroup { group: text() },

@@ -16,6 +16,7 @@ use highwater_proto::batch::{
 use highwater_proto::v1;
 
 use super::audit_queue::AuditEvent;
+use super::conditions::ValidConditions;
 use super::fault_hook::FaultPoint;
 use super::size_limits::{batch_limits, check_batch_bytes, kafka_batch_limits};
 use super::{PublishCache, Service, TransactionPermit, acks, reject_internal_topic, wire_offset};
@@ -24,7 +25,10 @@ use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::{TimestampPolicy, TopicConfig};
 use crate::error::BrokerError;
 use crate::net::{InFlight, InFlightPermit};
-use crate::replica::{AppendTicket, Appended, Conditions, FirstSequence, MaySync, PartitionHandle};
+use crate::replica::{
+    AppendTicket, Appended, Conditions, FirstSequence, MaySync, PartitionHandle,
+    stamp_idempotency_key,
+};
 use crate::traces;
 use crate::transactions::QueuedAppend;
 
@@ -41,6 +45,21 @@ pub(crate) enum BatchOrigin {
     Kafka { may_resume: bool },
     /// The broker itself. Validated like a native batch, but may target an internal topic.
     Internal,
+}
+
+/// How a batch is appended.
+pub(crate) enum AppendMode {
+    Plain,
+    /// In a transaction.
+    Transactional(TransactionPermit),
+    /// Only if these conditions hold.
+    Conditional(Box<v1::PublishConditions>),
+}
+
+impl From<Option<TransactionPermit>> for AppendMode {
+    fn from(transaction: Option<TransactionPermit>) -> Self {
+        transaction.map_or(Self::Plain, Self::Transactional)
+    }
 }
 
 /// Selects the validation of a batch.
@@ -103,7 +122,7 @@ impl Service {
         in_flight: &InFlight,
         produce: v1::ProduceBatch,
         origin: BatchOrigin,
-        transaction: Option<TransactionPermit>,
+        mode: AppendMode,
     ) -> Result<PendingAppend, BrokerError> {
         self.authorize_batch(allowed, principal, &produce.topic)?;
         let may_create = match origin {
@@ -116,7 +135,7 @@ impl Service {
                 true
             }
         };
-        self.enqueue(in_flight, produce, origin, transaction, may_create).await
+        self.enqueue(in_flight, produce, origin, mode, may_create).await
     }
 
     /// Whether the topic is missing and `principal` may create it implicitly. As in Kafka, that
@@ -170,10 +189,17 @@ impl Service {
         in_flight: &InFlight,
         produce: v1::ProduceBatch,
         origin: BatchOrigin,
-        transaction: Option<TransactionPermit>,
+        mode: AppendMode,
         may_create: bool,
     ) -> Result<PendingAppend, BrokerError> {
         let acks = acks(produce.acks)?;
+        let (transaction, required) = match mode {
+            AppendMode::Plain => (None, None),
+            AppendMode::Transactional(permit) => (Some(permit), None),
+            AppendMode::Conditional(conditions) => {
+                (None, Some(Box::new(self.validate_conditions(*conditions, acks)?)))
+            }
+        };
         let rules = BatchRules { origin, is_transactional: transaction.is_some() };
         if origin != BatchOrigin::Internal {
             reject_internal_topic(&produce.topic)?;
@@ -201,12 +227,21 @@ impl Service {
         let first_sequence = self.first_sequence(&produce.topic, &header, origin);
         let stamps_append_time = timestamps == TimestampPolicy::LogAppendTime;
         let conditions = Conditions { first_sequence, stamps_append_time, ..Conditions::default() };
-        let (ticket, acks) = match transaction {
-            None => {
+        let (ticket, acks) = match (transaction, required) {
+            (None, None) => {
                 let ticket = handle.append_with(batch, &header, acks, conditions, may_sync)?;
                 (Ticket::Plain(ticket), acks)
             }
-            Some(TransactionPermit(write)) => {
+            (None, Some(required)) => {
+                let ValidConditions { expected, idempotency_key } = *required;
+                let (batch, header) = match idempotency_key {
+                    Some(key) => stamp_idempotency_key(&batch, &key)?,
+                    None => (batch, header),
+                };
+                let ticket = handle.append_if(batch, &header, conditions, expected, may_sync)?;
+                (Ticket::Plain(ticket), acks)
+            }
+            (Some(TransactionPermit(write)), _) => {
                 let (partition, batch) = (handle.clone(), (batch, header));
                 let queued =
                     self.transactions.append(write, partition, batch, conditions, may_sync);
@@ -219,7 +254,7 @@ impl Service {
             bytes: bytes as u64,
             acks,
             stamps_append_time,
-            expires_at: self.clock.monotonic() + timeout(produce.timeout_ms),
+            expires_at: self.clock.monotonic() + produce_timeout(produce.timeout_ms),
             _permit: permit,
             handle,
         })
@@ -255,6 +290,9 @@ impl Service {
         let Appended { base_offset, leader_epoch, duplicate, append_time_ms } =
             outcome.map_err(|_| timed_out())??;
         traces::record_publish_events(append_time_ms, &*self.clock);
+        if duplicate {
+            self.metrics.duplicate_acknowledged();
+        }
         self.metrics.produced(u64::from(enqueued.records), enqueued.bytes);
         enqueued.handle.traffic(|| self.metrics.topic(&topic)).produced(enqueued.bytes);
         Ok(v1::ProduceAck {
@@ -367,7 +405,8 @@ fn recompress(
     Ok((bytes, header))
 }
 
-fn timeout(timeout_ms: u32) -> Duration {
+/// Converts the `timeout_ms` of a request, where 0 stands for the default.
+pub(crate) fn produce_timeout(timeout_ms: u32) -> Duration {
     let ms = if timeout_ms == 0 { TIMEOUT_MS_DEFAULT } else { timeout_ms };
     Duration::from_millis(u64::from(ms))
 }

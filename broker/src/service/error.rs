@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::cluster::NodeId;
 use crate::cluster::peer::PeerError;
-use crate::error::{BrokerError, CapacityLimit};
+use crate::error::{BrokerError, CapacityLimit, ConditionError};
 
 /// An error from this node, or from the node that the request was forwarded to.
 #[derive(Debug, thiserror::Error)]
@@ -96,6 +96,12 @@ pub(crate) fn error_details(
         }
         BrokerError::ProducerFenced { current, .. } => {
             vec![("current_epoch", current.to_string())]
+        }
+        BrokerError::Condition(ConditionError::WrongOffset { next_offset, .. }) => {
+            vec![("next_offset", next_offset.to_string())]
+        }
+        BrokerError::Condition(ConditionError::WriterFenced { newest, .. }) => {
+            vec![("newest", newest.to_string())]
         }
         BrokerError::UnknownTopic { topic } => vec![("topic", topic.clone())],
         BrokerError::TopicIdMismatch { found, .. } => vec![("topic_id", found.clone())],

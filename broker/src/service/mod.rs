@@ -17,6 +17,7 @@ mod authorize;
 mod authorize_admin;
 mod backlog;
 mod cluster_admin;
+mod conditions;
 mod configs;
 mod coordinators;
 mod credit;
@@ -99,10 +100,13 @@ use highwater_proto::v1;
 use tokio::sync::watch;
 
 pub(crate) use actions::Action;
-pub(crate) use append::{BatchOrigin, PendingAppend, TIMEOUT_MS_DEFAULT};
+pub(crate) use append::{
+    AppendMode, BatchOrigin, PendingAppend, TIMEOUT_MS_DEFAULT, produce_timeout,
+};
 pub(crate) use ask::RegisteredInstance;
 pub(crate) use authenticate::TLS_REQUIRED;
 pub(crate) use authorize::PublishCache;
+pub(crate) use conditions::RequestConditions;
 pub(crate) use configs::{ConfigChange, ConfigResource, ListChange, RateSetting};
 pub(crate) use cursor::{CURSOR_PARTITIONS_MAX, Cursor, LogPosition, PartitionSlice};
 pub(crate) use dead_letters::{LetterCounts, ReturnedLetters};
@@ -128,7 +132,7 @@ use passwords::Passwords;
 pub(crate) use permissions::check_rule;
 pub(crate) use poll::{FetchTarget, PollBounds, PollMode, PolledPartition};
 pub(crate) use positions::{FoundOffset, OffsetQuery};
-pub(crate) use produce::PublishPermit;
+pub(crate) use produce::{PublishPermit, Published};
 pub(crate) use progress::{Backlog, Lag, Progress, Rate, Total};
 pub(crate) use provider::Provider;
 pub(crate) use quotas::format_quota;

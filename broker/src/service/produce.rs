@@ -16,7 +16,7 @@ use super::error::{CallError, from_leader};
 use super::partitioning::{PartitionedBatches, PublishError};
 use super::size_limits::batch_limits;
 use super::throttle::PrepaidQuota;
-use super::{BatchOrigin, Service, with_deferred_inputs};
+use super::{AppendMode, BatchOrigin, RequestConditions, Service, with_deferred_inputs};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::topic_config::TopicConfig;
 use crate::error::BrokerError;
@@ -31,6 +31,14 @@ pub(crate) struct PublishPermit<'a> {
     principal: &'a Principal,
     topic: &'a str,
     deposit: PrepaidQuota,
+}
+
+/// The outcome of a request with records.
+pub(crate) struct Published {
+    /// The partition and offset of each record.
+    pub(crate) positions: Vec<(u32, i64)>,
+    /// Whether an earlier request with the same idempotency key had written all of them.
+    pub(crate) is_duplicate: bool,
 }
 
 impl PublishPermit<'_> {
@@ -57,15 +65,32 @@ impl PublishPermit<'_> {
         in_flight: &InFlight,
         records: Vec<(Option<u32>, v1::Record)>,
     ) -> Result<Vec<(u32, i64)>, PublishError> {
+        Ok(self.publish_if(in_flight, records, None).await?.positions)
+    }
+
+    /// Like [`Self::publish_each`], with optional conditions.
+    pub(crate) async fn publish_if(
+        self,
+        in_flight: &InFlight,
+        mut records: Vec<(Option<u32>, v1::Record)>,
+        conditions: Option<v1::PublishConditions>,
+    ) -> Result<Published, PublishError> {
         let Self { service, principal, topic, deposit } = self;
         let bytes = || records.iter().map(|(_, record)| record.encoded_len() as u64).sum();
         service.reconcile_quota(deposit, bytes);
         service.reauthorize(principal, Right::Publish, Resource::Topic(topic))?;
         service.authorize_auto_creation(principal, topic)?;
+        let required =
+            conditions.map(|conditions| RequestConditions { conditions, topic_id: String::new() });
+        if let Some(required) = &required {
+            service.place_records(topic, required, &mut records).await?;
+        }
         let PartitionedBatches { batches, record_partitions } =
             service.partition_records(topic, Compression::None, records).await?;
         let request = v1::ProduceRequest { topic: topic.to_owned(), ..Default::default() };
-        let acks = service.produce_each(in_flight, &request, batches).await?.acks;
+        let acks =
+            service.produce_each(in_flight, &request, batches, required.as_ref()).await?.acks;
+        let is_duplicate = required.is_some() && acks.iter().all(|ack| ack.duplicate);
         let mut next: BTreeMap<u32, i64> =
             acks.into_iter().map(|ack| (ack.partition, ack.base_offset)).collect();
         let offsets = record_partitions.into_iter().map(|partition| {
@@ -73,7 +98,7 @@ impl PublishPermit<'_> {
             *next += 1;
             (partition, *next - 1)
         });
-        Ok(offsets.collect())
+        Ok(Published { positions: offsets.collect(), is_duplicate })
     }
 }
 
@@ -84,6 +109,7 @@ impl Service {
         principal: &Principal,
         in_flight: &InFlight,
         mut request: v1::ProduceRequest,
+        required: Option<&RequestConditions>,
     ) -> Result<v1::ProduceResponse, CallError> {
         let topic = Resource::Topic(&request.topic);
         self.authorize(principal, Right::Publish, topic)?;
@@ -91,8 +117,8 @@ impl Service {
             self.reauthorize(principal, Right::Publish, topic)?;
         }
         self.authorize_auto_creation(principal, &request.topic)?;
-        let batches = self.take_batches(&mut request).await?;
-        self.produce_each(in_flight, &request, batches).await
+        let batches = self.take_batches(&mut request, required).await?;
+        self.produce_each(in_flight, &request, batches, required).await
     }
 
     /// Authorizes one request that publishes records to `topic`, and waits until the principal's
@@ -113,6 +139,7 @@ impl Service {
         in_flight: &InFlight,
         request: &v1::ProduceRequest,
         batches: Vec<(u32, Bytes)>,
+        required: Option<&RequestConditions>,
     ) -> Result<v1::ProduceResponse, CallError> {
         let produced = batches.into_iter().map(|(partition, batch)| {
             let one = v1::ProduceRequest {
@@ -124,10 +151,14 @@ impl Service {
                 ..v1::ProduceRequest::default()
             };
             async move {
-                self.retry_until_leader(|| {
-                    self.produce_at_leader(in_flight, one.clone(), BatchOrigin::Native)
-                })
-                .await
+                let Some(required) = required else {
+                    let attempt =
+                        || self.produce_at_leader(in_flight, one.clone(), BatchOrigin::Native);
+                    return self.retry_until_leader(attempt).await;
+                };
+                // Boxed, so that it does not enlarge the future of every request.
+                let attempt = || self.produce_if_at_leader(in_flight, one.clone(), required);
+                Box::pin(self.retry_until_leader(attempt)).await
             }
         });
         let mut acks = Vec::new();
@@ -160,7 +191,9 @@ impl Service {
         request: v1::ProduceRequest,
         origin: BatchOrigin,
     ) -> Result<v1::ProduceResponse, CallError> {
-        let leader = match self.produce_here(in_flight, request.clone(), origin).await {
+        let here =
+            self.produce_here(in_flight, request.clone(), String::new(), origin, AppendMode::Plain);
+        let leader = match here.await {
             Err(BrokerError::NotLeader { leader: Some(leader) }) if leader != self.node.id() => {
                 leader
             }
@@ -189,15 +222,17 @@ impl Service {
             true => BatchOrigin::Internal,
             false => BatchOrigin::Native,
         };
-        self.produce_here(in_flight, request, origin).await
+        self.produce_here(in_flight, request, String::new(), origin, AppendMode::Plain).await
     }
 
     /// Appends one batch to a partition that this node leads.
-    async fn produce_here(
+    pub(super) async fn produce_here(
         &self,
         in_flight: &InFlight,
         request: v1::ProduceRequest,
+        topic_id: String,
         origin: BatchOrigin,
+        mode: AppendMode,
     ) -> Result<v1::ProduceResponse, BrokerError> {
         let partition = request.partition.ok_or_else(|| BrokerError::InvalidArgument {
             field: "partition".to_owned(),
@@ -206,13 +241,13 @@ impl Service {
         let batch = v1::ProduceBatch {
             request_id: 0,
             topic: request.topic.clone(),
-            topic_id: String::new(),
+            topic_id,
             partition,
             acks: request.acks,
             batch: request.batch,
             timeout_ms: request.timeout_ms,
         };
-        let enqueued = self.enqueue(in_flight, batch, origin, None, true).await?;
+        let enqueued = self.enqueue(in_flight, batch, origin, mode, true).await?;
         let ack = self.wait_for_append(enqueued, 0, request.topic, partition).await?;
         Ok(v1::ProduceResponse { acks: vec![ack] })
     }
@@ -221,6 +256,7 @@ impl Service {
     async fn take_batches(
         &self,
         request: &mut v1::ProduceRequest,
+        required: Option<&RequestConditions>,
     ) -> Result<Vec<(u32, Bytes)>, CallError> {
         let reject = |field: &str, why: &str| {
             Err(BrokerError::InvalidArgument { field: field.to_owned(), why: why.to_owned() }
@@ -238,7 +274,10 @@ impl Service {
         let Ok(compression) = v1::Compression::try_from(request.compression) else {
             return reject("compression", "not a known codec");
         };
-        let records = records.into_iter().map(|record| (partition, record)).collect();
+        let mut records: Vec<_> = records.into_iter().map(|record| (partition, record)).collect();
+        if let Some(required) = required {
+            self.place_records(&request.topic, required, &mut records).await?;
+        }
         let partitioned = self.partition_records(&request.topic, compression.into(), records).await;
         partitioned.map(|it| it.batches).map_err(|rejected| rejected.error)
     }

@@ -3,6 +3,7 @@
 //! `openapi.json` in this directory describes them and their parameters. The handlers only
 //! translate requests into calls of [`service`](crate::service).
 
+mod conditions;
 mod groups;
 mod listing;
 mod publish;

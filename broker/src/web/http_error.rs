@@ -36,7 +36,9 @@ fn status(reason: &str) -> StatusCode {
         | "UNKNOWN_GROUP"
         | "UNKNOWN_INSTANCE"
         | "UNKNOWN_TRANSACTION" => StatusCode::NOT_FOUND,
-        "INVALID_BATCH" | "INVALID_ARGUMENT" | "OFFSET_OUT_OF_RANGE" => StatusCode::BAD_REQUEST,
+        "INVALID_BATCH" | "INVALID_ARGUMENT" | "OFFSET_OUT_OF_RANGE" | "SEVERAL_PARTITIONS" => {
+            StatusCode::BAD_REQUEST
+        }
         "NOT_AUTHENTICATED" => StatusCode::UNAUTHORIZED,
         "NOT_ALLOWED" => StatusCode::FORBIDDEN,
         "TOO_LARGE" => StatusCode::PAYLOAD_TOO_LARGE,
@@ -47,7 +49,9 @@ fn status(reason: &str) -> StatusCode {
         | "MEMBER_FENCED"
         | "OUT_OF_ORDER_SEQUENCE"
         | "PRODUCER_FENCED"
-        | "UNKNOWN_PRODUCER" => StatusCode::CONFLICT,
+        | "UNKNOWN_PRODUCER"
+        | "WRONG_OFFSET" => StatusCode::CONFLICT,
+        "ID_REUSED" => StatusCode::UNPROCESSABLE_ENTITY,
         "OVERLOADED" => StatusCode::TOO_MANY_REQUESTS,
         "DISK_FULL" => StatusCode::INSUFFICIENT_STORAGE,
         // Proxies and libraries retry a 503 automatically, so use it only when nothing was written.

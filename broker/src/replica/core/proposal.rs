@@ -5,7 +5,9 @@ use highwater_proto::batch::{BATCH_BYTES_MAX, BatchHeader, LARGE_BATCHES_LEVEL};
 use highwater_proto::internal::MembersChange;
 use highwater_proto::v1::Acks;
 
+use super::Expectations;
 use crate::replica::envelope::EntryKind;
+use crate::replica::fences::CONDITIONS_LEVEL;
 use crate::replica::marker::{Marker, TRANSACTIONS_LEVEL, Verification};
 
 /// A request to append an entry. The response carries the same `token`.
@@ -57,6 +59,15 @@ pub(crate) struct Conditions {
 pub(crate) enum ProposalBody {
     /// A validated batch.
     Batch { batch: Bytes, header: BatchHeader, acks: Acks, conditions: Conditions },
+    /// A validated batch that is appended with `quorum-fsync` if the log is as `expected`.
+    Conditional {
+        batch: Bytes,
+        header: BatchHeader,
+        conditions: Conditions,
+        expected: Box<Expectations>,
+    },
+    /// Claims the writer fence with this name. The response is sent once the claim is applied.
+    ClaimFence(String),
     /// Ends a transaction. The response is sent once the marker is committed.
     Marker {
         marker: Marker,
@@ -77,7 +88,8 @@ pub(crate) enum ProposalBody {
 impl ProposalBody {
     pub(super) fn kind(&self) -> EntryKind {
         match self {
-            Self::Batch { .. } => EntryKind::Batch,
+            Self::Batch { .. } | Self::Conditional { .. } => EntryKind::Batch,
+            Self::ClaimFence(_) => EntryKind::Fence,
             Self::Marker { .. } => EntryKind::Marker,
             Self::Command(_) => EntryKind::Command,
             Self::AdvanceLogStart(_) => EntryKind::AdvanceLogStart,
@@ -88,7 +100,7 @@ impl ProposalBody {
     /// Returns the size of the batch, or 0 for other proposals.
     pub(super) fn batch_bytes(&self) -> u64 {
         match self {
-            Self::Batch { batch, .. } => batch.len() as u64,
+            Self::Batch { batch, .. } | Self::Conditional { batch, .. } => batch.len() as u64,
             _ => 0,
         }
     }
@@ -104,6 +116,7 @@ impl ProposalBody {
                 LOG_APPEND_TIME_LEVEL
             }
             Self::Batch { header, .. } if header.is_compacted() => COMPACTED_BATCHES_LEVEL,
+            Self::Conditional { .. } => CONDITIONS_LEVEL,
             other => other.kind().required_feature_level(),
         }
     }

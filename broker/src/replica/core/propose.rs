@@ -10,6 +10,7 @@ use highwater_proto::v1::Acks;
 use prost::Message as _;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
+use super::conditions::DeferredError;
 use super::ready::AppendKind;
 use super::waiters::Waiter;
 use super::{
@@ -18,6 +19,7 @@ use super::{
 };
 use crate::error::BrokerError;
 use crate::replica::envelope::{EntryKind, Envelope};
+use crate::replica::keyed_batches::is_keyed;
 use crate::replica::marker::Marker;
 use crate::replica::marker_entry::MARKER_ENTRY_BYTES_MAX;
 use crate::replica::producers::RememberedBatch;
@@ -38,6 +40,7 @@ impl Core {
         let mut draft = Draft {
             entries: Vec::with_capacity(proposals.len()),
             waiters: Vec::with_capacity(proposals.len()),
+            errors: Vec::new(),
             next_index: self.log.last_index() + 1,
             next_offset: self.log.next_offset(),
             append_time_ms: now_ms.max(self.derived.append_time_ms),
@@ -71,6 +74,8 @@ impl Core {
         let _ = self.propose_draft(draft, effects);
         self.derived.producers.unstage();
         self.derived.transactions.unstage();
+        self.derived.fences.unstage();
+        self.derived.keyed_batches.unstage();
     }
 
     /// Returns a constructor for the error if proposals cannot be accepted right now.
@@ -104,6 +109,10 @@ impl Core {
             ProposalBody::Batch {
                 conditions: Conditions { leader_epoch: Some(term), .. }, ..
             }
+            | ProposalBody::Conditional {
+                conditions: Conditions { leader_epoch: Some(term), .. },
+                ..
+            }
             | ProposalBody::Marker { leader_epoch: Some(term), .. }
                 if term != self.raw.raft.term =>
             {
@@ -125,38 +134,36 @@ impl Core {
                     self.respond_as_duplicate(token, original, acks, draft, effects);
                     return Ok(());
                 }
-                let may_draw =
-                    || conditions.may_use_reserve && self.reserve.draw(batch.len() as u64);
-                if !self.reserve.is_intact() && !may_draw() {
+                return self.draft_batch(token, batch, &header, acks, &conditions, draft);
+            }
+            ProposalBody::Conditional { batch, header, conditions, expected } => {
+                let acks = Acks::QuorumFsync;
+                match self.check_expectations(&header, &conditions, &expected, draft.next_offset) {
+                    Ok(None) => {
+                        self.draft_batch(token, batch, &header, acks, &conditions, draft)?
+                    }
+                    Ok(Some(original)) => {
+                        self.respond_as_duplicate(token, original, acks, draft, effects)
+                    }
+                    Err(error) => draft.errors.push(DeferredError {
+                        token,
+                        index: draft.next_index - 1,
+                        error,
+                    }),
+                }
+                return Ok(());
+            }
+            ProposalBody::ClaimFence(name) => {
+                self.check_is_partition()?;
+                if !self.reserve.is_intact() {
                     return Err(BrokerError::DiskFull);
                 }
+                // Check before staging: a claim that is not drafted must not fence anything.
                 let uncommitted = self.raw.raft.uncommitted_size() as u64;
-                draft.check_uncommitted_limit(batch.len() as u64, uncommitted)?;
-                let is_too_far_ahead = uncommitted + draft.bytes > EARLY_ACK_BYTES_MAX;
-                let acks = if is_too_far_ahead { Acks::QuorumFsync } else { acks };
-                // Stamp the batch here, with the entry's append time. The acknowledgement reports
-                // the same time, even for a retried batch, and timestamps stay in offset order.
-                let batch = match conditions.stamps_append_time {
-                    true => stamp_append_time(&batch, &header, draft.append_time_ms),
-                    false => batch,
-                };
-                self.stage(&header, draft);
-                draft.has_ordinary_batches |= !conditions.may_use_reserve;
-                draft.push(EntryKind::Batch, batch, header.offset_span());
-                let waiter = Waiter {
-                    token,
-                    index: draft.next_index - 1,
-                    acks,
-                    appended: Appended {
-                        base_offset: draft.next_offset - u64::from(header.offset_span()),
-                        leader_epoch: self.raw.raft.term,
-                        duplicate: false,
-                        append_time_ms: draft.append_time_ms,
-                    },
-                    awaits_apply: false,
-                };
-                draft.waiters.push(waiter);
-                return Ok(());
+                draft.check_uncommitted_limit(name.len() as u64, uncommitted)?;
+                self.derived.fences.stage(name.clone(), draft.next_index);
+                draft.has_ordinary_batches = true;
+                (EntryKind::Fence, name.into(), Acks::QuorumFsync)
             }
             ProposalBody::Marker { marker, orphan_at, .. } => {
                 return self.draft_marker(token, marker, orphan_at, draft, effects);
@@ -199,6 +206,50 @@ impl Core {
             },
             awaits_apply: true,
         });
+        Ok(())
+    }
+
+    /// Adds a batch that has passed its checks to the draft, if there is capacity for it.
+    #[inline]
+    fn draft_batch(
+        &mut self,
+        token: u64,
+        batch: Bytes,
+        header: &BatchHeader,
+        acks: Acks,
+        conditions: &Conditions,
+        draft: &mut Draft,
+    ) -> Result<(), BrokerError> {
+        let may_draw = || conditions.may_use_reserve && self.reserve.draw(batch.len() as u64);
+        if !self.reserve.is_intact() && !may_draw() {
+            return Err(BrokerError::DiskFull);
+        }
+        let uncommitted = self.raw.raft.uncommitted_size() as u64;
+        draft.check_uncommitted_limit(batch.len() as u64, uncommitted)?;
+        let is_too_far_ahead = uncommitted + draft.bytes > EARLY_ACK_BYTES_MAX;
+        let acks = if is_too_far_ahead { Acks::QuorumFsync } else { acks };
+        // Stamp the batch here, with the entry's append time. The acknowledgement reports
+        // the same time, even for a retried batch, and timestamps stay in offset order.
+        let batch = match conditions.stamps_append_time {
+            true => stamp_append_time(&batch, header, draft.append_time_ms),
+            false => batch,
+        };
+        self.stage(header, draft);
+        draft.has_ordinary_batches |= !conditions.may_use_reserve;
+        draft.push(EntryKind::Batch, batch, header.offset_span());
+        let waiter = Waiter {
+            token,
+            index: draft.next_index - 1,
+            acks,
+            appended: Appended {
+                base_offset: draft.next_offset - u64::from(header.offset_span()),
+                leader_epoch: self.raw.raft.term,
+                duplicate: false,
+                append_time_ms: draft.append_time_ms,
+            },
+            awaits_apply: false,
+        };
+        draft.waiters.push(waiter);
         Ok(())
     }
 
@@ -255,7 +306,7 @@ impl Core {
 
     /// Checks a batch against its producer's epoch, transaction and sequence. Returns the original
     /// if it duplicates a batch in the log or this draft.
-    fn check_producer(
+    pub(super) fn check_producer(
         &self,
         header: &BatchHeader,
         conditions: &Conditions,
@@ -311,6 +362,10 @@ impl Core {
 
     fn stage(&mut self, header: &BatchHeader, draft: &Draft) {
         let at = draft.next_position(self.raw.raft.term);
+        if is_keyed(header) {
+            self.derived.keyed_batches.stage(header, at);
+            return;
+        }
         let produced =
             RememberedBatch::new(header, at.index, at.term, at.offset, at.append_time_ms);
         self.derived.producers.stage(header, produced);
@@ -349,8 +404,23 @@ impl Core {
         }
     }
 
-    /// Proposes the draft to raft in one step.
-    fn propose_draft(&mut self, draft: Draft, effects: &mut Effects) -> Result<(), Rejection> {
+    /// Proposes the draft's entries, and defers its errors.
+    fn propose_draft(&mut self, mut draft: Draft, effects: &mut Effects) -> Result<(), Rejection> {
+        let errors = std::mem::take(&mut draft.errors);
+        let proposed = self.propose_entries(draft, effects);
+        match proposed {
+            Ok(()) if errors.is_empty() => {}
+            Ok(()) => self.defer_errors(errors, effects),
+            // The errors may describe entries that will never be in the log.
+            Err(why) => effects
+                .responses
+                .extend(errors.iter().map(|it| (it.token, Err(self.rejection_error(why))))),
+        }
+        proposed
+    }
+
+    /// Proposes the draft's entries to raft in one step.
+    fn propose_entries(&mut self, draft: Draft, effects: &mut Effects) -> Result<(), Rejection> {
         if draft.entries.is_empty() {
             return Ok(());
         }
@@ -436,11 +506,13 @@ enum Rejection {
 struct Draft {
     entries: Vec<Entry>,
     waiters: Vec<Waiter>,
+    /// The failed conditions, which were checked against the entries drafted before them.
+    errors: Vec<DeferredError>,
     next_index: u64,
     next_offset: u64,
     append_time_ms: i64,
     bytes: u64,
-    /// Whether it has a batch that must not use the disk reserve.
+    /// Whether it has a batch or claim that must not use the disk reserve.
     has_ordinary_batches: bool,
 }
 
@@ -450,6 +522,7 @@ impl Draft {
         let rest = Self {
             entries: Vec::new(),
             waiters: Vec::new(),
+            errors: Vec::new(),
             bytes: 0,
             has_ordinary_batches: false,
             ..*self

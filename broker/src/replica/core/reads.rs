@@ -10,11 +10,15 @@
 //! - Every ReadIndex broadcasts heartbeats, so requests that arrive during a round share the next
 //!   one. If heartbeats are lost, the regular ones repeat the round.
 //!
-//! Every request gets a response, because a leader without a majority steps down within two
+//! Every read gets a response, because a leader without a majority steps down within two
 //! election timeouts.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use raft::ReadState;
 
+use super::conditions::DeferredError;
 use super::{Core, CoreResponse, Effects};
 use crate::error::BrokerError;
 
@@ -27,6 +31,9 @@ pub(super) struct Reads {
     round: Option<Round>,
     /// Confirmed requests, which get their response once the current `Ready` is handled.
     confirmed: Vec<u64>,
+    /// The responses of the requests that are failed conditions, by token. Such a request stays in
+    /// `confirmed` until the entry that its error describes is committed.
+    pub(super) errors: BTreeMap<u64, DeferredError>,
     /// Number of rounds started. Each round has a unique number, so that responses cannot be mixed
     /// up.
     rounds: u64,
@@ -58,6 +65,7 @@ impl Reads {
         let mut all = std::mem::take(&mut self.confirmed);
         all.extend(self.round.take().into_iter().flat_map(|round| round.tokens));
         all.append(&mut self.waiting);
+        self.errors.clear();
         all
     }
 }
@@ -100,10 +108,16 @@ impl Core {
             return;
         }
         let view = self.view();
-        let confirmed = std::mem::take(&mut self.reads.confirmed).into_iter();
-        effects
-            .responses
-            .extend(confirmed.map(|token| (token, Ok(CoreResponse::LeadershipConfirmed(view)))));
+        let Reads { confirmed, errors, .. } = &mut self.reads;
+        confirmed.retain(|&token| {
+            let response = match errors.entry(token) {
+                Entry::Vacant(_) => Ok(CoreResponse::LeadershipConfirmed(view)),
+                Entry::Occupied(deferred) if deferred.get().index > self.committed => return true,
+                Entry::Occupied(deferred) => Err(deferred.remove().error),
+            };
+            effects.responses.push((token, response));
+            false
+        });
     }
 
     /// Fails all pending requests.

@@ -15,8 +15,8 @@ use raft::{Ready, SnapshotStatus};
 use super::state::PartitionState;
 use super::transactions::EndingTransactions;
 use super::{
-    AppendedAck, Core, CoreResponse, Effects, OutboundMessage, PersistRequest, Quarantine,
-    UnpersistedReady, rebuild,
+    AppendedAck, ClaimedFence, Core, CoreResponse, Effects, OutboundMessage, PersistRequest,
+    Quarantine, UnpersistedReady, rebuild,
 };
 use crate::replica::envelope::{self, EntryKind, ParsedEntry};
 use crate::replica::marker_entry::is_marker;
@@ -456,6 +456,16 @@ impl Core {
             (Some(EntryKind::Command), Some(machine)) => {
                 let outcome = machine.apply(entry.index, &entry.data);
                 self.waiters.respond_applied(entry.index, CoreResponse::Applied(outcome), effects);
+            }
+            (Some(EntryKind::Fence), _) => {
+                let end = self.log.reader().end_offset(entry.index);
+                let next_offset = end.unwrap_or(self.high_watermark);
+                let claimed = ClaimedFence { epoch: entry.index, next_offset };
+                self.waiters.respond_applied(
+                    entry.index,
+                    CoreResponse::FenceClaimed(claimed),
+                    effects,
+                );
             }
             (Some(EntryKind::Members), _) => self.apply_members(entry, effects)?,
             _ => {}

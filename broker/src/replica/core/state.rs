@@ -4,10 +4,13 @@
 //! snapshots all maintain it.
 
 use highwater_proto::batch::BatchHeader;
+use highwater_proto::conditions::NAME_BYTES_MAX;
 use highwater_proto::internal::ReplicaCheckpoint;
 use highwater_storage::{EntryMeta, Log, LogReader};
 
 use crate::replica::envelope::{EntryKind, MalformedEntry};
+use crate::replica::fences::{FENCES_MAX, Fences, decode_claim};
+use crate::replica::keyed_batches::{ENCODED_KEY_BYTES, KEYS_MAX, KeyedBatches, is_keyed};
 use crate::replica::marker::OpenTransaction;
 use crate::replica::marker_entry::MarkerEntry;
 use crate::replica::producers::{BATCHES_REMEMBERED, PRODUCERS_MAX, Producers, RememberedBatch};
@@ -29,8 +32,12 @@ const PRODUCERS_BYTES_MAX: usize =
 /// The share of a full marker table and the most open transactions.
 const TRANSACTIONS_BYTES_MAX: usize =
     MARKERS_MAX * message_bytes_max(9) + OPEN_TRANSACTIONS_MAX * message_bytes_max(4);
+/// The share of the most fences and idempotency keys.
+const CONDITIONS_BYTES_MAX: usize =
+    FENCES_MAX * (message_bytes_max(2) + NAME_BYTES_MAX) + KEYS_MAX * ENCODED_KEY_BYTES;
 
-const _: () = assert!(PRODUCERS_BYTES_MAX + TRANSACTIONS_BYTES_MAX < STATE_BYTES_MAX);
+const _: () =
+    assert!(PRODUCERS_BYTES_MAX + TRANSACTIONS_BYTES_MAX + CONDITIONS_BYTES_MAX < STATE_BYTES_MAX);
 // Eviction skips the producers with an open transaction, and must find another.
 const _: () = assert!(OPEN_TRANSACTIONS_MAX < PRODUCERS_MAX);
 
@@ -46,6 +53,8 @@ pub(super) enum TransactionChange {
 pub(crate) struct PartitionState {
     pub(super) producers: Producers,
     pub(super) transactions: Transactions,
+    pub(super) fences: Fences,
+    pub(super) keyed_batches: KeyedBatches,
     /// The highest append time in the log. Append times never decrease.
     pub(super) append_time_ms: i64,
 }
@@ -75,6 +84,10 @@ impl PartitionState {
             Some(EntryKind::Batch) => {
                 let header = BatchHeader::read(payload)
                     .map_err(|error| malformed(format!("the batch cannot be decoded: {error}")))?;
+                if is_keyed(&header) {
+                    self.keyed_batches.record(&header, at);
+                    return Ok(None);
+                }
                 let opens =
                     header.is_transactional() && self.transactions.record_batch(&header, at);
                 let produced =
@@ -86,6 +99,10 @@ impl PartitionState {
                 let entry = MarkerEntry::decode(meta.index, payload)?;
                 let ended = self.transactions.record_marker(&entry, at).map_err(malformed)?;
                 Ok(ended.map(TransactionChange::Ended))
+            }
+            Some(EntryKind::Fence) => {
+                self.fences.record(decode_claim(meta.index, payload)?, meta.index);
+                Ok(None)
             }
             _ => Ok(None),
         }
@@ -113,6 +130,8 @@ impl PartitionState {
             producers: self.producers.to_proto(),
             evicted_producer_id_max: self.producers.evicted_id_max(),
             transactions: self.transactions.to_proto(),
+            fences: self.fences.to_proto(),
+            keyed_batches: self.keyed_batches.encode(),
             append_time_ms: self.append_time_ms,
             ..ReplicaCheckpoint::default()
         }
@@ -130,6 +149,8 @@ impl PartitionState {
                 .as_ref()
                 .map(Transactions::from_proto)
                 .unwrap_or_default(),
+            fences: Fences::from_proto(&checkpoint.fences),
+            keyed_batches: KeyedBatches::decode(&checkpoint.keyed_batches),
             append_time_ms: checkpoint.append_time_ms,
         }
     }

@@ -21,6 +21,15 @@ pub struct Appended {
     pub append_time_ms: i64,
 }
 
+/// A committed claim of a writer fence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ClaimedFence {
+    /// The index of the claim's entry.
+    pub(crate) epoch: u64,
+    /// The offset of the first record after the claim.
+    pub(crate) next_offset: u64,
+}
+
 /// A successful response from the core to a proposal or ReadIndex request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CoreResponse {
@@ -32,6 +41,8 @@ pub(crate) enum CoreResponse {
     LogStart(u64),
     /// A membership change was applied.
     MembersChanged,
+    /// A claim was committed.
+    FenceClaimed(ClaimedFence),
     /// The replica was still the leader after the request arrived, and has this state.
     LeadershipConfirmed(ReplicaView),
 }

@@ -15,6 +15,8 @@ node_methods! {
     FETCH_ENTRIES = "FetchEntries",
     GET_PARTITIONS = "GetPartitions",
     FORWARD_PRODUCE = "ForwardProduce",
+    FORWARD_CONDITIONAL_PRODUCE = "ForwardConditionalProduce",
+    FORWARD_CLAIM_FENCE = "ForwardClaimFence",
     FORWARD_FETCH = "ForwardFetch",
     FORWARD_UNCOMMITTED_FETCH = "ForwardUncommittedFetch",
     MEASURE_BACKLOGS = "MeasureBacklogs",

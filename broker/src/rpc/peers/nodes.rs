@@ -62,6 +62,8 @@ impl NodeService {
         calls.unary(node_methods::FETCH_ENTRIES, &service, Self::fetch_entries);
         calls.unary(node_methods::GET_PARTITIONS, &service, Self::get_partitions);
         calls.unary(node_methods::FORWARD_PRODUCE, &service, Self::forward_produce);
+        calls.unary(node_methods::FORWARD_CONDITIONAL_PRODUCE, &service, Self::forward_produce_if);
+        calls.unary(node_methods::FORWARD_CLAIM_FENCE, &service, Self::forward_claim_fence);
         calls.unary(node_methods::FORWARD_FETCH, &service, Self::forward_fetch);
         calls.unary(
             node_methods::FORWARD_UNCOMMITTED_FETCH,
@@ -242,6 +244,22 @@ impl NodeService {
     ) -> Result<Response<v1::ProduceResponse>, Status> {
         self.check(&request)?;
         respond(self.context.produce_for_node(&self.in_flight, request.into_inner()).await)
+    }
+
+    async fn forward_produce_if(
+        self: Arc<Self>,
+        request: Request<v1::ConditionalProduceRequest>,
+    ) -> Result<Response<v1::ProduceResponse>, Status> {
+        self.check(&request)?;
+        respond(self.context.produce_if_for_node(&self.in_flight, request.into_inner()).await)
+    }
+
+    async fn forward_claim_fence(
+        self: Arc<Self>,
+        request: Request<v1::ClaimFenceRequest>,
+    ) -> Result<Response<v1::ClaimFenceResponse>, Status> {
+        self.check(&request)?;
+        respond(self.context.claim_fence_here(request.get_ref()).await)
     }
 
     async fn forward_fetch(

@@ -24,6 +24,7 @@ use crate::error::BrokerError;
 use crate::rpc::INTERNAL_MESSAGE_BYTES_MAX;
 use crate::rpc::any_message::{AnyMessage, RawCodec};
 use crate::rpc::status::status as status_of;
+use crate::service::produce_timeout;
 
 /// The timeout of a call, in addition to any wait that the request specifies.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -247,11 +248,26 @@ impl PeerCalls for GrpcPeerCalls {
         address: &str,
         request: v1::ProduceRequest,
     ) -> Result<v1::ProduceResponse, PeerError> {
-        let wait = Duration::from_millis(match request.timeout_ms {
-            0 => u64::from(crate::service::TIMEOUT_MS_DEFAULT),
-            ms => u64::from(ms),
-        });
+        let wait = produce_timeout(request.timeout_ms);
         self.call_with_wait(address, node_methods::FORWARD_PRODUCE, request, wait).await
+    }
+
+    async fn forward_conditional_produce(
+        &self,
+        address: &str,
+        request: v1::ConditionalProduceRequest,
+    ) -> Result<v1::ProduceResponse, PeerError> {
+        let wait = produce_timeout(request.request.as_ref().map_or(0, |it| it.timeout_ms));
+        self.call_with_wait(address, node_methods::FORWARD_CONDITIONAL_PRODUCE, request, wait).await
+    }
+
+    async fn forward_claim_fence(
+        &self,
+        address: &str,
+        request: v1::ClaimFenceRequest,
+    ) -> Result<v1::ClaimFenceResponse, PeerError> {
+        let wait = produce_timeout(0);
+        self.call_with_wait(address, node_methods::FORWARD_CLAIM_FENCE, request, wait).await
     }
 
     async fn forward_commit_offsets(

@@ -4,15 +4,17 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Request, State};
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use highwater_proto::v1;
 use prost::Message;
+use serde::Serialize;
 
+use super::conditions::{self, EXPECTED_OFFSET, REPLAYED};
 use super::query;
 use crate::error::BrokerError;
-use crate::service::{PublishError, PublishPermit};
+use crate::service::{PublishError, PublishPermit, Published};
 use crate::web::Web;
 use crate::web::batch::{self, Framing};
 use crate::web::body::EncodedBody;
@@ -22,8 +24,8 @@ use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 use crate::web::views::PublishedView;
 
-const PARAMETERS: [&str; 2] = ["key", "partition"];
-const BATCH_PARAMETERS: [&str; 3] = ["key", "partition", "envelope"];
+const PARAMETERS: [&str; 3] = ["key", "partition", EXPECTED_OFFSET];
+const BATCH_PARAMETERS: [&str; 4] = ["key", "partition", "envelope", EXPECTED_OFFSET];
 /// The most that a request's key and trace context may add when they are copied into each event.
 const COPIED_BYTES_MAX: usize = 16 << 20;
 
@@ -39,16 +41,18 @@ pub(super) async fn publish(
     let permit = web.service.begin_publish(&caller.principal, &topic, body.bytes()).await?;
     let parameters = Parameters::read(query(&head.uri), &PARAMETERS)?;
     let partition = parameters.number("partition")?;
+    let conditions = conditions::read(&head.headers, &parameters)?;
     let body = web.decode_body(body, Some(&permit)).await?;
     match cloud_events::read(&head.headers, body.bytes.clone(), parameters.text("key"))? {
         Records::One(record) => {
-            let published = permit.publish(&caller.in_flight, partition, vec![record]).await?;
-            let position = published.into_iter().next().map(PublishedView::from);
-            Ok((StatusCode::CREATED, Json(position)).into_response())
+            let records = vec![(partition, record)];
+            let published = permit.publish_if(&caller.in_flight, records, conditions).await;
+            let Published { positions, is_duplicate } = published.map_err(|it| it.error)?;
+            Ok(created(positions.into_iter().next().map(PublishedView::from), is_duplicate))
         }
         Records::Several(records) => {
             let records = records.into_iter().map(|record| (partition, record));
-            publish_each(permit, &caller, records.collect(), body.bytes.len()).await
+            publish_each(permit, &caller, records.collect(), conditions, body.bytes.len()).await
         }
     }
 }
@@ -67,6 +71,7 @@ pub(super) async fn publish_batch(
     let permit = web.service.begin_publish(&caller.principal, &topic, None).await?;
     let parameters = Parameters::read(query(&head.uri), &BATCH_PARAMETERS)?;
     let default_partition = parameters.number("partition")?;
+    let conditions = conditions::read(&head.headers, &parameters)?;
     let default_key = parameters.text("key").map(|key| Bytes::from(key.to_owned()));
     let is_bare = parameters.non_empty("envelope").is_some() && !parameters.boolean("envelope")?;
     let content_type = head.headers.get(header::CONTENT_TYPE).and_then(|it| it.to_str().ok());
@@ -82,13 +87,14 @@ pub(super) async fn publish_batch(
         }
         Ok((partition.or(default_partition), record))
     })?;
-    publish_each(permit, &caller, records, body.bytes.len()).await
+    publish_each(permit, &caller, records, conditions, body.bytes.len()).await
 }
 
 async fn publish_each(
     permit: PublishPermit<'_>,
     caller: &Caller,
     records: Vec<(Option<u32>, v1::Record)>,
+    conditions: Option<v1::PublishConditions>,
     body_bytes: usize,
 ) -> Result<Response, HttpError> {
     let bytes = records.iter().map(|(_, record)| record.encoded_len() as u64).sum();
@@ -97,11 +103,20 @@ async fn publish_each(
         let what = "request, with its key and trace context in each event,";
         return Err(BrokerError::TooLarge { what, bytes, bytes_max, setting: "fixed" }.into());
     }
-    let published = permit.publish_each(&caller.in_flight, records).await;
+    let published = permit.publish_if(&caller.in_flight, records, conditions).await;
     let published = published.map_err(|PublishError { index, error }| match index {
         Some(index) => HttpError::from(error).in_event(index),
         None => HttpError::from(error),
     })?;
-    let positions: Vec<PublishedView> = published.into_iter().map(PublishedView::from).collect();
-    Ok((StatusCode::CREATED, Json(positions)).into_response())
+    let positions: Vec<_> = published.positions.into_iter().map(PublishedView::from).collect();
+    Ok(created(positions, published.is_duplicate))
+}
+
+/// Builds the response. That of a duplicate equals the original's, apart from one header.
+fn created(positions: impl Serialize, is_duplicate: bool) -> Response {
+    let mut response = (StatusCode::CREATED, Json(positions)).into_response();
+    if is_duplicate {
+        response.headers_mut().insert(REPLAYED, HeaderValue::from_static("true"));
+    }
+    response
 }

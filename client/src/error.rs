@@ -425,6 +425,28 @@ pub enum SendError {
     /// An exactly-once handler's attempt has ended, or has reached its limit on output.
     #[error("the event cannot join the worker's transaction: {0}")]
     NotInTransaction(Refusal),
+    /// An atomic batch or its conditions are invalid, and nothing was sent. The reason is
+    /// `TOO_LARGE`, `SEVERAL_PARTITIONS` or `INVALID_ARGUMENT`.
+    #[error("the batch cannot be sent: {0}")]
+    InvalidBatch(Refusal),
+    /// The partition does not end at the expected offset.
+    #[error("{refusal}")]
+    #[non_exhaustive]
+    WrongOffset {
+        /// The end of the partition when the batch was checked.
+        next_offset: i64,
+        /// The broker's error.
+        refusal: Refusal,
+    },
+    /// Another producer has claimed the fence.
+    #[error("{refusal}")]
+    #[non_exhaustive]
+    WriterFenced {
+        /// The epoch of the newest claim.
+        newest: u64,
+        /// The broker's error.
+        refusal: Refusal,
+    },
 }
 
 fn outcome_text(may_have_been_written: bool) -> &'static str {
@@ -446,7 +468,10 @@ impl SendError {
             | Self::NotEncoded(_)
             | Self::TooLarge { .. }
             | Self::Closed
-            | Self::NotInTransaction(_) => false,
+            | Self::NotInTransaction(_)
+            | Self::InvalidBatch(_)
+            | Self::WrongOffset { .. }
+            | Self::WriterFenced { .. } => false,
         }
     }
 
@@ -456,6 +481,9 @@ impl SendError {
             Self::Refused { may_have_been_written, .. }
             | Self::TimedOut { may_have_been_written, .. } => *may_have_been_written,
             Self::SequenceBroken { .. } => true,
+            Self::WrongOffset { refusal, .. } | Self::WriterFenced { refusal, .. } => {
+                refusal.may_have_been_written()
+            }
             _ => false,
         }
     }
@@ -466,6 +494,9 @@ impl SendError {
             Self::Refused { refusal, .. }
             | Self::Unroutable(refusal)
             | Self::NotInTransaction(refusal)
+            | Self::InvalidBatch(refusal)
+            | Self::WrongOffset { refusal, .. }
+            | Self::WriterFenced { refusal, .. }
             | Self::SequenceBroken { refusal } => refusal.reason(),
             Self::TimedOut { may_have_been_written: true, .. } => reason::OUTCOME_UNKNOWN,
             Self::TimedOut { .. } => reason::TIMEOUT,
@@ -481,9 +512,26 @@ impl SendError {
         match self {
             Self::Refused { refusal, .. }
             | Self::Unroutable(refusal)
+            | Self::InvalidBatch(refusal)
+            | Self::WrongOffset { refusal, .. }
+            | Self::WriterFenced { refusal, .. }
             | Self::SequenceBroken { refusal } => Some(refusal),
             Self::TimedOut { last, .. } => last.as_ref(),
             _ => None,
+        }
+    }
+
+    /// Converts a rejection for a failed condition to its own variant.
+    pub(crate) fn into_condition_error(self) -> Self {
+        let Self::Refused { refusal, may_have_been_written } = &self else { return self };
+        let refusal = Refusal { may_have_been_written: *may_have_been_written, ..refusal.clone() };
+        let detail = |name: &str| refusal.metadata.get(name).and_then(|it| it.parse::<u64>().ok());
+        match (refusal.reason(), detail("next_offset"), detail("newest")) {
+            (reason::WRONG_OFFSET, Some(offset), _) => {
+                Self::WrongOffset { next_offset: offset.cast_signed(), refusal }
+            }
+            (reason::WRITER_FENCED, _, Some(newest)) => Self::WriterFenced { newest, refusal },
+            _ => self,
         }
     }
 }

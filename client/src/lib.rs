@@ -35,7 +35,7 @@
 //!
 //! [`event`] adds typed events, [`worker`] runs handlers for them, and [`ask`] provides request and
 //! response between services. [`Client::transaction`] publishes to several partitions and commits
-//! consumer offsets atomically.
+//! consumer offsets atomically. [`ConditionalSend`] publishes only if a condition holds.
 //!
 //! # A complete example
 //!
@@ -148,7 +148,7 @@ pub use highwater_proto::isolation::Isolation;
 #[doc(hidden)]
 pub use highwater_proto::quantity;
 pub use operate::{Copies, HealthCheck, HealthProblem, Lost, RecoveryTarget, ReplicaCopy};
-pub use producer::{Producer, ProducerBuilder, Ticket};
+pub use producer::{ConditionalSend, FenceClaim, Producer, ProducerBuilder, Ticket};
 pub use record::{Ack, Acks, Compression, Event, Header, Record};
 pub use registry::{Instance, Instances, NewInstance, Registration, Registry};
 pub use stored::{CommittedOffset, FetchedBatches, StoredBatch};

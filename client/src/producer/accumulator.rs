@@ -9,6 +9,7 @@ use highwater_proto::batch::{BATCH_BYTES_MAX, BatchBuilder, BatchError, BatchLim
 use tokio::time::Instant;
 
 use crate::producer::completion::{Completion, Ticket};
+use crate::producer::terms::BatchTerms;
 use crate::record::Record;
 
 /// The approximate encoding overhead of a record. It is the minimum that a record counts towards
@@ -26,6 +27,8 @@ pub(crate) struct QueuedBatch {
     pub(crate) cost: usize,
     /// When its first event was admitted.
     pub(crate) since: Instant,
+    /// Set for an atomic batch.
+    pub(crate) terms: Option<Box<BatchTerms>>,
 }
 
 /// The batches of one partition that have not been sent, oldest first: `sealed`, then `open`.
@@ -117,8 +120,14 @@ impl BatchQueue {
         let ticket = Ticket::new(completion.clone(), 0);
         wake |= self.sealed.is_empty();
         let opened = Some(completion.clone());
-        self.open = Some(QueuedBatch { id, builder, completion, cost, since });
+        self.open = Some(QueuedBatch { id, builder, completion, cost, since, terms: None });
         Ok(PushResult { ticket, opened, wake })
+    }
+
+    /// Appends a batch that no event may join.
+    pub(crate) fn push_whole(&mut self, batch: QueuedBatch) {
+        self.seal();
+        self.sealed.push_back(batch);
     }
 
     /// Seals the open batch. Returns whether there was one.

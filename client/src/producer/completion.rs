@@ -78,6 +78,11 @@ impl Completion {
         self.outcome.get().is_some()
     }
 
+    /// Returns the error, if the batch has failed.
+    pub(crate) fn error(&self) -> Option<&SendError> {
+        self.outcome.get()?.as_ref().err()
+    }
+
     /// Waits for the outcome.
     pub(crate) async fn wait(&self) -> Outcome {
         let mut slot = None;

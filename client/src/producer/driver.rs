@@ -285,6 +285,11 @@ impl Driver {
                 self.poison(&refusal);
                 return None;
             }
+            // A batch that has just failed may take its successor with it.
+            self.resolve_tickets(number);
+            if self.partitions.get(number as usize)?.is_recovering() {
+                return Some(now);
+            }
         }
         match self.route_to_leader(number, now) {
             Route::Ready(stream) => earliest(deadline, self.send(number, stream, now)),
@@ -333,9 +338,8 @@ impl Driver {
         };
         self.next_stream += 1;
         let id = self.next_stream;
-        let (binding, inbound) =
-            (self.shared.settings.transaction.clone(), self.inbound_tx.clone());
-        let stream = Stream::open(client, address.clone(), init, binding, id, inbound);
+        let (settings, inbound) = (&self.shared.settings, self.inbound_tx.clone());
+        let stream = Stream::open(client, address.clone(), init, settings, id, inbound);
         self.by_address.insert(address.clone(), id);
         self.streams.insert(
             id,
@@ -375,16 +379,20 @@ impl Driver {
                 batch: pending.batch.clone(),
                 timeout_ms: u32::try_from(timeout_ms).unwrap_or(u32::MAX),
             };
+            let conditions = pending.terms.as_ref().map(|terms| terms.conditions.clone());
             self.next_request += 1;
             self.requests.insert(request_id, (number, stream));
             if let Some(broker) = self.streams.get(&stream) {
-                broker.stream.send(batch);
+                broker.stream.send(batch, conditions);
             }
         }
     }
 
     /// Encodes a queued batch and adds it to the partition's pending batches.
     fn add(&mut self, number: u32, mut queued: QueuedBatch) {
+        if let Some(error) = queued.terms.as_ref().and_then(|terms| terms.inherited_error(false)) {
+            return self.shared.fail_queued(vec![queued], &error);
+        }
         let Some(partition) = self.partitions.get_mut(number as usize) else { return };
         if let Some(binding) = &self.shared.settings.transaction {
             partition.join_transaction(binding.identity());
@@ -395,7 +403,8 @@ impl Driver {
                 partition.stamp(producer_identity);
             queued.builder.set_producer(producer_id, epoch, sequence);
         }
-        let record_count = queued.builder.record_count();
+        let is_keyed = queued.terms.as_ref().is_some_and(|terms| terms.is_keyed());
+        let record_count = if is_keyed { 0 } else { queued.builder.record_count() };
         let batch = match queued.builder.build() {
             Ok(batch) => batch,
             Err(error) => {
@@ -404,7 +413,7 @@ impl Driver {
                 return;
             }
         };
-        let QueuedBatch { id, builder, completion, cost, since } = queued;
+        let QueuedBatch { id, builder, completion, cost, since, terms } = queued;
         partition.add(PendingBatch {
             id,
             completion,
@@ -412,6 +421,7 @@ impl Driver {
             deadline: since + self.shared.settings.delivery_timeout,
             record_count,
             batch,
+            terms,
             sent: None,
             is_in_doubt: false,
             is_sequence_rejected: false,
@@ -445,9 +455,14 @@ impl Driver {
     /// Passes a partition's resolved batches on to their tickets.
     fn resolve_tickets(&mut self, number: u32) {
         let Some(partition) = self.partitions.get_mut(number as usize) else { return };
-        for resolved in partition.take_resolved() {
-            let (id, cost) = (resolved.id, resolved.cost);
-            self.shared.resolve(id, &resolved.completion, cost, resolved.outcome);
+        loop {
+            for resolved in partition.take_resolved() {
+                let (id, cost) = (resolved.id, resolved.cost);
+                self.shared.resolve(id, &resolved.completion, cost, resolved.outcome);
+            }
+            if !partition.fail_if_predecessor_failed() {
+                return;
+            }
         }
     }
 
@@ -705,11 +720,13 @@ impl Driver {
     /// incarnation of the producer (see `incarnations`) and returns false.
     ///
     /// Switching also discards the producer id: the topic may be in a new cluster, where another
-    /// producer has that id. A transactional producer cannot do that, and never switches.
+    /// producer has that id. A transactional producer cannot do that, and never switches. Nor
+    /// does one with conditions, which refer to the old topic's log.
     fn change_topic(&mut self, view: &TopicView) -> bool {
         let may_have_written = self.may_have_written();
-        let is_transactional = self.shared.settings.transaction.is_some();
-        if may_have_written || is_transactional || !self.shared.change_topic(view) {
+        let settings = &self.shared.settings;
+        let is_bound = settings.transaction.is_some() || settings.is_conditional;
+        if may_have_written || is_bound || !self.shared.change_topic(view) {
             let refusal = self.topic_recreated_error();
             // If nothing was written, the error is retriable: events that are sent again go to the
             // new topic, and are partitioned by its count.

@@ -3,6 +3,8 @@
 
 mod accumulator;
 mod completion;
+mod conditional;
+mod conditional_writer;
 mod driver;
 mod failures;
 mod held;
@@ -12,10 +14,11 @@ mod partition;
 mod settings;
 mod shared;
 mod stream;
+mod terms;
 mod transactional;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crate::client::Client;
@@ -26,6 +29,8 @@ use crate::record::{Acks, Compression, Record};
 use crate::spans::PublishSpan;
 
 pub use completion::Ticket;
+pub use conditional::{ConditionalSend, FenceClaim};
+use conditional_writer::ConditionalWriter;
 pub(crate) use held::HeldOutput;
 pub(crate) use held_records::{HeldRecord, HeldRecords};
 use incarnations::Incarnations;
@@ -69,6 +74,7 @@ impl ProducerBuilder {
             partition: None,
             topic_wait: Duration::ZERO,
             retries_disk_full: true,
+            is_conditional: false,
             transaction: None,
         };
         Self { client, settings }
@@ -176,7 +182,7 @@ impl ProducerBuilder {
     pub fn build(self) -> Producer {
         let (client, settings) = self.into_parts();
         Producer {
-            handle: Arc::new(Handle(Incarnations::new(client, settings))),
+            handle: Arc::new(Handle(Incarnations::new(client, settings), OnceLock::new())),
             seen: AtomicU64::new(0),
         }
     }
@@ -254,11 +260,18 @@ impl Clone for Producer {
 
 /// Closes the producer when its last clone is dropped. Background tasks do not hold it.
 #[derive(Debug)]
-struct Handle(Incarnations);
+struct Handle(Incarnations, OnceLock<ConditionalWriter>);
+
+impl Handle {
+    /// Returns the producer of ordinary events, and that of atomic batches if it has been used.
+    fn producers(&self) -> impl Iterator<Item = &Incarnations> {
+        std::iter::once(&self.0).chain(self.1.get().map(|writer| &writer.incarnations))
+    }
+}
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        self.0.close();
+        self.producers().for_each(Incarnations::close);
     }
 }
 
@@ -345,11 +358,14 @@ impl Producer {
     ///
     /// Returns the first failure since this clone was created or last flushed. That includes events
     /// whose tickets were dropped, and failures that a ticket or another clone has already
-    /// reported.
+    /// reported. Only [`Producer::send_together`] itself reports the failure of an atomic batch.
     pub async fn flush(&self) -> Result<(), SendError> {
         // Read before waiting, so that concurrent flushes of this clone all report the failure.
         let seen = self.seen.load(Ordering::Acquire);
         let waited_for = self.handle.0.flush().await;
+        if let Some(writer) = self.handle.1.get() {
+            _ = writer.incarnations.flush().await;
+        }
         let (first, count) = self.handle.0.failures.first_after(seen);
         self.seen.fetch_max(count, Ordering::AcqRel);
         first.map_or(waited_for, Err)
@@ -357,19 +373,19 @@ impl Producer {
 
     /// Stops accepting events, and flushes.
     pub async fn close(&self) -> Result<(), SendError> {
-        self.handle.0.close();
+        self.handle.producers().for_each(Incarnations::close);
         self.flush().await
     }
 
     /// Returns the bytes that are queued or in flight.
     pub fn unacked_bytes(&self) -> usize {
-        self.handle.0.unacked_bytes()
+        self.handle.producers().map(Incarnations::unacked_bytes).sum()
     }
 
     /// Returns whether the user's quota is throttling this producer. Its timeouts do not expire
     /// meanwhile.
     pub fn is_throttled(&self) -> bool {
-        self.handle.0.current().is_throttled()
+        self.handle.producers().any(|producer| producer.current().is_throttled())
     }
 
     /// Returns the topic's name.

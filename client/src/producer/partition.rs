@@ -22,6 +22,8 @@
 //!    its outcome is unknown.
 //! 7. In a transaction, only the coordinator changes the epoch. Where rule 4 would apply, the
 //!    producer fails instead, and the transaction can only abort.
+//! 8. A batch that expects the offset at which its predecessor ends is not carried over if that one
+//!    fails.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -35,6 +37,7 @@ use tonic::Code;
 use crate::config::Backoff;
 use crate::error::{Refusal, SendError, reason};
 use crate::producer::completion::{BatchAck, Completion, Outcome};
+use crate::producer::terms::BatchTerms;
 
 /// The most batches in flight for an idempotent producer: as many as the broker can deduplicate.
 const IN_FLIGHT_MAX: usize = 5;
@@ -49,8 +52,11 @@ pub(crate) struct PendingBatch {
     pub(crate) completion: Arc<Completion>,
     pub(crate) cost: usize,
     pub(crate) deadline: Instant,
+    /// The sequence numbers that it consumes: none if it has an idempotency key.
     pub(crate) record_count: u32,
     pub(crate) batch: Bytes,
+    /// Set for an atomic batch.
+    pub(crate) terms: Option<Box<BatchTerms>>,
     /// The attempt in flight, if any.
     pub(crate) sent: Option<Attempt>,
     /// Whether an earlier attempt may have been written.
@@ -346,6 +352,21 @@ impl Partition {
         self.has_gap |= self.idempotent;
         self.collect_resolved();
         self.begin_recovery();
+    }
+
+    /// Applies rule 8 to the first batch, whose predecessor's tickets must have been resolved.
+    /// Returns whether it failed.
+    pub(crate) fn fail_if_predecessor_failed(&mut self) -> bool {
+        let Some(front) = self.pending.front_mut().filter(|front| front.sent.is_none()) else {
+            return false;
+        };
+        let error = front.terms.as_ref().and_then(|terms| terms.inherited_error(front.is_in_doubt));
+        let Some(error) = error else { return false };
+        front.outcome = Some(Err(error));
+        self.has_gap = true;
+        self.collect_resolved();
+        self.begin_recovery();
+        true
     }
 
     /// Ends the recovery, after which [`Partition::next_unsent`] returns the batches to resend.

@@ -24,6 +24,8 @@ pub(crate) struct Settings {
     pub(crate) source: String,
     pub(crate) topic_wait: Duration,
     pub(crate) retries_disk_full: bool,
+    /// Whether the producer sends atomic and conditional batches.
+    pub(crate) is_conditional: bool,
     /// Set if the producer publishes in transactions.
     pub(crate) transaction: Option<Arc<TransactionBinding>>,
 }

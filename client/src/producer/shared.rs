@@ -3,6 +3,8 @@
 //! Admitting an event charges it to the budget of unacknowledged bytes, appends it to its
 //! partition's queue and wakes the driver.
 
+mod whole_batches;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};

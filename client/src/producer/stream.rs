@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use highwater_proto::v1;
-use highwater_proto::v1::produce_stream_request::Message as Request;
+use highwater_proto::v1::conditional_stream_request::Message as Request;
 use highwater_proto::v1::produce_stream_response::Message as Response;
 use highwater_transport::grpc;
 use tokio::sync::mpsc;
@@ -12,7 +12,7 @@ use tonic::Streaming;
 use crate::client::Client;
 use crate::connections::Traffic;
 use crate::error::Refusal;
-use crate::producer::settings::TransactionBinding;
+use crate::producer::settings::{Settings, TransactionBinding};
 use crate::stream_end::StreamEndGuard;
 use crate::tasks::Task;
 
@@ -34,8 +34,9 @@ pub(crate) enum StreamEvent {
 /// The driver's end of a stream.
 #[derive(Debug)]
 pub(crate) struct Stream {
-    /// Bounded in effect by `unacked_bytes_max`.
-    requests: mpsc::UnboundedSender<v1::ProduceStreamRequest>,
+    /// Bounded in effect by `unacked_bytes_max`. Without conditions, these messages encode exactly
+    /// like `ProduceStreamRequest`.
+    requests: mpsc::UnboundedSender<v1::ConditionalStreamRequest>,
     task: tokio::task::JoinHandle<()>,
 }
 
@@ -45,29 +46,38 @@ impl Stream {
         client: &Client,
         address: Arc<str>,
         init: v1::ProduceInit,
-        binding: Option<Arc<TransactionBinding>>,
+        settings: &Settings,
         id: u64,
         inbound: mpsc::UnboundedSender<(u64, StreamEvent)>,
     ) -> Self {
         let (requests, outbound) = mpsc::unbounded_channel();
         let message = Some(Request::Init(init));
         // This cannot fail, because the receiver is still in scope.
-        _ = requests.send(v1::ProduceStreamRequest { message });
+        _ = requests.send(v1::ConditionalStreamRequest { message });
         let for_task = client.clone();
+        let binding = settings.transaction.clone();
+        let path =
+            if settings.is_conditional { grpc::CONDITIONAL_STREAM } else { grpc::PRODUCE_STREAM };
         let guard = StreamEndGuard::new(id, inbound, StreamEvent::Lost, "a produce stream");
         let task = client.shared.env.spawn(Task::ProduceStream, async move {
             let binding = binding.as_deref();
             let lost =
-                forward_responses(&for_task, &address, binding, outbound, id, &guard.inbound).await;
+                forward_responses(&for_task, &address, path, binding, outbound, id, &guard.inbound)
+                    .await;
             guard.finish(lost);
         });
         Self { requests, task }
     }
 
     /// Sends a batch. If the stream has ended, the driver receives [`StreamEvent::Lost`].
-    pub(crate) fn send(&self, batch: v1::ProduceBatch) {
-        let message = Some(Request::Batch(batch));
-        _ = self.requests.send(v1::ProduceStreamRequest { message });
+    pub(crate) fn send(&self, batch: v1::ProduceBatch, conditions: Option<v1::PublishConditions>) {
+        let message = Some(match conditions {
+            None => Request::Batch(batch),
+            conditions => {
+                Request::Conditional(v1::ConditionalBatch { batch: Some(batch), conditions })
+            }
+        });
+        _ = self.requests.send(v1::ConditionalStreamRequest { message });
     }
 }
 
@@ -81,8 +91,9 @@ impl Drop for Stream {
 async fn forward_responses(
     client: &Client,
     address: &Arc<str>,
+    path: &'static str,
     binding: Option<&TransactionBinding>,
-    outbound: mpsc::UnboundedReceiver<v1::ProduceStreamRequest>,
+    outbound: mpsc::UnboundedReceiver<v1::ConditionalStreamRequest>,
     id: u64,
     inbound: &mpsc::UnboundedSender<(u64, StreamEvent)>,
 ) -> Refusal {
@@ -97,7 +108,7 @@ async fn forward_responses(
     }
     let open = async {
         let mut responses: Streaming<v1::ProduceStreamResponse> =
-            connections.open(&slot, grpc::PRODUCE_STREAM, outbound).await?;
+            connections.open(&slot, path, outbound).await?;
         match responses.message().await.map_err(|status| Refusal::from_status(&status))? {
             Some(v1::ProduceStreamResponse { message: Some(Response::Initialized(opened)) }) => {
                 Ok((responses, opened))

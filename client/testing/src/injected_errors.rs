@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_broker::error::{BrokerError, TransactionErrorKind};
+use highwater_broker::error::{BrokerError, ConditionError, TransactionErrorKind};
 use highwater_broker::{FaultHook, FaultPoint};
 use parking_lot::Mutex;
 
@@ -51,12 +51,18 @@ impl Refusal {
 pub(crate) enum Injection {
     Error(Refusal),
     TransactionAborted,
+    WrongOffset { next_offset: u64 },
 }
 
 impl Injection {
     fn to_broker_error(self) -> BrokerError {
         match self {
             Self::Error(error) => error.to_broker_error(),
+            Self::WrongOffset { next_offset } => {
+                // The hook does not see the batch, so the message names a made-up expectation.
+                ConditionError::WrongOffset { expected: next_offset.abs_diff(1), next_offset }
+                    .into()
+            }
             Self::TransactionAborted => BrokerError::Transaction {
                 kind: TransactionErrorKind::Aborted,
                 why: WHY.to_owned(),

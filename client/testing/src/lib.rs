@@ -33,6 +33,7 @@
 //! error.
 
 mod cluster;
+mod conditions;
 mod disk;
 mod env;
 mod faults;

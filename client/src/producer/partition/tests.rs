@@ -39,6 +39,7 @@ impl Fixture {
         }
         let id = self.next_request;
         self.partition.add(PendingBatch {
+            terms: None,
             id,
             completion: Arc::default(),
             cost: 1,

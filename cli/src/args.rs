@@ -6,6 +6,7 @@ mod access;
 mod acl;
 mod backup;
 mod cluster;
+mod condition;
 mod transaction;
 
 use std::path::PathBuf;
@@ -411,6 +412,8 @@ pub(crate) struct Produce {
     /// How long the transaction may stay open, from its first record. Default: 60s.
     #[arg(long, value_name = "TIME", requires = "transaction", value_parser = transaction::parse_timeout)]
     pub(crate) transaction_timeout: Option<Duration>,
+    #[command(flatten)]
+    pub(crate) condition: condition::ConditionArgs,
     /// With json or yaml, print each record's partition and offset.
     #[command(flatten)]
     pub(crate) out: OutputArgs,

@@ -3,6 +3,7 @@
 //! Lines are sent in order, with a bound on unacknowledged records, and a failure reports exactly
 //! which lines were written. Batching and retries are left to the client library.
 
+mod conditional;
 mod records;
 mod transaction;
 
@@ -17,7 +18,7 @@ use highwater_client::{
     Ack, Acks, Client, Header, Producer, Record, SendError, Ticket, Transaction, reason,
 };
 use indicatif::ProgressBar;
-use tokio::io::BufReader;
+use tokio::io::{BufReader, Stdin};
 use tokio::time::Instant;
 
 use super::{Session, diagnosis};
@@ -49,10 +50,20 @@ pub(crate) async fn run(session: &Session, produce: Produce) -> Result<(), Failu
         let message = format!("--acks {} cannot be used with --transaction", produce.acks);
         return Err(Failure::usage(message).hint("a transaction always uses quorum-fsync"));
     }
+    if produce.condition.is_set() && produce.acks != Acks::QuorumFsync {
+        let message = format!("--acks {} cannot be used with a condition", produce.acks);
+        return Err(Failure::usage(message).hint("a conditional batch always uses quorum-fsync"));
+    }
     let records = records(&produce)?;
     let client = session.connect().await?;
     // Fail immediately, with exit code 3, if the topic does not exist.
-    session.with_timeout("looking up the topic", client.admin().get_topic(&produce.topic)).await?;
+    let topic = session
+        .with_timeout("looking up the topic", client.admin().get_topic(&produce.topic))
+        .await?;
+    if produce.condition.is_set() {
+        return conditional::run(session, &client, &produce, &records, topic.partitions.len())
+            .await;
+    }
     if let Some(name) = &produce.transaction {
         return transaction::run(session, &client, name, &produce, &records).await;
     }
@@ -250,6 +261,12 @@ impl<'a> Publisher<'a> {
                 else => break,
             }
         }
+        self.warn_about_input(&lines);
+        Ok(())
+    }
+
+    /// Reports signs that the input was not the text that the user intended.
+    fn warn_about_input(&self, lines: &Lines<BufReader<Stdin>>) {
         if self.non_utf8_lines > 0 {
             notice(&format!(
                 "{} not in UTF-8, published as raw bytes: if the input is text, save it as UTF-8",
@@ -267,7 +284,6 @@ impl<'a> Publisher<'a> {
                 format_line_count(lines.embedded_boms())
             ));
         }
-        Ok(())
     }
 
     fn next_stall(&self) -> Instant {

@@ -112,6 +112,24 @@ pub enum BrokerError {
         /// What failed, and what to do.
         why: String,
     },
+    /// No pending or failed schedule has this ID.
+    #[error("schedule '{id}' does not exist; it may have been published or cancelled")]
+    UnknownSchedule {
+        /// The requested ID.
+        id: String,
+    },
+    /// The schedule can no longer be cancelled or replaced.
+    #[error("too late: schedule '{id}' is being published, or has been published")]
+    TooLate {
+        /// The schedule's ID.
+        id: String,
+    },
+    /// The time of a schedule is too far in the future.
+    #[error("the time is beyond the horizon: a record can be scheduled at most 365 days ahead")]
+    BeyondHorizon {
+        /// The latest time that was allowed, in milliseconds since the Unix epoch.
+        latest_ms: i64,
+    },
     /// The offset is outside the readable range of the log.
     #[error(
         "offset {offset} is out of range: records {log_start_offset} to {high_watermark} (exclusive) can be read"
@@ -296,6 +314,9 @@ impl BrokerError {
             Self::UnknownProducer { .. } => "UNKNOWN_PRODUCER",
             Self::Condition(error) => error.reason(),
             Self::Transaction { kind, .. } => kind.reason(),
+            Self::UnknownSchedule { .. } => "UNKNOWN_SCHEDULE",
+            Self::TooLate { .. } => "TOO_LATE",
+            Self::BeyondHorizon { .. } => "BEYOND_HORIZON",
             Self::OffsetOutOfRange { .. } => "OFFSET_OUT_OF_RANGE",
             Self::FencedLeaderEpoch { .. } => "FENCED_LEADER_EPOCH",
             Self::NotCoordinator { .. } => "NOT_COORDINATOR",

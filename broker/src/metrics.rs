@@ -8,6 +8,7 @@ mod groups;
 mod names;
 mod plain;
 mod process;
+mod schedules;
 mod transactions;
 
 use std::fmt;
@@ -29,6 +30,8 @@ use groups::GroupSeries;
 use names::TopicSeries;
 pub use names::{GroupLag, SERIES_MAX, TopicTraffic};
 pub use plain::{PLAIN_TYPE, plain};
+use schedules::ScheduleSeries;
+pub(crate) use schedules::{ScheduleCounts, ScheduleFigures};
 pub(crate) use transactions::TransactionFigures;
 use transactions::TransactionSeries;
 
@@ -183,6 +186,7 @@ pub struct Metrics {
     tls_certificate_expires: Family<PortLabels, Gauge>,
     groups: GroupSeries,
     transactions: TransactionSeries,
+    schedules: ScheduleSeries,
     access: AccessSeries,
     conditions: ConditionSeries,
     budget: BudgetSeries,
@@ -249,6 +253,7 @@ impl Metrics {
             tls_certificate_expires: Family::default(),
             groups: GroupSeries::default(),
             transactions: TransactionSeries::default(),
+            schedules: ScheduleSeries::default(),
             access: AccessSeries::default(),
             conditions: ConditionSeries::default(),
             budget: BudgetSeries::default(),
@@ -258,6 +263,7 @@ impl Metrics {
         metrics.register_requests();
         metrics.groups.register(&mut metrics.registry);
         metrics.transactions.register(&mut metrics.registry);
+        metrics.schedules.register(&mut metrics.registry);
         metrics.access.register(&mut metrics.registry);
         metrics.conditions.register(&mut metrics.registry);
         metrics.budget.register(&mut metrics.registry);
@@ -605,6 +611,7 @@ impl Metrics {
         let mut scraped = scrape_registry(figures);
         self.topics.register(&mut scraped, &figures.group_lags);
         self.transactions.register_figures(&mut scraped, self.topics.series_max);
+        self.schedules.register_figures(&mut scraped);
         let outcome = encode_registry(&mut text, &self.registry)
             .and_then(|()| encode_registry(&mut text, &scraped))
             .and_then(|()| encode_registry(&mut text, &process::registry()))

@@ -7,6 +7,7 @@ mod acl;
 mod backup;
 mod cluster;
 mod condition;
+mod schedule;
 mod transaction;
 
 use std::path::PathBuf;
@@ -24,6 +25,7 @@ pub(crate) use access::{Auth, ClientArgs, ClientQuota, Key, Quota, RightArgs, Us
 pub(crate) use acl::Acl;
 pub(crate) use backup::{Backup, Prune, Restore, RunChoice};
 pub(crate) use cluster::Cluster;
+pub(crate) use schedule::{Schedule, ScheduleArgs};
 pub(crate) use transaction::{Transaction, TransactionFilterArgs};
 
 /// Administer a Highwater cluster, and produce and consume records.
@@ -126,6 +128,9 @@ pub(crate) enum Command {
     /// Inspect transactions, and abort an open one.
     #[command(subcommand)]
     Transaction(Transaction),
+    /// List and cancel the records that 'produce --at' and '--delay' have scheduled.
+    #[command(subcommand)]
+    Schedule(Schedule),
     /// Inspect and manage the cluster.
     #[command(subcommand)]
     Cluster(Cluster),
@@ -414,6 +419,8 @@ pub(crate) struct Produce {
     pub(crate) transaction_timeout: Option<Duration>,
     #[command(flatten)]
     pub(crate) condition: condition::ConditionArgs,
+    #[command(flatten)]
+    pub(crate) schedule: ScheduleArgs,
     /// With json or yaml, print each record's partition and offset.
     #[command(flatten)]
     pub(crate) out: OutputArgs,

@@ -16,6 +16,7 @@ mod produce;
 pub(crate) mod profile;
 mod quota;
 mod recover;
+mod schedule;
 mod service;
 mod topic;
 mod transaction;
@@ -191,6 +192,7 @@ pub(crate) async fn run(session: Session, command: Command) -> Result<(), Failur
         Command::Consume(consume) => consume::run(&session, consume).await,
         Command::Cluster(subcommand) => run_cluster(&session, subcommand).await,
         Command::Group(subcommand) => group::run(&session, subcommand).await,
+        Command::Schedule(subcommand) => schedule::run(&session, subcommand).await,
         Command::Transaction(subcommand) => transaction::run(&session, subcommand).await,
         Command::Auth(subcommand) => access::run_auth(&session, subcommand).await,
         Command::User(subcommand) => access::run_user(&session, subcommand).await,

@@ -133,6 +133,9 @@ fn exit_and_hint(reason_code: &str) -> (Exit, Option<&'static str>) {
         reason::UNKNOWN_TRANSACTION => {
             (Exit::NotFound, Some("'broker-cli transaction list' shows the names in use"))
         }
+        reason::UNKNOWN_SCHEDULE => {
+            (Exit::NotFound, Some("'broker-cli schedule list' shows the pending schedules"))
+        }
         "NOT_FOUND" => (Exit::NotFound, None),
         reason::NO_RESPONDERS => {
             (Exit::NotFound, Some("'broker-cli service list' shows the registered services"))
@@ -149,7 +152,9 @@ fn exit_and_hint(reason_code: &str) -> (Exit, Option<&'static str>) {
         "PERMISSION_DENIED" | "UNAUTHENTICATED" => {
             (Exit::NotAllowed, Some("ask the cluster's administrator for access"))
         }
-        reason::INVALID_ARGUMENT | reason::INVALID_TRANSACTION_TIMEOUT => (Exit::Usage, None),
+        reason::INVALID_ARGUMENT | reason::INVALID_TRANSACTION_TIMEOUT | reason::BEYOND_HORIZON => {
+            (Exit::Usage, None)
+        }
         reason::CONNECTION => (
             Exit::TimedOut,
             Some(

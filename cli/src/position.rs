@@ -81,6 +81,18 @@ pub(crate) fn parse_since(text: &str) -> Result<i64, String> {
     }
 }
 
+/// Parses a time that is not relative to now, into milliseconds since the Unix epoch.
+pub(crate) fn parse_absolute_time(text: &str) -> Result<i64, String> {
+    let time = text.strip_prefix('@').unwrap_or(text);
+    let at_ms = parse_time(time, 0).ok().filter(|_| !time.starts_with('-'));
+    at_ms.ok_or_else(|| match parse_duration(time.trim_start_matches('+')) {
+        Ok(_) => format!("'{text}' is a duration: use --delay"),
+        Err(_) => format!(
+            "'{text}' is not a valid time: write 2027-01-31T12:00:00Z, or seconds or milliseconds since 1970"
+        ),
+    })
+}
+
 /// Parses a time into milliseconds since the Unix epoch. Accepts a duration before now (`-15m`), a
 /// number, a date, or a date and time in UTC or with an offset.
 fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {

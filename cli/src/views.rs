@@ -6,6 +6,7 @@
 mod access;
 mod blocking;
 mod group;
+mod schedule;
 mod service;
 mod transaction;
 
@@ -25,6 +26,7 @@ pub(crate) use access::{
 };
 pub(crate) use blocking::BlockingView;
 pub(crate) use group::{GroupListView, GroupView, LagView, OffsetChangeView, ResetView};
+pub(crate) use schedule::ScheduleView;
 pub(crate) use service::{ChangeView, InstanceView, ResponseView, ServiceView};
 pub(crate) use transaction::{AbortView, TransactionListView, TransactionView};
 

@@ -26,6 +26,7 @@ use highwater_proto::v1::cluster_service_client::ClusterServiceClient;
 use highwater_proto::v1::consumer_service_client::ConsumerServiceClient;
 use highwater_proto::v1::group_service_client::GroupServiceClient;
 use highwater_proto::v1::registry_service_client::RegistryServiceClient;
+use highwater_proto::v1::schedule_service_client::ScheduleServiceClient;
 use highwater_proto::v1::topic_service_client::TopicServiceClient;
 use highwater_proto::v1::transaction_service_client::TransactionServiceClient;
 use highwater_transport::grpc;
@@ -361,6 +362,10 @@ pub(crate) fn transaction_service(
     channel: GuardedChannel,
 ) -> TransactionServiceClient<GuardedChannel> {
     TransactionServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+pub(crate) fn schedule_service(channel: GuardedChannel) -> ScheduleServiceClient<GuardedChannel> {
+    ScheduleServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 pub(crate) fn registry_service(channel: GuardedChannel) -> RegistryServiceClient<GuardedChannel> {

@@ -105,6 +105,7 @@ mod producer;
 mod record;
 mod refresher;
 mod registry;
+mod schedule;
 mod spans;
 mod stored;
 mod stream_end;
@@ -148,9 +149,14 @@ pub use highwater_proto::isolation::Isolation;
 #[doc(hidden)]
 pub use highwater_proto::quantity;
 pub use operate::{Copies, HealthCheck, HealthProblem, Lost, RecoveryTarget, ReplicaCopy};
-pub use producer::{ConditionalSend, FenceClaim, Producer, ProducerBuilder, Ticket};
+pub use producer::{
+    ConditionalSend, FenceClaim, PendingSchedule, Producer, ProducerBuilder, Ticket,
+};
 pub use record::{Ack, Acks, Compression, Event, Header, Record};
 pub use registry::{Instance, Instances, NewInstance, Registration, Registry};
+pub use schedule::{
+    NewSchedule, PublishTime, Schedule, ScheduleFilter, SchedulePage, ScheduleState,
+};
 pub use stored::{CommittedOffset, FetchedBatches, StoredBatch};
 /// The gRPC status code of a [`Refusal`].
 pub use tonic::Code;

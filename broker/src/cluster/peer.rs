@@ -278,6 +278,24 @@ pub trait PeerCalls: Send + Sync + 'static {
         let why = "WriteMarkers is not implemented".to_owned();
         Err(PeerError::Unreachable { address: address.to_owned(), why })
     }
+    /// NodeService.CallScheduleCoordinator. By default it fails, as it does on an older node.
+    async fn call_schedule_coordinator(
+        &self,
+        address: &str,
+        _request: internal::CallScheduleCoordinatorRequest,
+    ) -> Result<internal::CallScheduleCoordinatorResponse, PeerError> {
+        let why = "CallScheduleCoordinator is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
+    /// NodeService.AppendRelayed. By default it fails, as it does on an older node.
+    async fn append_relayed(
+        &self,
+        address: &str,
+        _request: internal::AppendRelayedRequest,
+    ) -> Result<internal::AppendRelayedResponse, PeerError> {
+        let why = "AppendRelayed is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
     /// NodeService.ForwardDeleteGroup. By default it fails, as it does on an older node.
     async fn forward_delete_group(
         &self,

@@ -15,8 +15,8 @@ use tokio::sync::mpsc;
 
 use super::write::encode_batches;
 use super::{
-    EncodedRecord, Now, Output, QueuedWrite, StateMachine, StoredRecord, TransactionalWrite,
-    WriteOutcome,
+    EncodedRecord, Layout, Now, Output, QueuedWrite, StateMachine, StoredRecord,
+    TransactionalWrite, WriteOutcome,
 };
 use crate::cluster::Node;
 use crate::env::Clock;
@@ -104,7 +104,9 @@ impl<M: StateMachine> Driver<M> {
     async fn load(&mut self) -> Result<(), BrokerError> {
         let started = self.now();
         let mut end = 0;
-        for append in self.append_records([M::leadership_record()], started, None)? {
+        for append in
+            self.append_records([M::leadership_record()], started, None, Layout::default())?
+        {
             end = append.await?.base_offset + 1;
         }
         self.leadership_confirmed_at = started.monotonic;
@@ -139,8 +141,7 @@ impl<M: StateMachine> Driver<M> {
         }
         let producer = ProducerEpoch { id: header.producer_id, epoch: header.producer_epoch };
         for record in BatchView::parse(batch)?.records()? {
-            let record = record?;
-            let record = StoredRecord { key: record.key, value: record.value };
+            let record = StoredRecord::from(record?);
             match header.is_transactional() {
                 true => self.machine.restore_transactional(producer, record),
                 false => self.machine.restore(record)?,
@@ -163,18 +164,21 @@ impl<M: StateMachine> Driver<M> {
 
     /// Commits this iteration's records and writes, then reports their outcomes and runs its actions.
     async fn flush(&mut self) -> Result<(), BrokerError> {
-        let Output { records, writes, actions, must_confirm_leadership } =
+        let Output { records, layout, writes, actions, must_confirm_leadership, failure } =
             self.machine.take_output();
+        if let Some(error) = failure {
+            return Err(error);
+        }
         let started = self.now();
         let (mut appends, mut in_flight) = (Vec::new(), Vec::new());
         let (mut records, mut position) = (records.into_iter(), 0);
         for QueuedWrite { records_before, write, on_outcome } in writes {
             let preceding = records.by_ref().take(records_before - position);
-            appends.extend(self.append_records(preceding, started, None)?);
+            appends.extend(self.append_records(preceding, started, None, layout)?);
             position = records_before;
             in_flight.push((self.append_transactional(write, started)?, on_outcome));
         }
-        appends.extend(self.append_records(records, started, None)?);
+        appends.extend(self.append_records(records, started, None, layout)?);
 
         let mut has_committed = !appends.is_empty();
         for append in appends {
@@ -208,17 +212,19 @@ impl<M: StateMachine> Driver<M> {
         records: impl IntoIterator<Item = EncodedRecord>,
         now: Now,
         transaction: Option<(ProducerEpoch, Verification)>,
+        layout: Layout,
     ) -> Result<Vec<AppendTicket>, BrokerError> {
         let (producer, verification) = transaction.unzip();
-        let batches =
-            encode_batches(records, now.wall_ms, producer).map_err(BrokerError::InvalidBatch)?;
+        let batches = encode_batches(records, now.wall_ms, producer, layout)
+            .map_err(BrokerError::InvalidBatch)?;
         let conditions = Conditions {
             leader_epoch: Some(self.leader_epoch),
             verification,
             may_use_reserve: M::MAY_USE_DISK_RESERVE,
             ..Conditions::default()
         };
-        let append = |(batch, header)| {
+        let append = |(batch, header, base_offset)| {
+            let conditions = Conditions { base_offset, ..conditions };
             self.handle.append_with(batch, &header, Acks::QuorumFsync, conditions, MaySync::Yes)
         };
         batches.into_iter().map(append).collect()
@@ -231,7 +237,12 @@ impl<M: StateMachine> Driver<M> {
     ) -> Result<Vec<AppendTicket>, BrokerError> {
         let marker = match write {
             TransactionalWrite::Records { producer, verification, records } => {
-                return self.append_records(records, now, Some((producer, verification)));
+                return self.append_records(
+                    records,
+                    now,
+                    Some((producer, verification)),
+                    Layout::default(),
+                );
             }
             TransactionalWrite::Marker(marker) => {
                 self.handle.append_marker_in_epoch(marker, self.leader_epoch)

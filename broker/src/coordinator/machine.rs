@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use highwater_proto::batch::RecordView;
 
-use super::{QueuedWrite, ResponseSender, WeakQueue};
+use super::{Layout, QueuedWrite, ResponseSender, WeakQueue};
 use crate::cluster::SharedView;
 use crate::error::BrokerError;
 use crate::replica::{Outcome, PartitionHandle, ProducerEpoch};
@@ -16,8 +17,15 @@ pub(crate) type EncodedRecord = (Bytes, Option<Bytes>);
 /// A record read from the coordinator's partition.
 #[derive(Clone, Debug)]
 pub(crate) struct StoredRecord {
+    pub(crate) offset: u64,
     pub(crate) key: Option<Bytes>,
     pub(crate) value: Option<Bytes>,
+}
+
+impl From<RecordView> for StoredRecord {
+    fn from(RecordView { offset, key, value, .. }: RecordView) -> Self {
+        Self { offset: offset.unsigned_abs(), key, value }
+    }
 }
 
 /// One reading of both clocks.
@@ -95,20 +103,26 @@ type Action<M> = Box<dyn FnOnce(&mut M) + Send>;
 /// The output of one iteration: records to commit, then actions to run in order.
 pub(crate) struct Output<M> {
     pub(crate) records: Vec<EncodedRecord>,
+    /// Only a machine without `writes` may change the default.
+    pub(crate) layout: Layout,
     /// In log order.
     pub(crate) writes: Vec<QueuedWrite<M>>,
     pub(super) actions: Vec<Action<M>>,
     /// Whether the actions need leadership to be confirmed even while the lease is valid.
     pub(crate) must_confirm_leadership: bool,
+    /// Stops the coordinator without writing anything, because its state is no longer valid.
+    pub(crate) failure: Option<BrokerError>,
 }
 
 impl<M> Default for Output<M> {
     fn default() -> Self {
         Self {
             records: Vec::new(),
+            layout: Layout::default(),
             writes: Vec::new(),
             actions: Vec::new(),
             must_confirm_leadership: false,
+            failure: None,
         }
     }
 }

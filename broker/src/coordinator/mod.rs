@@ -14,4 +14,4 @@ mod write;
 pub(crate) use machine::{EncodedRecord, Now, Output, Startup, StateMachine, StoredRecord};
 pub(crate) use queue::{ResponseSender, WeakQueue, call};
 pub(crate) use set::{Coordinators, InternalTopic};
-pub(crate) use write::{QueuedWrite, TransactionalWrite, WriteOutcome};
+pub(crate) use write::{Layout, QueuedWrite, TransactionalWrite, WriteOutcome};

@@ -8,7 +8,7 @@ use highwater_storage::StoredEntry;
 
 use super::driver::outcome_of;
 use super::write::encode_batches;
-use super::{EncodedRecord, Now, StoredRecord, TransactionalWrite, WriteOutcome};
+use super::{EncodedRecord, Layout, Now, StoredRecord, TransactionalWrite, WriteOutcome};
 use crate::error::BrokerError;
 use crate::replica::simulation::{Cluster, Pending, poll_now};
 use crate::replica::{
@@ -22,6 +22,8 @@ pub(crate) struct SimulatedDriver {
     node: u64,
     handle: PartitionHandle,
     leader_epoch: u64,
+    /// Applies to the following commits.
+    pub(crate) layout: Layout,
     /// The commit or leadership check in progress.
     pending: Option<Pending<Vec<WriteOutcome>>>,
     /// The outcomes of the last commit's transactional writes, once it is complete.
@@ -39,7 +41,14 @@ impl SimulatedDriver {
     ) -> Option<Self> {
         let handle = cluster.partition(node, group).filter(PartitionHandle::is_leader)?;
         let leader_epoch = handle.leader_epoch();
-        let mut driver = Self { node, handle, leader_epoch, pending: None, outcomes: Vec::new() };
+        let mut driver = Self {
+            node,
+            handle,
+            leader_epoch,
+            layout: Layout::default(),
+            pending: None,
+            outcomes: Vec::new(),
+        };
         driver.commit(cluster, vec![leadership_record], Vec::new()).ok()?;
         Some(driver)
     }
@@ -100,8 +109,10 @@ impl SimulatedDriver {
         let (producer, verification) = transaction.unzip();
         let leader_epoch = Some(self.leader_epoch);
         let conditions = Conditions { leader_epoch, verification, ..Conditions::default() };
-        let batches = encode_batches(records, now.wall_ms, producer).expect("the records fit");
-        let append = |(batch, header)| {
+        let batches =
+            encode_batches(records, now.wall_ms, producer, self.layout).expect("the records fit");
+        let append = |(batch, header, base_offset)| {
+            let conditions = Conditions { base_offset, ..conditions };
             self.handle.append_with(batch, &header, Acks::QuorumFsync, conditions, MaySync::No)
         };
         batches.into_iter().map(append).collect()
@@ -149,5 +160,5 @@ pub(crate) fn decode_records(batch: Bytes) -> Vec<StoredRecord> {
     let batch = BatchView::parse(batch).expect("a stored batch is valid");
     let records = batch.records().expect("a stored batch is valid");
     let records = records.map(|record| record.expect("a stored record is valid"));
-    records.map(|record| StoredRecord { key: record.key, value: record.value }).collect()
+    records.map(StoredRecord::from).collect()
 }

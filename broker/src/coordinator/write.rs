@@ -1,14 +1,28 @@
 //! What a state machine writes: batches of records, and the entries of transactions.
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchBuilder, BatchError, BatchHeader, BatchView, Compression};
+use highwater_proto::batch::{
+    BatchBuilder, BatchError, BatchHeader, BatchLimits, BatchView, Compression,
+};
 
 use super::EncodedRecord;
 use crate::error::BrokerError;
 use crate::replica::{Marker, OpenTransaction, ProducerEpoch, Verification};
 
-/// Approximate size of one record batch.
-const BATCH_BYTES: usize = 512 << 10;
+/// How an iteration's records are placed in the log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Layout {
+    /// The approximate size of one record batch.
+    pub(crate) batch_bytes: usize,
+    /// The offset that the first record must get. If it is set, no batch can follow a rejected one.
+    pub(crate) base_offset: Option<u64>,
+}
+
+impl Default for Layout {
+    fn default() -> Self {
+        Self { batch_bytes: 512 << 10, base_offset: None }
+    }
+}
 
 /// A write on behalf of a transaction. Unlike the machine's own records, the partition may reject
 /// it, which does not stop the coordinator.
@@ -65,23 +79,26 @@ impl<M> QueuedWrite<M> {
     }
 }
 
-/// Encodes records as batches, which belong to the transaction of `producer` if there is one.
+/// Encodes records as batches, which belong to the transaction of `producer` if there is one. Each
+/// comes with the offset that it must get, if the layout fixes that.
 pub(super) fn encode_batches(
     records: impl IntoIterator<Item = EncodedRecord>,
     timestamp_ms: i64,
     producer: Option<ProducerEpoch>,
-) -> Result<Vec<(Bytes, BatchHeader)>, BatchError> {
+    Layout { batch_bytes, mut base_offset }: Layout,
+) -> Result<Vec<(Bytes, BatchHeader, Option<u64>)>, BatchError> {
     let mut batches = Vec::new();
     let mut records = records.into_iter().peekable();
     while records.peek().is_some() {
         let mut builder = BatchBuilder::new(Compression::None);
+        builder.set_topic_limits(BatchLimits::CEILING);
         if let Some(ProducerEpoch { id, epoch }) = producer {
             // The producer's sequence numbers count only the batches that it sends itself.
             builder.set_producer(id, epoch, -1);
             builder.set_transactional(true);
         }
         let mut bytes = 0;
-        while bytes < BATCH_BYTES
+        while bytes < batch_bytes
             && let Some((key, value)) = records.next()
         {
             bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
@@ -89,7 +106,8 @@ pub(super) fn encode_batches(
         }
         let batch = builder.build()?;
         let header = *BatchView::parse(batch.clone())?.header();
-        batches.push((batch, header));
+        batches.push((batch, header, base_offset));
+        base_offset = base_offset.map(|offset| offset + u64::from(header.offset_span()));
     }
     Ok(batches)
 }

@@ -12,11 +12,19 @@ pub(crate) enum CapacityLimit {
     /// The stored size of one consumer group.
     GroupBytes,
     StreamPartitions,
+    /// The schedules in one partition of their internal topic.
+    Schedules,
 }
 
 impl CapacityLimit {
-    const ALL: [Self; 5] =
-        [Self::Topics, Self::Partitions, Self::Groups, Self::GroupBytes, Self::StreamPartitions];
+    const ALL: [Self; 6] = [
+        Self::Topics,
+        Self::Partitions,
+        Self::Groups,
+        Self::GroupBytes,
+        Self::StreamPartitions,
+        Self::Schedules,
+    ];
 
     fn description(self) -> &'static str {
         match self {
@@ -25,6 +33,7 @@ impl CapacityLimit {
             Self::Groups => "groups of one coordinator (groups.groups)",
             Self::GroupBytes => "the group",
             Self::StreamPartitions => "partitions of one stream",
+            Self::Schedules => "schedules of one coordinator",
         }
     }
 

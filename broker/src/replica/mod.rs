@@ -100,4 +100,5 @@ pub(crate) use marker::{
 pub(crate) use members::{Follower, ReplicaPosition};
 pub use members::{Members, Step};
 pub use partition_reader::Stored;
+pub(crate) use producers::RELAY_PRODUCER_IDS;
 pub(crate) use visibility::{Visibility, Visible};

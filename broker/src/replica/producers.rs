@@ -4,6 +4,7 @@
 //! The state depends only on the log: replicas with the same entries have the same state.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 use highwater_proto::batch::{BatchHeader, sequence_add};
 use highwater_proto::internal::{ProducedBatch, ProducerImage};
@@ -13,8 +14,12 @@ use crate::error::BrokerError;
 /// Batches remembered per producer, which is also how many it may have in flight.
 pub(crate) const BATCHES_REMEMBERED: usize = 5;
 /// Maximum producers per partition. The least recently active one is evicted first, unless it has
-/// an open transaction.
+/// an open transaction or is a relay.
 pub(crate) const PRODUCERS_MAX: usize = 10_000;
+/// The producer IDs of the broker's relays, which may repeat a batch after any length of time.
+pub(crate) const RELAY_PRODUCER_IDS: Range<i64> = (1 << 61)..(1 << 62);
+/// Maximum relays per partition, which leaves room for other producers.
+const RELAYS_MAX: usize = PRODUCERS_MAX / 2;
 
 /// Producers by id.
 ///
@@ -64,6 +69,12 @@ impl Producers {
         let known = self.staged.get(&producer_id).or_else(|| self.by_id.get(&producer_id));
         let Some(known) = known else {
             return match header.base_sequence {
+                0 if RELAY_PRODUCER_IDS.contains(&producer_id)
+                    && self.by_id.range(RELAY_PRODUCER_IDS).count() >= RELAYS_MAX =>
+                {
+                    let limit = RELAYS_MAX.to_string();
+                    Err(BrokerError::Overloaded { what: "relays of the partition", limit })
+                }
                 0 => Ok(None),
                 _ => Err(BrokerError::UnknownProducer { producer_id }),
             };
@@ -140,7 +151,8 @@ impl Producers {
             self.evicted_id_max.get_or_insert(-1);
         }
         while self.by_id.len() > PRODUCERS_MAX {
-            let oldest = self.by_last_index.iter().find(|(_, id)| !is_pinned(**id));
+            let is_evictable = |id: i64| !RELAY_PRODUCER_IDS.contains(&id) && !is_pinned(id);
+            let oldest = self.by_last_index.iter().find(|(_, id)| is_evictable(**id));
             let Some((&index, &evicted)) = oldest else { break };
             self.by_last_index.remove(&index);
             self.by_id.remove(&evicted);
@@ -335,6 +347,18 @@ mod tests {
         assert!(producers.check(&header(7, 1, 0, 1)).unwrap().is_none());
         record(&mut producers, &header(7, 1, 0, 1), (11, 2, 2, 5));
         assert_eq!(producers.check(&header(7, 0, 2, 1)).unwrap_err().reason(), "PRODUCER_FENCED");
+    }
+
+    #[test]
+    fn a_relay_is_never_evicted() {
+        let mut producers = Producers::default();
+        let relayed = header(RELAY_PRODUCER_IDS.start + 7, 0, 0, 1);
+        record(&mut producers, &relayed, (1, 2, 0, 5));
+        for n in 0..PRODUCERS_MAX as u64 {
+            record(&mut producers, &header(n.cast_signed(), 0, 0, 1), (10 + n, 2, 1 + n, 5));
+        }
+        assert!(producers.may_have_evicted(0));
+        assert!(producers.check(&relayed).unwrap().is_some());
     }
 
     #[test]

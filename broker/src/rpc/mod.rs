@@ -25,6 +25,7 @@ mod produce_stream;
 mod registry;
 mod responder;
 mod response_memory;
+mod schedules;
 mod serve;
 mod status;
 mod subscribe;
@@ -210,6 +211,7 @@ impl Servers {
         acls::register_methods(&mut calls, &context);
         registry::register_methods(&mut calls, &context);
         transactions::register_methods(&mut calls, &context);
+        schedules::register_methods(&mut calls, &context);
         ask::register_methods(&mut calls, &context);
         let services = calls.methods.services();
         let health =

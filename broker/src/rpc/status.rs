@@ -19,6 +19,7 @@ pub(super) fn code(reason: &str) -> Code {
         | "UNKNOWN_PARTITION"
         | "UNKNOWN_GROUP"
         | "UNKNOWN_INSTANCE"
+        | "UNKNOWN_SCHEDULE"
         | "UNKNOWN_TRANSACTION" => Code::NotFound,
         "TRANSACTION_ABORTED" => Code::Aborted,
         "TOPIC_EXISTS" | "ID_REUSED" => Code::AlreadyExists,
@@ -26,6 +27,7 @@ pub(super) fn code(reason: &str) -> Code {
         | "TOO_LARGE"
         | "INVALID_ARGUMENT"
         | "SEVERAL_PARTITIONS"
+        | "BEYOND_HORIZON"
         | "INVALID_TRANSACTION_TIMEOUT" => Code::InvalidArgument,
         "OFFSET_OUT_OF_RANGE" => Code::OutOfRange,
         "TOPIC_ID_MISMATCH"
@@ -36,6 +38,7 @@ pub(super) fn code(reason: &str) -> Code {
         | "WRONG_OFFSET"
         | "WRITER_FENCED"
         | "UNKNOWN_FENCE"
+        | "TOO_LATE"
         | "GROUP_NOT_EMPTY"
         | "INVALID_TRANSACTION_STATE"
         | "MEMBER_FENCED" => Code::FailedPrecondition,
@@ -184,6 +187,9 @@ mod tests {
             BrokerError::ResponderLost { service: text() },
             BrokerError::NoAnswer { service: text() },
             BrokerError::Overloaded { what: "x", limit: text() },
+            BrokerError::UnknownSchedule { id: text() },
+            BrokerError::TooLate { id: text() },
+            BrokerError::BeyondHorizon { latest_ms: 1 },
             BrokerError::DiskFull,
             BrokerError::Quarantined { why: text() },
             BrokerError::NotReady { why: text() },

@@ -27,7 +27,7 @@ use crate::error::BrokerError;
 use crate::net::{InFlight, InFlightPermit};
 use crate::replica::{
     AppendTicket, Appended, Conditions, FirstSequence, MaySync, PartitionHandle,
-    stamp_idempotency_key,
+    RELAY_PRODUCER_IDS, stamp_idempotency_key,
 };
 use crate::traces;
 use crate::transactions::QueuedAppend;
@@ -222,6 +222,10 @@ impl Service {
                 None => (validation.await?, MaySync::No),
             }
         };
+        if RELAY_PRODUCER_IDS.contains(&header.producer_id) {
+            let why = "is reserved for the broker".to_owned();
+            return Err(BrokerError::InvalidArgument { field: "producer_id".to_owned(), why });
+        }
         let bytes = batch.len();
         let permit = in_flight.acquire(bytes).await;
         let first_sequence = self.first_sequence(&produce.topic, &header, origin);

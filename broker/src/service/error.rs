@@ -111,6 +111,7 @@ pub(crate) fn error_details(
         BrokerError::TooLarge { bytes_max, setting, .. } => {
             vec![("bytes_max", bytes_max.to_string()), ("setting", (*setting).to_owned())]
         }
+        BrokerError::BeyondHorizon { latest_ms } => vec![("latest_ms", latest_ms.to_string())],
         BrokerError::MemberFenced { cause, .. } => vec![("cause", (*cause).to_owned())],
         BrokerError::InvalidArgument { field, .. } => vec![("field", field.clone())],
         _ => Vec::new(),

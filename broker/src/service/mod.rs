@@ -74,6 +74,7 @@ mod restore;
 mod retention_gaps;
 mod revocation;
 mod scan;
+mod schedules;
 mod scrape;
 mod sessions;
 mod size_limits;
@@ -178,6 +179,7 @@ pub(crate) use crate::replica::{
     EpochEnd, Outcome, ProducerDescription, ProducerEpoch, STATE_BYTES_MAX,
     process_deferred_inputs, with_deferred_inputs,
 };
+use crate::schedules::Schedules;
 use crate::traces::Traces;
 use crate::transactions::{Dependencies, Transactions};
 pub(crate) use crate::transactions::{Enlist, Protocol};
@@ -201,6 +203,7 @@ pub(crate) struct Service {
     pub(crate) config: Config,
     groups: Groups,
     transactions: Transactions,
+    schedules: Schedules,
     pub(crate) read_limits: Arc<ReadLimits>,
     fault_hook: Option<FaultHook>,
     next_partition: AtomicU32,
@@ -247,6 +250,14 @@ impl Service {
             metrics: Arc::clone(&metrics),
         };
         let transactions = Transactions::start(dependencies, config.to_transaction_options());
+        let schedules = Schedules::start(
+            node.clone(),
+            Arc::clone(&calls),
+            Arc::clone(&clock),
+            tasks.clone(),
+            Arc::clone(&metrics),
+            config.groups.offsets_replication_factor,
+        );
         let passwords = Passwords::new(tasks.threads());
         Self {
             read_limits: Arc::new(ReadLimits::new(&metrics)),
@@ -258,6 +269,7 @@ impl Service {
             config,
             groups,
             transactions,
+            schedules,
             fault_hook: None,
             next_partition,
             topic_names: topic_lookup::TopicNames::default(),

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use super::{NodeId, NodeView, Service};
 use crate::cluster::{Node, ReadyState};
 use crate::groups::Groups;
+use crate::schedules::Schedules;
 use crate::transactions::Transactions;
 
 /// The node and its coordinators, without authorization. See [`Service::internals_for_node`].
@@ -17,6 +18,7 @@ pub(crate) struct Internals<'a> {
     pub(crate) node: &'a Node,
     pub(crate) groups: &'a Groups,
     pub(crate) transactions: &'a Transactions,
+    pub(crate) schedules: &'a Schedules,
 }
 
 impl Service {
@@ -65,6 +67,11 @@ impl Service {
     /// Unchecked access for `rpc/peers/` only. Its callers are other nodes, which authorize a
     /// client's request before they forward it.
     pub(crate) fn internals_for_node(&self) -> Internals<'_> {
-        Internals { node: &self.node, groups: &self.groups, transactions: &self.transactions }
+        Internals {
+            node: &self.node,
+            groups: &self.groups,
+            transactions: &self.transactions,
+            schedules: &self.schedules,
+        }
     }
 }

@@ -59,6 +59,21 @@ impl PublishPermit<'_> {
         self.publish_each(in_flight, records).await.map_err(|rejected| rejected.error)
     }
 
+    /// Stores records that are published later.
+    pub(crate) async fn schedule(
+        self,
+        schedules: Vec<v1::NewSchedule>,
+        request_id: u64,
+    ) -> Result<Vec<v1::Schedule>, PublishError> {
+        let Self { service, principal, topic, deposit } = self;
+        let request =
+            v1::ScheduleServiceCreateRequest { topic: topic.to_owned(), schedules, request_id };
+        service.reconcile_quota(deposit, || request.encoded_len() as u64);
+        service.reauthorize(principal, Right::Publish, Resource::Topic(topic))?;
+        service.authorize_auto_creation(principal, topic)?;
+        service.store_schedules(request, None).await
+    }
+
     /// Like [`Self::publish`], but each record may ask for its own partition.
     pub(crate) async fn publish_each(
         self,

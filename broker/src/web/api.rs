@@ -8,6 +8,7 @@ mod groups;
 mod listing;
 mod publish;
 mod read;
+mod schedules;
 mod topics;
 
 use std::sync::Arc;
@@ -27,6 +28,8 @@ use super::{Web, forwarded};
 
 const GROUPS_PATH: &str = "/v1/groups";
 const GROUP_PATH: &str = "/v1/groups/{group}";
+const SCHEDULES_PATH: &str = "/v1/schedules";
+const SCHEDULE_PATH: &str = "/v1/schedules/{id}";
 const TOPICS_PATH: &str = "/v1/topics";
 const TOPIC_PATH: &str = "/v1/topics/{topic}";
 const EVENTS_PATH: &str = "/v1/topics/{topic}/events";
@@ -52,6 +55,8 @@ pub(super) fn routes() -> Router<Arc<Web>> {
         .route(COMMIT_PATH, post(read::commit))
         .route(GROUPS_PATH, get(groups::list))
         .route(GROUP_PATH, get(groups::describe))
+        .route(SCHEDULES_PATH, get(schedules::list))
+        .route(SCHEDULE_PATH, on(MethodFilter::DELETE, schedules::cancel))
         .route(ASK_PATH, post(ask))
         .route(OPENAPI_PATH, get(openapi_document))
 }
@@ -98,6 +103,8 @@ mod tests {
             GROUPS_PATH,
             GROUP_PATH,
             OPENAPI_PATH,
+            SCHEDULES_PATH,
+            SCHEDULE_PATH,
             ASK_PATH,
             TOPICS_PATH,
             TOPIC_PATH,

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 
 use crate::error::BrokerError;
-use crate::service::{CallError, error_details, is_transient_error};
+use crate::service::{CallError, PublishError, error_details, is_transient_error};
 
 /// An error as sent to the client. Programs branch on `reason`; `detail` is human-readable.
 #[derive(Clone, Debug, Serialize)]
@@ -35,15 +35,19 @@ fn status(reason: &str) -> StatusCode {
         | "UNKNOWN_PARTITION"
         | "UNKNOWN_GROUP"
         | "UNKNOWN_INSTANCE"
+        | "UNKNOWN_SCHEDULE"
         | "UNKNOWN_TRANSACTION" => StatusCode::NOT_FOUND,
-        "INVALID_BATCH" | "INVALID_ARGUMENT" | "OFFSET_OUT_OF_RANGE" | "SEVERAL_PARTITIONS" => {
-            StatusCode::BAD_REQUEST
-        }
+        "BEYOND_HORIZON"
+        | "INVALID_BATCH"
+        | "INVALID_ARGUMENT"
+        | "OFFSET_OUT_OF_RANGE"
+        | "SEVERAL_PARTITIONS" => StatusCode::BAD_REQUEST,
         "NOT_AUTHENTICATED" => StatusCode::UNAUTHORIZED,
         "NOT_ALLOWED" => StatusCode::FORBIDDEN,
         "TOO_LARGE" => StatusCode::PAYLOAD_TOO_LARGE,
         "TOPIC_EXISTS"
         | "TOPIC_ID_MISMATCH"
+        | "TOO_LATE"
         | "GROUP_NOT_EMPTY"
         | "INVALID_TRANSACTION_STATE"
         | "MEMBER_FENCED"
@@ -166,6 +170,15 @@ impl From<CallError> for HttpError {
                 let error = Self::new(status(&reason), &reason, message);
                 Self { retriable, may_have_been_written, extensions, ..error }
             }
+        }
+    }
+}
+
+impl From<PublishError> for HttpError {
+    fn from(PublishError { index, error }: PublishError) -> Self {
+        match index {
+            Some(index) => Self::from(error).in_event(index),
+            None => Self::from(error),
         }
     }
 }

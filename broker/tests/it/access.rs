@@ -206,7 +206,7 @@ pub(crate) async fn call(channel: Channel, path: &str, key: Option<&str>) -> Res
 }
 
 /// Methods open to every authenticated caller. They return only what the caller may see.
-const OPEN_TO_ALL: [&str; 12] = [
+const OPEN_TO_ALL: [&str; 13] = [
     "AccessService/Explain",
     "AccessService/GetAuth",
     "ClusterService/GetCluster",
@@ -216,6 +216,7 @@ const OPEN_TO_ALL: [&str; 12] = [
     "GroupService/FetchOffsets",
     "GroupService/List",
     "RegistryService/Renew",
+    "ScheduleService/List",
     "TopicService/List",
     "TopicService/ListOptions",
     "TransactionService/List",

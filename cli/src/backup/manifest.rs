@@ -44,6 +44,9 @@ pub(crate) struct TopicCopy {
     /// The settings that differ from the defaults.
     pub(crate) config: BTreeMap<String, String>,
     pub(crate) partitions: Vec<PartitionCopy>,
+    /// The files of its pending schedules, each of which is one record.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) schedules: Vec<DataFile>,
 }
 
 /// The offsets `first_offset..next_offset` of a partition.
@@ -180,7 +183,11 @@ impl TopicCopy {
     }
 
     pub(crate) fn files(&self) -> impl Iterator<Item = &DataFile> {
-        self.partitions.iter().flat_map(|partition| &partition.files)
+        self.partitions.iter().flat_map(|partition| &partition.files).chain(&self.schedules)
+    }
+
+    pub(crate) fn schedule_count(&self) -> u64 {
+        self.schedules.iter().map(|file| file.records).fold(0, u64::saturating_add)
     }
 }
 
@@ -285,6 +292,7 @@ mod tests {
             replication_factor: 1,
             config: BTreeMap::new(),
             partitions: vec![partition],
+            schedules: Vec::new(),
         };
         let newest = Run { topics: [("a".to_owned(), topic)].into(), ..Run::default() };
         Index { format: FORMAT, runs: vec![1], last_run: 1, newest }

@@ -3,6 +3,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -51,9 +52,14 @@ impl Staging {
         self.run
     }
 
-    /// Starts the new files of a partition. `is_first` gives the first of them the plain name
-    /// `PARTITION.log` if that is free.
-    pub(crate) fn writer(&self, directory: &str, partition: u32, is_first: bool) -> Writer<'_> {
+    /// Starts the new files of a partition, or of a topic's schedules. `is_first` gives the first
+    /// of them the plain name `PARTITION.log` if that is free.
+    pub(crate) fn writer(
+        &self,
+        directory: &str,
+        partition: impl Display,
+        is_first: bool,
+    ) -> Writer<'_> {
         let stem = format!("{directory}/{partition}");
         Writer { staging: self, stem, is_first, current: None, files: Vec::new() }
     }
@@ -131,7 +137,8 @@ impl Writer<'_> {
         Ok(OpenFile { writer, path, digest: Digest::default() })
     }
 
-    async fn finish_file(&mut self) -> Result<(), Failure> {
+    /// Syncs and closes the current file. The next batch starts another.
+    pub(crate) async fn finish_file(&mut self) -> Result<(), Failure> {
         let Some(OpenFile { mut writer, path, digest }) = self.current.take() else {
             return Ok(());
         };

@@ -4,6 +4,7 @@ mod create;
 mod inspect;
 mod prune;
 mod restore;
+mod schedules;
 
 use highwater_client::{Admin, Auth, Code, Right};
 use serde::Serialize;

@@ -5,6 +5,7 @@
 
 mod conditional;
 mod records;
+mod schedule;
 mod transaction;
 
 use std::io::{self, IsTerminal, Write};
@@ -15,7 +16,8 @@ use futures::future::{Fuse, FusedFuture};
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
 use highwater_client::{
-    Ack, Acks, Client, Header, Producer, Record, SendError, Ticket, Transaction, reason,
+    Ack, Acks, Client, Compression, Header, Producer, Record, SendError, Ticket, Transaction,
+    reason,
 };
 use indicatif::ProgressBar;
 use tokio::io::{BufReader, Stdin};
@@ -54,6 +56,11 @@ pub(crate) async fn run(session: &Session, produce: Produce) -> Result<(), Failu
         let message = format!("--acks {} cannot be used with a condition", produce.acks);
         return Err(Failure::usage(message).hint("a conditional batch always uses quorum-fsync"));
     }
+    let is_default = produce.acks == Acks::QuorumFsync && produce.compression == Compression::None;
+    if produce.schedule.time().is_some() && !is_default {
+        return Err(Failure::usage("--acks and --compression cannot be used with --at or --delay")
+            .hint("a schedule always uses quorum-fsync, and the topic's compression.type"));
+    }
     let records = records(&produce)?;
     let client = session.connect().await?;
     // Fail immediately, with exit code 3, if the topic does not exist.
@@ -63,6 +70,9 @@ pub(crate) async fn run(session: &Session, produce: Produce) -> Result<(), Failu
     if produce.condition.is_set() {
         return conditional::run(session, &client, &produce, &records, topic.partitions.len())
             .await;
+    }
+    if let Some(time) = produce.schedule.time() {
+        return schedule::run(session, &client, time, &produce, &records).await;
     }
     if let Some(name) = &produce.transaction {
         return transaction::run(session, &client, name, &produce, &records).await;

@@ -38,6 +38,12 @@ pub const UNKNOWN_TRANSACTION: &str = "UNKNOWN_TRANSACTION";
 pub const INVALID_TRANSACTION_STATE: &str = "INVALID_TRANSACTION_STATE";
 /// The transaction's timeout exceeds the brokers' limit.
 pub const INVALID_TRANSACTION_TIMEOUT: &str = "INVALID_TRANSACTION_TIMEOUT";
+/// No pending or failed schedule has this ID.
+pub const UNKNOWN_SCHEDULE: &str = "UNKNOWN_SCHEDULE";
+/// The schedule is being published or has been published, so it cannot be changed.
+pub const TOO_LATE: &str = "TOO_LATE";
+/// The time of a schedule is more than 365 days ahead.
+pub const BEYOND_HORIZON: &str = "BEYOND_HORIZON";
 /// The offset is not in the log.
 pub const OFFSET_OUT_OF_RANGE: &str = "OFFSET_OUT_OF_RANGE";
 /// A recovery truncated the log before the reader's position.

@@ -11,6 +11,7 @@ mod held;
 mod held_records;
 mod incarnations;
 mod partition;
+mod schedule;
 mod settings;
 mod shared;
 mod stream;
@@ -35,6 +36,7 @@ pub(crate) use held::HeldOutput;
 pub(crate) use held_records::{HeldRecord, HeldRecords};
 use incarnations::Incarnations;
 pub(crate) use partition::ProducerIdentity;
+pub use schedule::PendingSchedule;
 use settings::Settings;
 pub(crate) use transactional::TopicWriter;
 

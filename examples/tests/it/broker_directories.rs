@@ -17,10 +17,12 @@ const DIRECTORIES: &[(&str, &str)] = &[
     // The layers below them, from the top down.
     (
         "service",
-        "transactions groups cluster replica access budget config error metrics net traces",
+        "schedules transactions groups cluster replica access budget config error metrics net traces",
     ),
+    ("schedules", "relay coordinator cluster replica error metrics"),
     ("transactions", "groups coordinator cluster replica access error metrics"),
     ("groups", "coordinator cluster replica error metrics"),
+    ("relay", "cluster replica error metrics"),
     ("coordinator", "cluster replica error"),
     ("cluster", "replica access config error metrics"),
     ("replica", "budget error metrics"),

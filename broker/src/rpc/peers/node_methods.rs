@@ -37,6 +37,8 @@ node_methods! {
     GET_STATISTICS = "GetStatistics",
     CALL_TRANSACTION_COORDINATOR = "CallTransactionCoordinator",
     WRITE_MARKERS = "WriteMarkers",
+    CALL_SCHEDULE_COORDINATOR = "CallScheduleCoordinator",
+    APPEND_RELAYED = "AppendRelayed",
     FORWARD_DELETE_GROUP = "ForwardDeleteGroup",
     FORWARD_RESET_OFFSETS = "ForwardResetOffsets",
     FORWARD_COMMIT_OFFSETS = "ForwardCommitOffsets",

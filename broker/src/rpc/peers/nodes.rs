@@ -88,6 +88,8 @@ impl NodeService {
         calls.unary(node_methods::GET_STATISTICS, &service, Self::get_statistics);
         calls.unary(node_methods::CALL_TRANSACTION_COORDINATOR, &service, Self::call_coordinator);
         calls.unary(node_methods::WRITE_MARKERS, &service, Self::write_markers);
+        calls.unary(node_methods::CALL_SCHEDULE_COORDINATOR, &service, Self::call_schedules);
+        calls.unary(node_methods::APPEND_RELAYED, &service, Self::append_relayed);
         calls.unary(node_methods::FORWARD_DELETE_GROUP, &service, Self::forward_delete_group);
         calls.unary(node_methods::FORWARD_RESET_OFFSETS, &service, Self::forward_reset_offsets);
         calls.unary(node_methods::FORWARD_COMMIT_OFFSETS, &service, Self::forward_commit_offsets);
@@ -434,6 +436,23 @@ impl NodeService {
         self.check(&request)?;
         let transactions = self.context.internals_for_node().transactions;
         respond(transactions.write_markers_for_node(request.into_inner()).await)
+    }
+
+    async fn call_schedules(
+        self: Arc<Self>,
+        request: Request<internal::CallScheduleCoordinatorRequest>,
+    ) -> Result<Response<internal::CallScheduleCoordinatorResponse>, Status> {
+        self.check(&request)?;
+        respond(self.context.internals_for_node().schedules.serve(request.into_inner()).await)
+    }
+
+    async fn append_relayed(
+        self: Arc<Self>,
+        request: Request<internal::AppendRelayedRequest>,
+    ) -> Result<Response<internal::AppendRelayedResponse>, Status> {
+        self.check(&request)?;
+        let sender = self.context.internals_for_node().schedules.relay_sender();
+        respond(sender.append_here(request.into_inner()).await)
     }
 
     async fn forward_delete_group(

@@ -429,6 +429,22 @@ impl PeerCalls for GrpcPeerCalls {
         self.call(address, node_methods::CALL_TRANSACTION_COORDINATOR, request).await
     }
 
+    async fn call_schedule_coordinator(
+        &self,
+        address: &str,
+        request: internal::CallScheduleCoordinatorRequest,
+    ) -> Result<internal::CallScheduleCoordinatorResponse, PeerError> {
+        self.call(address, node_methods::CALL_SCHEDULE_COORDINATOR, request).await
+    }
+
+    async fn append_relayed(
+        &self,
+        address: &str,
+        request: internal::AppendRelayedRequest,
+    ) -> Result<internal::AppendRelayedResponse, PeerError> {
+        self.call(address, node_methods::APPEND_RELAYED, request).await
+    }
+
     async fn write_markers(
         &self,
         address: &str,

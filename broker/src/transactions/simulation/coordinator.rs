@@ -105,7 +105,7 @@ impl Coordinator {
         for batch in self.driver.stored_batches()? {
             records.extend(decode_records(batch.payload));
         }
-        for StoredRecord { key, value } in records {
+        for StoredRecord { key, value, .. } in records {
             let value = value.map(|value| corrupt(value, context.bug, now));
             machine
                 .restore(now, &key.unwrap_or_default(), value.as_deref())
@@ -133,7 +133,11 @@ impl Coordinator {
                 ..TransactionRecord::default()
             };
             let key = [&[NAME_KEY], name.name.as_bytes()].concat();
-            StoredRecord { key: Some(key.into()), value: Some(record.encode_to_vec().into()) }
+            StoredRecord {
+                offset: 0,
+                key: Some(key.into()),
+                value: Some(record.encode_to_vec().into()),
+            }
         })
         .collect()
     }

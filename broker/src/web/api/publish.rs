@@ -13,8 +13,9 @@ use serde::Serialize;
 
 use super::conditions::{self, EXPECTED_OFFSET, REPLAYED};
 use super::query;
+use super::schedules::Deferral;
 use crate::error::BrokerError;
-use crate::service::{PublishError, PublishPermit, Published};
+use crate::service::{PublishPermit, Published};
 use crate::web::Web;
 use crate::web::batch::{self, Framing};
 use crate::web::body::EncodedBody;
@@ -24,8 +25,9 @@ use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
 use crate::web::views::PublishedView;
 
-const PARAMETERS: [&str; 3] = ["key", "partition", EXPECTED_OFFSET];
-const BATCH_PARAMETERS: [&str; 4] = ["key", "partition", "envelope", EXPECTED_OFFSET];
+const PARAMETERS: [&str; 6] = ["key", "partition", EXPECTED_OFFSET, "at", "delay", "id"];
+const BATCH_PARAMETERS: [&str; 7] =
+    ["key", "partition", "envelope", EXPECTED_OFFSET, "at", "delay", "id"];
 /// The most that a request's key and trace context may add when they are copied into each event.
 const COPIED_BYTES_MAX: usize = 16 << 20;
 
@@ -42,8 +44,14 @@ pub(super) async fn publish(
     let parameters = Parameters::read(query(&head.uri), &PARAMETERS)?;
     let partition = parameters.number("partition")?;
     let conditions = conditions::read(&head.headers, &parameters)?;
+    let deferral =
+        Deferral::read(&topic, &parameters, conditions.as_ref(), web.service.clock.wall_ms())?;
     let body = web.decode_body(body, Some(&permit)).await?;
-    match cloud_events::read(&head.headers, body.bytes.clone(), parameters.text("key"))? {
+    let records = cloud_events::read(&head.headers, body.bytes.clone(), parameters.text("key"))?;
+    if let Some(deferral) = deferral {
+        return deferral.schedule(permit, partition, records).await;
+    }
+    match records {
         Records::One(record) => {
             let records = vec![(partition, record)];
             let published = permit.publish_if(&caller.in_flight, records, conditions).await;
@@ -72,6 +80,8 @@ pub(super) async fn publish_batch(
     let parameters = Parameters::read(query(&head.uri), &BATCH_PARAMETERS)?;
     let default_partition = parameters.number("partition")?;
     let conditions = conditions::read(&head.headers, &parameters)?;
+    let deferral =
+        Deferral::read(&topic, &parameters, conditions.as_ref(), web.service.clock.wall_ms())?;
     let default_key = parameters.text("key").map(|key| Bytes::from(key.to_owned()));
     let is_bare = parameters.non_empty("envelope").is_some() && !parameters.boolean("envelope")?;
     let content_type = head.headers.get(header::CONTENT_TYPE).and_then(|it| it.to_str().ok());
@@ -87,6 +97,9 @@ pub(super) async fn publish_batch(
         }
         Ok((partition.or(default_partition), record))
     })?;
+    if let Some(deferral) = deferral {
+        return deferral.schedule_each(permit, records).await;
+    }
     publish_each(permit, &caller, records, conditions, body.bytes.len()).await
 }
 
@@ -103,11 +116,7 @@ async fn publish_each(
         let what = "request, with its key and trace context in each event,";
         return Err(BrokerError::TooLarge { what, bytes, bytes_max, setting: "fixed" }.into());
     }
-    let published = permit.publish_if(&caller.in_flight, records, conditions).await;
-    let published = published.map_err(|PublishError { index, error }| match index {
-        Some(index) => HttpError::from(error).in_event(index),
-        None => HttpError::from(error),
-    })?;
+    let published = permit.publish_if(&caller.in_flight, records, conditions).await?;
     let positions: Vec<_> = published.positions.into_iter().map(PublishedView::from).collect();
     Ok(created(positions, published.is_duplicate))
 }

@@ -1,7 +1,8 @@
-//! `backup create`: saves committed offsets, then partition bounds, then records.
+//! `backup create`: saves committed offsets and schedules, then partition bounds, then records.
 //!
 //! In that order, no saved offset points past the saved records, and the bounds cover everything
 //! that was committed when the command began, up to the first open transaction of each partition.
+//! A schedule that is published meanwhile may be saved in both forms, but never in neither.
 
 mod held_back;
 mod partition;
@@ -19,6 +20,7 @@ use self::held_back::HeldBack;
 use self::partition::CopyResult;
 use self::source::{Bounds, Source};
 use super::inspect::RunSummary;
+use super::schedules::{self, SCHEDULES_LEVEL};
 use super::{CONCURRENT_PARTITIONS, CONCURRENT_REQUESTS, Session};
 use super::{check_patterns, enforces_permissions, is_selected, lacks_permission, report, warn};
 use crate::args::OutputArgs;
@@ -63,6 +65,10 @@ pub(super) async fn run(
     run.number = staging.run();
     let previous = previous_copies(&backup_dir, &topics);
     let groups = committed_offsets(session, &admin).await?;
+    let mut saved_schedules = match cluster.broker.feature_level >= SCHEDULES_LEVEL {
+        true => schedules::save(session, &admin, &staging, &topics).await?,
+        false => BTreeMap::new(),
+    };
     let sources: Vec<Source<'_>> = topics
         .iter()
         .flat_map(|topic| (0..topic.partitions).map(move |partition| (topic, partition)))
@@ -100,7 +106,9 @@ pub(super) async fn run(
         new_bytes += copied.iter().map(|result| result.new_bytes).sum::<u64>();
         run.missing.extend(copied.iter().filter_map(|result| result.missing.clone()));
         let partitions = copied.into_iter().map(|result| result.copy).collect();
-        run.topics.insert(name, TopicCopy { id, replication_factor, config, partitions });
+        let schedules = saved_schedules.remove(&name).unwrap_or_default();
+        run.topics
+            .insert(name, TopicCopy { id, replication_factor, config, partitions, schedules });
     }
     add_offsets(&mut run, groups);
     backup_dir.commit(staging, &run)?;

@@ -1,6 +1,7 @@
 //! `backup list` and `backup verify`. Neither contacts a cluster or modifies the backup.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 use std::path::Path;
 
 use serde::Serialize;
@@ -8,7 +9,7 @@ use serde::Serialize;
 use super::{Session, count, report, warn};
 use crate::args::{OutputArgs, RunChoice};
 use crate::backup::directory::{Access, BackupDir};
-use crate::backup::manifest::{DataFile, Run};
+use crate::backup::manifest::{DataFile, Run, TopicCopy};
 use crate::backup::{Damage, data};
 use crate::failure::Failure;
 use crate::output::{self, human_bytes};
@@ -23,6 +24,8 @@ pub(super) struct RunSummary {
     topics: Vec<String>,
     groups: usize,
     records: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schedules: Option<NonZeroU64>,
     /// The size of the run's files, including those that it shares with other runs.
     bytes: u64,
     missing: Vec<String>,
@@ -37,6 +40,9 @@ impl RunSummary {
             topics: run.topics.keys().cloned().collect(),
             groups: run.groups.len(),
             records: run.records(),
+            schedules: NonZeroU64::new(
+                run.topics.values().map(TopicCopy::schedule_count).fold(0, u64::saturating_add),
+            ),
             bytes: run.files().map(|file| file.bytes).fold(0, u64::saturating_add),
             missing: run.missing.clone(),
         }
@@ -44,7 +50,9 @@ impl RunSummary {
 
     pub(super) fn contents(&self) -> String {
         let (records, topics) = (count(self.records, "record"), count(self.topics.len(), "topic"));
-        format!("{records} of {topics}, and the offsets of {}", count(self.groups, "group"))
+        let schedules = self.schedules.map(|it| format!(" and {}", count(it, "schedule")));
+        let (schedules, groups) = (schedules.unwrap_or_default(), count(self.groups, "group"));
+        format!("{records}{schedules} of {topics}, and the offsets of {groups}")
     }
 
     fn row(&self) -> [String; 8] {

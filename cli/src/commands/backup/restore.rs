@@ -1,6 +1,6 @@
-//! `backup restore`: checks everything, then creates topics, fills them, commits offsets, and
-//! applies the topics' own settings. Until that last step completes, repeating the command resumes
-//! the restore.
+//! `backup restore`: checks everything, then creates topics, fills them, commits offsets, creates
+//! schedules, and applies the topics' own settings. Until that last step completes, repeating the
+//! command resumes the restore.
 
 mod partition;
 mod plan;
@@ -8,6 +8,7 @@ mod select;
 mod settings;
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
 use highwater_client::{Admin, CommittedOffset, NewTopic, Start};
@@ -15,7 +16,7 @@ use serde::Serialize;
 
 use self::plan::{Job, Plan, Progress};
 use self::settings::Config;
-use super::{CONCURRENT_PARTITIONS, Session, count, report, warn};
+use super::{CONCURRENT_PARTITIONS, Session, count, report, schedules, warn};
 use crate::args::Restore;
 use crate::backup::directory::{Access, BackupDir};
 use crate::failure::Failure;
@@ -44,6 +45,8 @@ struct RestoredTopic<'a> {
     source: &'a str,
     run: u64,
     records: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schedules: Option<NonZeroU64>,
     resumed: bool,
     /// Saved settings that were not applied, because they would delete restored records.
     held_back: &'a Config,
@@ -126,6 +129,7 @@ impl Restorer<'_> {
             .try_collect::<()>()
             .await?;
         self.commit_offsets(plan).await?;
+        self.create_schedules(plan).await?;
         for job in plan.unfinished() {
             let (set, unset): (Vec<_>, Vec<_>) = settings::SUSPENDED
                 .into_iter()
@@ -137,6 +141,19 @@ impl Restorer<'_> {
             self.session
                 .with_timeout(&context, self.admin.update_topic(&job.topic.name, set, unset))
                 .await?;
+        }
+        Ok(())
+    }
+
+    async fn create_schedules(&self, plan: &Plan) -> Result<(), Failure> {
+        let mut topics = plan.unfinished().map(|job| &job.topic);
+        if topics.all(|topic| topic.copy.schedules.is_empty()) {
+            return Ok(());
+        }
+        let (client, backup_dir) = (self.session.connect().await?, &self.arguments.backup_dir);
+        for Job { topic, .. } in plan.unfinished() {
+            let (files, names) = (&topic.copy.schedules, (&*topic.source, &*topic.name));
+            schedules::restore(self.session, &client, backup_dir, files, names).await?;
         }
         Ok(())
     }
@@ -171,6 +188,7 @@ fn show(session: &Session, arguments: &Restore, plan: &Plan) -> Result<(), Failu
         source: &job.topic.source,
         run: job.topic.run,
         records: job.topic.copy.records(),
+        schedules: NonZeroU64::new(job.topic.copy.schedule_count()),
         resumed: job.progress != Progress::New,
         held_back: &job.held_back,
     });
@@ -182,8 +200,10 @@ fn show(session: &Session, arguments: &Restore, plan: &Plan) -> Result<(), Failu
     };
     let verb = if arguments.dry_run { "would restore" } else { "restored" };
     let mut lines = Vec::new();
-    for RestoredTopic { name, run, records, held_back, .. } in &restored.topics {
-        lines.push(format!("{verb} '{name}' from run {run}: {}", count(records, "record")));
+    for RestoredTopic { name, run, records, schedules, held_back, .. } in &restored.topics {
+        let schedules = schedules.map(|it| format!(" and {}", count(it, "schedule")));
+        let contents = count(records, "record") + &schedules.unwrap_or_default();
+        lines.push(format!("{verb} '{name}' from run {run}: {contents}"));
         for (key, value) in *held_back {
             warn(format!(
                 "'{name}' is restored with {key}=-1, because the saved value would delete restored records; to apply the saved value: broker-cli topic alter {name} -c {key}={value}"

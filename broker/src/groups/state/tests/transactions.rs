@@ -148,7 +148,7 @@ fn load(log: &[LogEntry], now: Duration) -> GroupState {
         match entry {
             LogEntry::Plain((key, value)) => loader.apply(records::read(Some(key), value)),
             LogEntry::Transactional(id, (key, value)) => {
-                let record = StoredRecord { key: Some(key), value };
+                let record = StoredRecord { offset: 0, key: Some(key), value };
                 loader.apply_transactional(transaction(id).producer, record);
             }
             LogEntry::Marker(id, outcome) => loader.apply_marker(id, outcome),

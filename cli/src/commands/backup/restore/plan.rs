@@ -9,7 +9,9 @@ use super::Restorer;
 use super::partition::{self, Contents, Target};
 use super::select::SelectedTopic;
 use super::settings::{self, Config, Marker};
+use crate::backup::data;
 use crate::backup::manifest::is_compacted;
+use crate::commands::backup::schedules::SCHEDULES_LEVEL;
 use crate::commands::backup::{
     CONCURRENT_PARTITIONS, enforces_permissions, lacks_permission, warn,
 };
@@ -78,10 +80,11 @@ impl Restorer<'_> {
         let Self { session, admin, .. } = self;
         let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
         let level = cluster.broker.feature_level;
-        if level < FEATURE_LEVEL_MIN {
-            let message = format!(
-                "the cluster has feature level {level}; a restore requires {FEATURE_LEVEL_MIN}"
-            );
+        let has_schedules = topics.iter().any(|topic| !topic.copy.schedules.is_empty());
+        let required = if has_schedules { SCHEDULES_LEVEL } else { FEATURE_LEVEL_MIN };
+        if level < required {
+            let message =
+                format!("the cluster has feature level {level}; a restore requires {required}");
             return Err(Failure::error(message).hint("upgrade all nodes"));
         }
         let nodes = cluster.nodes.iter().filter(|node| node.state != NodeState::Draining).count();
@@ -126,7 +129,12 @@ impl Restorer<'_> {
                     Err(damaged) => damaged.iter().for_each(|damage| notice(&damage.to_string())),
                 }
             }
-            if job.contents.len() == copy.partitions.len() {
+            let mut is_intact = job.contents.len() == copy.partitions.len();
+            for file in &copy.schedules {
+                let scanned = data::scan(&self.arguments.backup_dir, file, 0).await;
+                is_intact &= scanned.inspect_err(|damage| notice(&damage.to_string())).is_ok();
+            }
+            if is_intact {
                 plan.jobs.push(job);
             } else {
                 plan.damaged_topics.push(job.topic.source);

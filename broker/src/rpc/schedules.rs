@@ -1,0 +1,39 @@
+//! ScheduleService of one listener. The rules and permissions are in [`crate::service`].
+
+use highwater_proto::v1;
+use tonic::{Request, Response, Status};
+
+use super::caller_of;
+use super::calls::Calls;
+use super::listener_context::{ListenerContext, deadline};
+
+pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
+    calls.unary("/highwater.v1.ScheduleService/Create", context, create);
+    calls.unary("/highwater.v1.ScheduleService/Cancel", context, cancel);
+    calls.unary("/highwater.v1.ScheduleService/List", context, list);
+}
+
+async fn create(
+    context: ListenerContext,
+    request: Request<v1::ScheduleServiceCreateRequest>,
+) -> Result<Response<v1::ScheduleServiceCreateResponse>, Status> {
+    let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
+    context.respond(context.create_schedules(&caller, request.into_inner(), timeout).await)
+}
+
+async fn cancel(
+    context: ListenerContext,
+    request: Request<v1::ScheduleServiceCancelRequest>,
+) -> Result<Response<v1::ScheduleServiceCancelResponse>, Status> {
+    let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
+    let cancelled = context.cancel_schedule(&caller, request.into_inner(), timeout).await;
+    context.respond(cancelled.map(|it| v1::ScheduleServiceCancelResponse { schedule: Some(it) }))
+}
+
+async fn list(
+    context: ListenerContext,
+    request: Request<v1::ScheduleServiceListRequest>,
+) -> Result<Response<v1::ScheduleServiceListResponse>, Status> {
+    let (caller, timeout) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
+    context.respond(context.list_schedules(&caller, request.into_inner(), timeout).await)
+}

@@ -1,0 +1,112 @@
+//! Finds a schedule's record by its ID or its time. The index follows from the log alone.
+
+use highwater_proto::internal::{ScheduleRecord, ScheduleTimer};
+use highwater_proto::v1::ScheduleState;
+use ring::digest::{SHA256, digest};
+
+use super::sorted_set::SortedSet;
+
+/// A schedule's position in time order. Schedules with equal times are in the order of creation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Timer {
+    /// When a pending schedule is due, or when any other ended.
+    pub(super) time_ms: i64,
+    /// The offset of its record.
+    pub(super) offset: u64,
+}
+
+impl Timer {
+    pub(super) const MIN: Self = Self { time_ms: i64::MIN, offset: 0 };
+}
+
+impl From<ScheduleTimer> for Timer {
+    fn from(ScheduleTimer { time_ms, offset }: ScheduleTimer) -> Self {
+        Self { time_ms, offset }
+    }
+}
+
+impl From<Timer> for ScheduleTimer {
+    fn from(Timer { time_ms, offset }: Timer) -> Self {
+        Self { time_ms, offset }
+    }
+}
+
+/// The current record of each schedule, in 40 bytes.
+///
+/// Invariant: each timer is in `by_id` and in exactly one other set. IDs are known only by a hash,
+/// so the leader rejects an ID whose hash another one has.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Index {
+    by_id: SortedSet<(u64, Timer)>,
+    pub(super) pending: SortedSet<Timer>,
+    pub(super) failed: SortedSet<Timer>,
+    /// Published and cancelled schedules, which are remembered so that a retry has no effect.
+    pub(super) finished: SortedSet<Timer>,
+}
+
+impl Index {
+    /// Returns the timer of the schedule whose ID has the same hash as `id`.
+    pub(super) fn get(&self, id: &[u8]) -> Option<Timer> {
+        self.find(hash(id))
+    }
+
+    /// Makes the record at `offset` the current one of `id`, and returns its timer.
+    pub(super) fn insert(&mut self, id: &[u8], offset: u64, record: &ScheduleRecord) -> Timer {
+        let hash = hash(id);
+        self.remove_hash(hash);
+        let (timers, time_ms) = match record.schedule.as_ref().map(|it| (it.state(), it.at_ms)) {
+            Some((ScheduleState::Scheduled, at_ms)) => (&mut self.pending, at_ms),
+            Some((ScheduleState::Failed, _)) => (&mut self.failed, record.ended_at_ms),
+            _ => (&mut self.finished, record.ended_at_ms),
+        };
+        let timer = Timer { time_ms, offset };
+        timers.insert(timer);
+        self.by_id.insert((hash, timer));
+        timer
+    }
+
+    pub(super) fn remove(&mut self, id: &[u8]) {
+        self.remove_hash(hash(id));
+    }
+
+    fn find(&self, hash: u64) -> Option<Timer> {
+        let (found, timer) = self.by_id.iter_from((hash, Timer::MIN)).next()?;
+        (found == hash).then_some(timer)
+    }
+
+    fn remove_hash(&mut self, hash: u64) {
+        let Some(timer) = self.find(hash) else { return };
+        self.by_id.remove((hash, timer));
+        let sets = [&mut self.pending, &mut self.failed, &mut self.finished];
+        let was_present = sets.into_iter().any(|timers| timers.remove(timer));
+        debug_assert!(was_present);
+    }
+}
+
+/// Returns a hash that is the same in every version, and for which no client can find a second ID.
+fn hash(id: &[u8]) -> u64 {
+    digest(&SHA256, id).as_ref().first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_proto::v1;
+
+    use super::*;
+
+    #[test]
+    fn a_schedule_takes_less_than_48_bytes() {
+        const SCHEDULES: u32 = 20_000;
+        for time_of in [|n: u32| n, |n: u32| n.wrapping_mul(2_654_435_761)] {
+            let mut index = Index::default();
+            for n in 0..SCHEDULES {
+                let (at_ms, state) = (time_of(n).into(), ScheduleState::Scheduled.into());
+                let schedule = Some(v1::Schedule { at_ms, state, ..Default::default() });
+                let record = ScheduleRecord { schedule, ..Default::default() };
+                index.insert(&n.to_be_bytes(), n.into(), &record);
+            }
+            let bytes = index.by_id.allocated_bytes() + index.pending.allocated_bytes();
+            assert!(bytes < 48 * SCHEDULES as usize, "{bytes}");
+        }
+    }
+}

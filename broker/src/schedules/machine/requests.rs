@@ -1,0 +1,240 @@
+//! Creates, cancels and lists schedules. A request that fails changes nothing.
+
+use highwater_proto::internal::call_schedule_coordinator_request::Request;
+use highwater_proto::internal::{
+    CallScheduleCoordinatorResponse as Response, CreateSchedules, ListSchedules,
+};
+use highwater_proto::v1::new_schedule::Time;
+use highwater_proto::v1::{self, ScheduleState};
+use prost::Message;
+
+use super::Machine;
+use crate::error::{BrokerError, CapacityLimit};
+use crate::schedules::index::Timer;
+use crate::schedules::store::Entry;
+use crate::schedules::validation::{due_at_ms, invalid};
+
+/// The number of requests remembered for each ID, whose late repetitions have no effect.
+const REQUESTS_REMEMBERED: usize = 5;
+/// An iteration accepts no further schedules once its records have this size.
+const QUEUED_BYTES_MAX: usize = 64 << 20;
+/// The most schedules that one request for a list examines, because timers wait meanwhile.
+const EXAMINED_MAX: usize = 1_000;
+/// The maximum size of the schedules in a list, unless it has only one.
+const LIST_BYTES_MAX: usize = 3 << 20;
+
+/// A schedule that exists.
+struct Found {
+    timer: Timer,
+    entry: Entry,
+}
+
+impl Machine {
+    pub(in crate::schedules) fn serve(
+        &mut self,
+        request: Request,
+    ) -> Result<Response, BrokerError> {
+        let schedules = match request {
+            Request::Create(create) => self.create(create)?,
+            Request::Cancel(cancel) => vec![self.cancel(&cancel)?],
+            Request::Get(id) => {
+                let found = self.find(&id)?.ok_or(BrokerError::UnknownSchedule { id })?;
+                vec![self.describe(&found)]
+            }
+            Request::List(list) => return self.list(list),
+        };
+        Ok(Response { schedules, ..Response::default() })
+    }
+
+    fn find(&mut self, id: &str) -> Result<Option<Found>, BrokerError> {
+        let Some(timer) = self.store.index.get(id.as_bytes()) else { return Ok(None) };
+        let entry = self.store.read(timer)?;
+        if entry.schedule.id != id {
+            return Err(invalid("id", "has the same hash as another schedule's; choose another"));
+        }
+        Ok(Some(Found { timer, entry }))
+    }
+
+    fn state_of(&self, Found { timer, entry }: &Found) -> ScheduleState {
+        match self.publishing.contains(timer) {
+            true => ScheduleState::Publishing,
+            false => entry.schedule.state(),
+        }
+    }
+
+    fn describe(&self, found: &Found) -> v1::Schedule {
+        let state = self.state_of(found).into();
+        v1::Schedule { state, record: None, ..found.entry.schedule.clone() }
+    }
+
+    fn create(&mut self, create: CreateSchedules) -> Result<Vec<v1::Schedule>, BrokerError> {
+        let CreateSchedules { request, topic_id, metadata_index } = create;
+        let v1::ScheduleServiceCreateRequest { topic, schedules, request_id } =
+            request.unwrap_or_default();
+        // With older metadata, the topic would seem deleted.
+        if self.view.metadata_index < metadata_index {
+            let why = "the schedule coordinator's metadata is not current yet".to_owned();
+            return Err(BrokerError::NotReady { why });
+        }
+        if self.store.bytes_queued > QUEUED_BYTES_MAX {
+            let limit = format!("{} MiB", QUEUED_BYTES_MAX >> 20);
+            return Err(BrokerError::Overloaded { what: "the size of unwritten schedules", limit });
+        }
+        let is_retry = |found: &Found| {
+            found.entry.schedule.topic == topic && found.entry.request_ids.contains(&request_id)
+        };
+        let (mut checked, mut added) = (Vec::with_capacity(schedules.len()), 0);
+        for new in schedules {
+            let found = self.find(&new.id)?;
+            let at_ms = match &found {
+                Some(found) if is_retry(found) => found.entry.schedule.at_ms,
+                _ => {
+                    added += usize::from(!self.check_replaceable(found.as_ref(), &topic)?);
+                    self.due_at_ms(new.time)?
+                }
+            };
+            checked.push((new, at_ms, found));
+        }
+        let (index, schedules_max) = (&self.store.index, self.limits.schedules_max);
+        if added > 0 && index.pending.len() + index.failed.len() + added > schedules_max {
+            return Err(CapacityLimit::Schedules.exceeded(schedules_max.to_string()));
+        }
+
+        let mut created = Vec::with_capacity(checked.len());
+        for (v1::NewSchedule { id, partition, record, .. }, at_ms, found) in checked {
+            let earlier_requests = match found {
+                Some(found) if is_retry(&found) => {
+                    created.push(self.describe(&found));
+                    continue;
+                }
+                Some(Found { timer, entry }) => {
+                    self.unroute(timer);
+                    entry.request_ids
+                }
+                None => Vec::new(),
+            };
+            let (topic, state) = (topic.clone(), ScheduleState::Scheduled.into());
+            let schedule =
+                v1::Schedule { id, topic, partition, at_ms, state, ..Default::default() };
+            let entry = Entry {
+                schedule: v1::Schedule { record, ..schedule.clone() },
+                topic_id: topic_id.clone(),
+                request_ids: remember(earlier_requests, request_id),
+            };
+            let timer = self.put(entry.clone());
+            if timer < self.routed_until {
+                self.route(timer, entry);
+            }
+            self.output.counts.created += 1;
+            created.push(schedule);
+        }
+        Ok(created)
+    }
+
+    /// Fails unless a schedule of `topic` may take the ID. Returns whether it then replaces one
+    /// that counts towards the limit.
+    fn check_replaceable(&self, found: Option<&Found>, topic: &str) -> Result<bool, BrokerError> {
+        let Some(found) = found else { return Ok(false) };
+        let id = &found.entry.schedule.id;
+        match self.state_of(found) {
+            ScheduleState::Published | ScheduleState::Cancelled => Ok(false),
+            // The caller's permission covers only its own topic.
+            _ if found.entry.schedule.topic != topic => {
+                Err(invalid("id", format!("'{id}' belongs to a schedule of another topic")))
+            }
+            ScheduleState::Publishing => Err(BrokerError::TooLate { id: id.clone() }),
+            _ => Ok(true),
+        }
+    }
+
+    fn due_at_ms(&self, time: Option<Time>) -> Result<i64, BrokerError> {
+        let at_ms = due_at_ms(time, self.now.wall_ms)?;
+        match time {
+            _ if !self.is_suspended => Ok(at_ms.max(self.now.wall_ms)),
+            Some(Time::AtMs(_)) => Ok(at_ms.max(0)),
+            _ => Err(BrokerError::NotReady {
+                why: "a delay cannot be converted to a time, because the broker's clock jumped in \
+                      the last minute"
+                    .to_owned(),
+            }),
+        }
+    }
+
+    fn cancel(
+        &mut self,
+        request: &v1::ScheduleServiceCancelRequest,
+    ) -> Result<v1::Schedule, BrokerError> {
+        let unknown = || BrokerError::UnknownSchedule { id: request.id.clone() };
+        let found = self.find(&request.id)?;
+        let found = found.filter(|it| it.entry.schedule.topic == request.topic);
+        let mut found = found.ok_or_else(unknown)?;
+        // Inverted, in case the client has reused the ID of the request that created the schedule.
+        let request_id = !request.request_id;
+        let mut cancelled = self.describe(&found);
+        cancelled.set_state(ScheduleState::Cancelled);
+        match self.state_of(&found) {
+            _ if found.entry.request_ids.contains(&request_id) => return Ok(cancelled),
+            ScheduleState::Scheduled | ScheduleState::Failed => {}
+            ScheduleState::Publishing | ScheduleState::Published => {
+                return Err(BrokerError::TooLate { id: request.id.clone() });
+            }
+            ScheduleState::Cancelled | ScheduleState::Unspecified => return Err(unknown()),
+        }
+        self.unroute(found.timer);
+        found.entry.request_ids = remember(found.entry.request_ids, request_id);
+        self.finish(found.entry, ScheduleState::Cancelled);
+        self.output.counts.cancelled += 1;
+        Ok(cancelled)
+    }
+
+    fn list(&mut self, list: ListSchedules) -> Result<Response, BrokerError> {
+        let filter = list.request.unwrap_or_default();
+        let from = list.from.map_or(Timer::MIN, Timer::from);
+        let (index, count) = (&self.store.index, EXAMINED_MAX + 1);
+        let mut timers: Vec<Timer> = match filter.state() {
+            ScheduleState::Failed => Vec::new(),
+            ScheduleState::Publishing => {
+                self.publishing.range(from..).take(count).copied().collect()
+            }
+            _ => index.pending.iter_from(from).take(count).collect(),
+        };
+        // The first iteration may not have ended a partly completed intent yet.
+        timers.retain(|timer| index.pending.contains(*timer));
+        if matches!(filter.state(), ScheduleState::Unspecified | ScheduleState::Failed) {
+            timers.extend(index.failed.iter_from(from).take(count));
+            timers.sort_unstable();
+        }
+        let (mut response, mut bytes) = (Response::default(), 0);
+        for (examined, timer) in timers.into_iter().enumerate() {
+            response.next = Some(timer.into());
+            let is_full = response.schedules.len() >= filter.limit as usize;
+            if is_full || examined == EXAMINED_MAX || (examined > 0 && !self.may_read()) {
+                return Ok(response);
+            }
+            let found = Found { timer, entry: self.store.read(timer)? };
+            let mut schedule = self.describe(&found);
+            let is_selected = (filter.topic.is_empty() || schedule.topic == filter.topic)
+                && schedule.id.starts_with(&filter.prefix)
+                && [ScheduleState::Unspecified, schedule.state()].contains(&filter.state());
+            // A backup would save it for a later topic of the same name.
+            let is_orphan = found.entry.schedule.state() == ScheduleState::Scheduled
+                && self.topic_of(&found.entry).is_none();
+            if is_selected && !(is_orphan && filter.include_records) {
+                schedule.record = found.entry.schedule.record.filter(|_| filter.include_records);
+                bytes += schedule.encoded_len();
+                if bytes > LIST_BYTES_MAX && !response.schedules.is_empty() {
+                    return Ok(response);
+                }
+                response.schedules.push(schedule);
+                response.positions.push(timer.into());
+            }
+        }
+        Ok(Response { next: None, ..response })
+    }
+}
+
+fn remember(mut request_ids: Vec<u64>, request_id: u64) -> Vec<u64> {
+    request_ids.push(request_id);
+    request_ids.drain(..request_ids.len().saturating_sub(REQUESTS_REMEMBERED));
+    request_ids
+}

@@ -1,0 +1,230 @@
+//! Scheduled publishing: records wait in `__scheduled`, and the relay moves each into its topic when
+//! it is due. docs/adr/0050-schedules.md explains the design.
+//!
+//! [`machine`] holds the rules, and [`shard`] runs them on the leader of each partition.
+//! [`Schedules`] is the handle through which `service/` reaches those coordinators on any node.
+
+mod clock_guard;
+mod index;
+mod listing;
+mod machine;
+mod routing;
+mod shard;
+#[cfg(test)]
+mod simulation;
+mod sorted_set;
+mod store;
+mod validation;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_proto::internal::CreateSchedules;
+use highwater_proto::internal::call_schedule_coordinator_request::Request;
+use highwater_proto::partitioner::partition_for_key;
+use highwater_proto::schedule::{generated_id, series_of};
+use highwater_proto::v1;
+use parking_lot::Mutex;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+
+use self::clock_guard::ClockGuard;
+pub(crate) use self::routing::{Deadline, ScheduleError};
+use self::shard::Shard;
+pub(crate) use self::validation::check_request;
+use crate::cluster::peer::PeerCalls;
+use crate::cluster::{Node, TopicView};
+use crate::coordinator::{Coordinators, InternalTopic, Now};
+use crate::env::{self, Clock, Tasks};
+use crate::error::BrokerError;
+use crate::join::join_all;
+use crate::metrics::Metrics;
+use crate::relay::RelaySender;
+
+/// The internal topic that stores schedules.
+const SCHEDULES_TOPIC: &str = "__scheduled";
+const PARTITIONS: u32 = 16;
+/// The feature level from which every node keeps relays in its producer tables.
+const SCHEDULES_LEVEL: u32 = 6;
+/// The interval at which a node compares its clocks, even if it has no coordinator yet.
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What a node's coordinators share.
+struct Context {
+    node: Node,
+    calls: Arc<dyn PeerCalls>,
+    clock: Arc<dyn Clock>,
+    tasks: Tasks,
+    metrics: Arc<Metrics>,
+    sender: RelaySender,
+    clock_guard: Mutex<ClockGuard>,
+}
+
+impl Context {
+    /// Returns the time, and whether schedules are suspended because the wall clock has jumped.
+    fn read_clock(&self) -> (Now, bool) {
+        let mut guard = self.clock_guard.lock();
+        let now = Now { monotonic: self.clock.monotonic(), wall_ms: self.clock.wall_ms() };
+        if let Some(jump_ms) = guard.observe(now) {
+            tracing::warn!(
+                jump_ms,
+                "the clock jumped; schedules on this node are suspended until it has been stable for a minute"
+            );
+        }
+        let is_suspended = guard.is_suspended(now);
+        self.metrics.set_schedules_suspended(is_suspended);
+        (now, is_suspended)
+    }
+
+    async fn watch_clock(self: Arc<Self>) {
+        let mut stopping = self.node.watch_stopping();
+        loop {
+            self.read_clock();
+            tokio::select! {
+                _ = stopping.wait_for(|it| *it) => return,
+                () = tokio::time::sleep(CLOCK_CHECK_INTERVAL) => {}
+            }
+        }
+    }
+}
+
+/// The schedules of the cluster, as this node reaches them.
+pub(crate) struct Schedules {
+    context: Arc<Context>,
+    coordinators: Arc<Coordinators<Shard>>,
+    random: Mutex<SmallRng>,
+}
+
+impl Schedules {
+    pub(crate) fn start(
+        node: Node,
+        calls: Arc<dyn PeerCalls>,
+        clock: Arc<dyn Clock>,
+        tasks: Tasks,
+        metrics: Arc<Metrics>,
+        replication_factor: u32,
+    ) -> Self {
+        let context = Arc::new(Context {
+            sender: RelaySender::new(node.clone(), Arc::clone(&calls), Arc::clone(&metrics)),
+            node: node.clone(),
+            calls,
+            clock: Arc::clone(&clock),
+            tasks: tasks.clone(),
+            metrics,
+            clock_guard: Mutex::default(),
+        });
+        tasks.spawn(Arc::clone(&context).watch_clock());
+        let topic =
+            InternalTopic { name: SCHEDULES_TOPIC, partitions: PARTITIONS, replication_factor };
+        let shard_context = Arc::clone(&context);
+        let new_shard = move |startup| Shard::new(Arc::clone(&shard_context), startup);
+        let coordinators = Coordinators::start(topic, node, clock, tasks, new_shard);
+        let random = Mutex::new(SmallRng::seed_from_u64(env::random_seed()));
+        Self { context, coordinators, random }
+    }
+
+    pub(crate) fn relay_sender(&self) -> &RelaySender {
+        &self.context.sender
+    }
+
+    /// Fails unless every node supports schedules.
+    pub(crate) fn check_usable(&self) -> Result<(), BrokerError> {
+        let level = self.context.node.shared_member_view()?.feature_level;
+        if level >= SCHEDULES_LEVEL {
+            return Ok(());
+        }
+        Err(BrokerError::NotReady {
+            why: format!(
+                "schedules need feature level {SCHEDULES_LEVEL}, and the cluster is at {level}: \
+                 upgrade all of its nodes"
+            ),
+        })
+    }
+
+    /// Stores the schedules of a request that has passed [`check_request`].
+    pub(crate) async fn create(
+        &self,
+        topic: &TopicView,
+        request: v1::ScheduleServiceCreateRequest,
+        deadline: Deadline,
+    ) -> Result<Vec<v1::Schedule>, ScheduleError> {
+        let request_id = self.request_id(request.request_id);
+        let (series, first_unique): (u16, u128) = self.random.lock().random();
+        let mut by_partition: BTreeMap<u32, (Vec<u32>, Vec<v1::NewSchedule>)> = BTreeMap::new();
+        for (position, mut new) in (0_u32..).zip(request.schedules) {
+            if new.id.is_empty() {
+                new.id = generated_id(series, first_unique.wrapping_add(position.into()));
+            }
+            let partition = self.coordinators.partition_for(series_of(&new.id)).await?;
+            let (positions, schedules) = by_partition.entry(partition).or_default();
+            positions.push(position);
+            schedules.push(new);
+        }
+        let metadata_index = self.context.node.shared_view().metadata_index;
+        let calls =
+            by_partition.into_iter().map(|(partition, (positions, schedules))| async move {
+                let (topic, topic_id) = (topic.name.clone(), topic.id.clone());
+                let request =
+                    Some(v1::ScheduleServiceCreateRequest { topic, schedules, request_id });
+                let create = Request::Create(CreateSchedules { request, topic_id, metadata_index });
+                let response = self.call(partition, create, deadline).await?;
+                Ok::<_, ScheduleError>(positions.into_iter().zip(response.schedules))
+            });
+        let mut created = BTreeMap::new();
+        for stored in join_all(calls).await {
+            created.extend(stored?);
+        }
+        Ok(created.into_values().collect())
+    }
+
+    /// Returns a schedule in any state.
+    pub(crate) async fn get(
+        &self,
+        id: &str,
+        deadline: Deadline,
+    ) -> Result<v1::Schedule, ScheduleError> {
+        self.call_for_id(id, Request::Get(id.to_owned()), deadline).await
+    }
+
+    /// Cancels a schedule, if it belongs to the request's topic.
+    pub(crate) async fn cancel(
+        &self,
+        mut request: v1::ScheduleServiceCancelRequest,
+        deadline: Deadline,
+    ) -> Result<v1::Schedule, ScheduleError> {
+        request.request_id = self.request_id(request.request_id);
+        self.call_for_id(&request.id.clone(), Request::Cancel(request), deadline).await
+    }
+
+    async fn call_for_id(
+        &self,
+        id: &str,
+        request: Request,
+        deadline: Deadline,
+    ) -> Result<v1::Schedule, ScheduleError> {
+        validation::check_id(id)?;
+        let unknown = || BrokerError::UnknownSchedule { id: id.to_owned() }.into();
+        let partition = match self.partitions().await? {
+            0 => return Err(unknown()),
+            partitions => partition_for_key(series_of(id).as_bytes(), partitions),
+        };
+        self.call(partition, request, deadline).await?.schedules.pop().ok_or_else(unknown)
+    }
+
+    /// Returns the number of partitions, which is 0 until the first schedule creates the topic.
+    async fn partitions(&self) -> Result<u32, BrokerError> {
+        let node = &self.context.node;
+        let count = || node.shared_view().topics.get(SCHEDULES_TOPIC).map(|it| it.partitions.len());
+        if count().is_none() {
+            // Another node may just have created it.
+            node.confirm_metadata().await?;
+        }
+        Ok(count().and_then(|it| it.try_into().ok()).unwrap_or(0))
+    }
+
+    /// Returns the client's request ID, or else one that makes this node's own retries safe.
+    fn request_id(&self, requested: u64) -> u64 {
+        if requested == 0 { self.random.lock().random_range(1..=u64::MAX) } else { requested }
+    }
+}

@@ -1,0 +1,199 @@
+//! Scheduled publishing: the parameters that defer a request's events, and the routes that list and
+//! cancel schedules. The JSON keys match those of `broker-cli schedule`.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use highwater_proto::quantity::parse_duration;
+use highwater_proto::schedule::generated_id;
+use highwater_proto::v1::new_schedule::Time;
+use highwater_proto::v1::{self, ScheduleState};
+use ring::digest::{SHA256, digest};
+use serde::Serialize;
+
+use super::conditions::EXPECTED_OFFSET;
+use super::listing::page_size;
+use super::query;
+use crate::service::{PublishError, PublishPermit};
+use crate::web::caller::{Caller, PathParams};
+use crate::web::cloud_events::Records;
+use crate::web::http_error::HttpError;
+use crate::web::parameters::Parameters;
+use crate::web::{Web, positions};
+
+const LIST_PARAMETERS: [&str; 5] = ["topic", "prefix", "state", "from", "max"];
+
+/// The names of the states, of which the first three are listed.
+const STATES: [(ScheduleState, &str); 5] = [
+    (ScheduleState::Scheduled, "scheduled"),
+    (ScheduleState::Publishing, "publishing"),
+    (ScheduleState::Failed, "failed"),
+    (ScheduleState::Published, "published"),
+    (ScheduleState::Cancelled, "cancelled"),
+];
+
+#[derive(Serialize)]
+struct ScheduleView {
+    id: String,
+    topic: String,
+    partition: Option<u32>,
+    at_ms: i64,
+    state: &'static str,
+    error: Option<String>,
+}
+
+impl From<v1::Schedule> for ScheduleView {
+    fn from(schedule: v1::Schedule) -> Self {
+        let state = STATES.into_iter().find(|(state, _)| *state == schedule.state());
+        let v1::Schedule { id, topic, partition, at_ms, error, .. } = schedule;
+        let (state, error) = (state.map_or("unknown", |(_, name)| name), Some(error));
+        Self { id, topic, partition, at_ms, state, error: error.filter(|it| !it.is_empty()) }
+    }
+}
+
+#[derive(Serialize)]
+struct ScheduleListView {
+    schedules: Vec<ScheduleView>,
+    next: Option<String>,
+}
+
+/// When to publish a request's events, and under which IDs.
+pub(super) struct Deferral {
+    time: Time,
+    /// The first event's ID, or empty to generate them.
+    id: String,
+    request_id: u64,
+}
+
+impl Deferral {
+    /// Reads the parameters `at`, `delay` and `id`. Returns `None` if the events are due at once.
+    pub(super) fn read(
+        topic: &str,
+        parameters: &Parameters,
+        conditions: Option<&v1::PublishConditions>,
+        now_ms: i64,
+    ) -> Result<Option<Self>, HttpError> {
+        let time = match (parameters.text("at"), parameters.text("delay")) {
+            (Some(_), Some(_)) => {
+                return Err(HttpError::invalid("delay", "cannot be used with at"));
+            }
+            (Some(at), None) => {
+                // An unescaped '+' before the zone's offset arrives as a space.
+                let at = at.trim_start_matches('@').replace(' ', "+");
+                let at_ms = positions::parse_time(&at, now_ms);
+                Time::AtMs(at_ms.map_err(|why| HttpError::invalid("at", why))?)
+            }
+            (None, Some(delay)) => {
+                let why = "must be a duration with a unit, for example 30s, 15m or 7d";
+                let delay =
+                    parse_duration(delay).ok_or_else(|| HttpError::invalid("delay", why))?;
+                Time::DelayMs(delay.as_millis().try_into().unwrap_or(u64::MAX))
+            }
+            (None, None) if parameters.text("id").is_none() => return Ok(None),
+            (None, None) => return Err(HttpError::invalid("id", "needs at or delay")),
+        };
+        if conditions.is_some_and(|it| it.expected_offset.is_some()) {
+            return Err(HttpError::invalid(EXPECTED_OFFSET, "cannot be used with at or delay"));
+        }
+        let (mut id, mut request_id) = (String::new(), 0);
+        // The key makes a repeated request a retry of the first.
+        if let Some(key) = conditions.and_then(|it| it.idempotency_key.as_ref()) {
+            let hash = digest(&SHA256, &[topic.as_bytes(), b"\0", key.as_bytes()].concat());
+            let unique = hash.as_ref().first_chunk().map_or(0, |it| u128::from_be_bytes(*it));
+            let last = hash.as_ref().last_chunk().map_or(0, |it| u64::from_be_bytes(*it));
+            (id, request_id) = (generated_id((last >> 48) as u16, unique), last);
+        }
+        match parameters.text("id") {
+            Some("") => Err(HttpError::invalid("id", "is empty")),
+            chosen => Ok(Some(Self { time, id: chosen.map_or(id, Into::into), request_id })),
+        }
+    }
+
+    /// Schedules the events of a request to `/events`.
+    pub(super) async fn schedule(
+        self,
+        permit: PublishPermit<'_>,
+        partition: Option<u32>,
+        records: Records,
+    ) -> Result<Response, HttpError> {
+        match records {
+            Records::One(record) => {
+                let stored = self.store(permit, vec![(partition, record)]).await;
+                let schedule = stored.map_err(|rejected| rejected.error)?.pop();
+                Ok((StatusCode::ACCEPTED, Json(schedule)).into_response())
+            }
+            Records::Several(records) => {
+                let records = records.into_iter().map(|record| (partition, record));
+                self.schedule_each(permit, records.collect()).await
+            }
+        }
+    }
+
+    /// Schedules several events, each of which may ask for its own partition.
+    pub(super) async fn schedule_each(
+        self,
+        permit: PublishPermit<'_>,
+        records: Vec<(Option<u32>, v1::Record)>,
+    ) -> Result<Response, HttpError> {
+        let stored = match records.is_empty() {
+            true => Vec::new(),
+            false => self.store(permit, records).await?,
+        };
+        Ok((StatusCode::ACCEPTED, Json(stored)).into_response())
+    }
+
+    async fn store(
+        self,
+        permit: PublishPermit<'_>,
+        records: Vec<(Option<u32>, v1::Record)>,
+    ) -> Result<Vec<ScheduleView>, PublishError> {
+        let Self { time, id, request_id } = self;
+        let schedules = records.into_iter().zip(1..).map(|((partition, record), number)| {
+            let id =
+                if number == 1 || id.is_empty() { id.clone() } else { format!("{id}~{number}") };
+            v1::NewSchedule { id, time: Some(time), partition, record: Some(record) }
+        });
+        let stored = permit.schedule(schedules.collect(), request_id).await?;
+        Ok(stored.into_iter().map(ScheduleView::from).collect())
+    }
+}
+
+pub(super) async fn list(
+    State(web): State<Arc<Web>>,
+    caller: Caller,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    let parameters = Parameters::read(query(&uri), &LIST_PARAMETERS)?;
+    let text = |name| parameters.text(name).unwrap_or_default().to_owned();
+    let state = parameters.non_empty("state").map(|name| {
+        let state = STATES[..3].iter().find(|(_, known)| *known == name).map(|(state, _)| *state);
+        state.ok_or_else(|| HttpError::invalid("state", "must be scheduled, publishing or failed"))
+    });
+    let request = v1::ScheduleServiceListRequest {
+        topic: text("topic"),
+        prefix: text("prefix"),
+        state: state.transpose()?.unwrap_or_default().into(),
+        limit: page_size(&parameters)?.try_into().unwrap_or(u32::MAX),
+        page_token: text("from"),
+        include_records: false,
+    };
+    let page = web.service.list_schedules(&caller.principal, request, None).await?;
+    let schedules = page.schedules.into_iter().map(ScheduleView::from).collect();
+    let next = Some(page.next_page_token).filter(|token| !token.is_empty());
+    Ok(Json(ScheduleListView { schedules, next }).into_response())
+}
+
+pub(super) async fn cancel(
+    State(web): State<Arc<Web>>,
+    PathParams(id): PathParams<String>,
+    caller: Caller,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    Parameters::read(query(&uri), &[])?;
+    let request = v1::ScheduleServiceCancelRequest { id, ..Default::default() };
+    let cancelled = web.service.cancel_schedule(&caller.principal, request, None).await?;
+    Ok(Json(ScheduleView::from(cancelled)).into_response())
+}

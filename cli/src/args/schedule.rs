@@ -1,0 +1,72 @@
+//! The `schedule` subcommands, and the options of `produce` that schedule its records.
+
+use std::num::NonZeroUsize;
+use std::time::{Duration, UNIX_EPOCH};
+
+use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
+use clap::{Args, Subcommand};
+use highwater_client::{PublishTime, ScheduleState};
+
+use super::OutputArgs;
+use crate::output::parse_duration;
+use crate::position::parse_absolute_time;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Schedule {
+    /// List pending and failed schedules, in the order of their times.
+    List {
+        /// Only this topic's schedules.
+        #[arg(long)]
+        topic: Option<String>,
+        /// Only IDs that begin with this text.
+        #[arg(long, value_name = "TEXT")]
+        prefix: Option<String>,
+        /// Only schedules in this state.
+        #[arg(long, value_parser = state_parser())]
+        state: Option<ScheduleState>,
+        /// List at most this many.
+        #[arg(short = 'n', long)]
+        count: Option<NonZeroUsize>,
+        #[command(flatten)]
+        out: OutputArgs,
+    },
+    /// Cancel a schedule, so that its record is never published.
+    ///
+    /// Fails if the record is due within 500 ms or has been published.
+    Cancel {
+        /// Schedule ID, as printed by 'produce' and 'schedule list'.
+        id: String,
+        #[command(flatten)]
+        out: OutputArgs,
+    },
+}
+
+/// The options with which `produce` schedules its records.
+#[derive(Debug, Args)]
+pub(crate) struct ScheduleArgs {
+    /// Publish the records at this time, and print their schedule IDs: 2027-01-31T12:00:00Z, or
+    /// seconds or milliseconds since 1970. At most 365 days ahead.
+    #[arg(long, value_name = "TIME", group = "when", conflicts_with_all = ["transaction", "condition"], value_parser = parse_absolute_time)]
+    at: Option<i64>,
+    /// Publish the records after this long, for example 30s or 7d, and print their schedule IDs.
+    #[arg(long, value_name = "TIME", group = "when", conflicts_with_all = ["transaction", "condition"], value_parser = parse_duration)]
+    delay: Option<Duration>,
+    /// Schedule ID of the first record; the next ones get ID~2, ID~3 and so on. A pending schedule
+    /// with the same ID is replaced. Default: generated.
+    #[arg(long, requires = "when", value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) id: Option<String>,
+}
+
+impl ScheduleArgs {
+    /// Returns when the records are due, or `None` if they are published at once.
+    pub(crate) fn time(&self) -> Option<PublishTime> {
+        let at = self.at.map(|ms| UNIX_EPOCH + Duration::from_millis(ms.try_into().unwrap_or(0)));
+        at.map(PublishTime::At).or(self.delay.map(PublishTime::After))
+    }
+}
+
+fn state_parser() -> impl TypedValueParser<Value = ScheduleState> {
+    let states = || ScheduleState::LISTED.iter().copied();
+    PossibleValuesParser::new(states().map(ScheduleState::as_str))
+        .try_map(move |name| states().find(|state| state.as_str() == name).ok_or("unknown state"))
+}

@@ -1,0 +1,161 @@
+//! `produce --at` and `--delay`: schedules one record for each line, and prints the IDs.
+
+use highwater_client::{Client, NewSchedule, Producer, PublishTime, Record, Schedule};
+use tokio::io::{BufReader, Stdin};
+
+use super::records::{LineFormat, RecordParser};
+use super::{LINGER, line_label, stall_timeout};
+use crate::args::Produce;
+use crate::commands::Session;
+use crate::failure::Failure;
+use crate::input::Lines;
+use crate::output::{self, Format, notice};
+use crate::position::Timestamp;
+use crate::views::ScheduleView;
+
+/// A request is sent once it has this many records, or this many bytes.
+const REQUEST_RECORDS_MAX: usize = 2_000;
+const REQUEST_BYTES: usize = 256 << 10;
+/// Records whose IDs extend the same generated ID stay in order, but share one coordinator and its
+/// limit. After this many, the next record gets a new ID.
+const SERIES_RECORDS_MAX: u64 = 100_000;
+
+pub(super) async fn run(
+    session: &Session,
+    client: &Client,
+    time: PublishTime,
+    produce: &Produce,
+    parser: &RecordParser,
+) -> Result<(), Failure> {
+    let builder = client.producer(&produce.topic).retry_on_disk_full(false);
+    let builder = produce.partition.into_iter().fold(builder, |it, number| it.partition(number));
+    let mut scheduler = Scheduler {
+        producer: builder.delivery_timeout(stall_timeout(session)).build(),
+        time,
+        format: session.format(produce.out),
+        first_id: produce.schedule.id.clone(),
+        in_series: 0,
+        series_records_max: produce.schedule.id.as_ref().map_or(SERIES_RECORDS_MAX, |_| u64::MAX),
+        scheduled: 0,
+        first_at_ms: None,
+    };
+    let lines = Lines::new(BufReader::with_capacity(1 << 16, tokio::io::stdin()));
+    let done = scheduler.run(Input { lines, parser, blank: None }).await;
+    let (count, topic) = (scheduler.scheduled, &produce.topic);
+    let due = scheduler.first_at_ms.map(|ms| format!(", due at {}", Timestamp(ms)));
+    let (plural, due) = (if count == 1 { "" } else { "s" }, due.unwrap_or_default());
+    notice(&format!("scheduled {count} record{plural} for {topic}{due}"));
+    done
+}
+
+/// The records on standard input.
+struct Input<'a> {
+    lines: Lines<BufReader<Stdin>>,
+    parser: &'a RecordParser,
+    /// The number of the first blank line in key-value input. It is an error if a record follows.
+    blank: Option<u64>,
+}
+
+impl Input<'_> {
+    /// Returns the next record with its line number. Safe to cancel.
+    async fn next(&mut self) -> Result<Option<(u64, Record)>, Failure> {
+        loop {
+            let line = self.lines.next().await;
+            let number = self.lines.number();
+            let line = line.map_err(|error| Failure::from(error).context(&line_label(number)))?;
+            let Some(line) = line else { return Ok(None) };
+            if !self.parser.is_blank(&line) {
+                let invalid = |number, why| Failure::usage(format!("{} {why}", line_label(number)));
+                if let Some(blank) = self.blank {
+                    return Err(invalid(blank, "is empty".to_owned()));
+                }
+                let record = self.parser.record(line).map_err(|why| invalid(number, why))?;
+                return Ok(Some((number, record)));
+            }
+            if matches!(self.parser.line_format, LineFormat::KeyAndValue { .. }) {
+                self.blank.get_or_insert(number);
+            }
+        }
+    }
+}
+
+struct Scheduler {
+    producer: Producer,
+    time: PublishTime,
+    format: Format,
+    /// The ID that the following ones extend, or `None` if the client must generate one.
+    first_id: Option<String>,
+    /// The number of records scheduled under `first_id`.
+    in_series: u64,
+    series_records_max: u64,
+    scheduled: u64,
+    first_at_ms: Option<i64>,
+}
+
+impl Scheduler {
+    /// Sends one request at a time, so that all lines before a failure are scheduled.
+    async fn run(&mut self, mut input: Input<'_>) -> Result<(), Failure> {
+        while let Some((first_line, first)) = input.next().await? {
+            let (mut bytes, mut records) = (first.payload_bytes(), vec![first]);
+            // Set if the input has ended or is invalid.
+            let mut end = None;
+            while self.first_id.is_some()
+                && records.len() < REQUEST_RECORDS_MAX
+                && bytes < REQUEST_BYTES
+                && end.is_none()
+            {
+                match tokio::time::timeout(LINGER, input.next()).await {
+                    Ok(Ok(Some((_, record)))) => {
+                        bytes += record.payload_bytes();
+                        records.push(record);
+                    }
+                    Ok(ended) => end = Some(ended.map(drop)),
+                    Err(_elapsed) => break,
+                }
+            }
+            let resume = format!(
+                "all earlier lines were scheduled: resume with 'tail -n +{first_line} FILE'"
+            );
+            self.send(records).await.map_err(|failure| match first_line {
+                1 => failure,
+                _ => failure.context(&format!("from {}", line_label(first_line))).and_hint(resume),
+            })?;
+            if let Some(end) = end {
+                return end;
+            }
+        }
+        Ok(())
+    }
+
+    async fn send(&mut self, records: Vec<Record>) -> Result<(), Failure> {
+        let schedules = records.into_iter().zip(self.in_series + 1..).map(|(record, number)| {
+            let new = NewSchedule::new(self.time, record);
+            match &self.first_id {
+                Some(id) if number == 1 => new.id(id),
+                Some(id) => new.id(format!("{id}~{number}")),
+                None => new,
+            }
+        });
+        let stored = self.producer.schedule_all(schedules.collect()).await?;
+        if let Some(first) = stored.first() {
+            self.first_id.get_or_insert_with(|| first.id().to_owned());
+            self.first_at_ms.get_or_insert(first.at_ms());
+        }
+        self.scheduled += stored.len() as u64;
+        self.in_series += stored.len() as u64;
+        if self.in_series >= self.series_records_max {
+            (self.first_id, self.in_series) = (None, 0);
+        }
+        let lines: Result<String, _> = stored.iter().map(|it| self.render(it)).collect();
+        output::print(&lines.map_err(|error| Failure::error(format!("cannot print: {error}")))?)
+    }
+
+    fn render(&self, schedule: &Schedule) -> anyhow::Result<String> {
+        let view = ScheduleView::from(schedule);
+        Ok(match self.format {
+            Format::Table => view.id + "\n",
+            Format::Json => serde_json::to_string(&view)? + "\n",
+            Format::Yaml => format!("---\n{}", serde_yaml_ng::to_string(&view)?),
+        })
+    }
+}

@@ -1,0 +1,174 @@
+//! Scheduled publishing: a [`Producer`] hands events to the brokers, which publish them later.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use highwater_proto::partitioner::partition_for_key;
+use highwater_proto::schedule::generated_id;
+use highwater_proto::v1;
+use highwater_proto::v1::new_schedule::Time;
+use tonic::Code;
+
+use super::{Producer, encode};
+use crate::admin::RetryMode;
+use crate::connections::schedule_service;
+use crate::error::{AdminError, Refusal, SendError, reason};
+use crate::event;
+use crate::record::{Header, Record};
+use crate::schedule::{NewSchedule, PublishTime, Schedule};
+
+/// The longest that a request is retried. Brokers recognise a retry for 5 minutes.
+const RETRY_MAX: Duration = Duration::from_secs(120);
+
+/// An event to schedule, from [`Producer::publish_at`] or [`Producer::send_at`]. Awaiting it sends
+/// the request, and resolves once the schedule is durable.
+#[derive(Debug)]
+#[must_use = "nothing is scheduled unless it is awaited"]
+pub struct PendingSchedule<'a> {
+    producer: &'a Producer,
+    new: Result<NewSchedule, SendError>,
+}
+
+impl PendingSchedule<'_> {
+    /// Sets the schedule's ID: 1 to 256 bytes, unique in the cluster. A pending schedule with this
+    /// ID is replaced. Default: a generated ID.
+    pub fn id(self, id: impl Into<String>) -> Self {
+        Self { new: self.new.map(|new| new.id(id)), ..self }
+    }
+}
+
+impl<'a> IntoFuture for PendingSchedule<'a> {
+    type Output = Result<Schedule, SendError>;
+    type IntoFuture = BoxFuture<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move {
+            let mut stored = self.producer.schedule_all(vec![self.new?]).await?;
+            stored.pop().ok_or_else(|| malformed("the response has no schedule".to_owned()))
+        })
+    }
+}
+
+impl Producer {
+    /// Schedules a typed event, with the attributes that [`Producer::publish`] sets. The brokers
+    /// publish it exactly once, and not before `time`.
+    ///
+    /// ```no_run
+    /// # use highwater_client::{Producer, event::Event};
+    /// # async fn run(producer: Producer, reminder: impl Event) -> Result<(), Box<dyn std::error::Error>> {
+    /// let in_an_hour = std::time::Duration::from_secs(3_600);
+    /// let schedule = producer.publish_at(in_an_hour, &reminder).id("order-7").await?;
+    /// schedule.cancel().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// A schedule is always stored with `quorum-fsync`. It is not part of an exactly-once worker's
+    /// transaction: derive its ID from the input, so that a repeated handler replaces it.
+    pub fn publish_at<E: event::Event>(
+        &self,
+        time: impl Into<PublishTime>,
+        event: &E,
+    ) -> PendingSchedule<'_> {
+        let record = encode(self.handle.0.client(), self.handle.0.settings(), event);
+        PendingSchedule { producer: self, new: record.map(|it| NewSchedule::new(time, it)) }
+    }
+
+    /// Schedules a record, like [`Producer::publish_at`].
+    pub fn send_at(
+        &self,
+        time: impl Into<PublishTime>,
+        record: impl Into<Record>,
+    ) -> PendingSchedule<'_> {
+        PendingSchedule { producer: self, new: Ok(NewSchedule::new(time, record)) }
+    }
+
+    /// Schedules up to 10,000 events, of at most 4 MiB together, in one request. Those with
+    /// generated IDs are published in the order of their times, and then of `schedules`.
+    pub async fn schedule_all(
+        &self,
+        schedules: Vec<NewSchedule>,
+    ) -> Result<Vec<Schedule>, SendError> {
+        if self.handle.0.is_closed() {
+            return Err(SendError::Closed);
+        }
+        if schedules.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (admin, settings) = (self.handle.0.client().admin(), self.handle.0.settings());
+        let request = v1::ScheduleServiceCreateRequest {
+            topic: settings.topic.clone(),
+            schedules: self.to_wire(schedules)?,
+            request_id: admin.new_request_id(),
+        };
+        let (attempts, retries_disk_full) =
+            (Arc::new(AtomicU32::new(0)), settings.retries_disk_full);
+        let counter = Arc::clone(&attempts);
+        let call = async move |channel, request| {
+            counter.fetch_add(1, Ordering::Relaxed);
+            let response = schedule_service(channel).create(request).await;
+            match response.as_ref().map_err(Refusal::from_status) {
+                Err(refusal) if refusal.reason() == reason::DISK_FULL && !retries_disk_full => {
+                    Ok(tonic::Response::new(Err(refusal)))
+                }
+                _ => response.map(|response| response.map(Ok)),
+            }
+        };
+        let timeout = settings.delivery_timeout.min(RETRY_MAX);
+        match admin.call_with_timeout(timeout, RetryMode::Always, request, call).await {
+            Ok(Ok(response)) => {
+                Ok(response.schedules.into_iter().map(|it| Schedule::new(&admin, it)).collect())
+            }
+            Ok(Err(refusal)) | Err(AdminError::Refused(refusal)) => {
+                // The last error does not show whether an earlier attempt was stored.
+                let may_have_been_written =
+                    refusal.may_have_been_written() || attempts.load(Ordering::Relaxed) > 1;
+                Err(SendError::Refused { refusal, may_have_been_written })
+            }
+            Err(error) => Err(malformed(error.to_string())),
+        }
+    }
+
+    /// Generates the missing IDs before the first attempt, so that a retry creates no duplicate.
+    fn to_wire(&self, schedules: Vec<NewSchedule>) -> Result<Vec<v1::NewSchedule>, SendError> {
+        let first_unique = self.handle.0.client().shared.env.random_id();
+        let series = schedules.first().map_or(0, |first| series_for(first, first_unique));
+        let convert = |(NewSchedule { id, time, record }, position): (NewSchedule, u128)| {
+            let Record { key, value, headers, timestamp_ms, partition } = record;
+            let headers =
+                headers.into_iter().map(|Header { key, value }| v1::Header { key, value });
+            let id =
+                id.unwrap_or_else(|| generated_id(series, first_unique.wrapping_add(position)));
+            if id.is_empty() {
+                let message = "id: must not be empty";
+                let refusal =
+                    Refusal::local(reason::INVALID_ARGUMENT, Code::InvalidArgument, message);
+                return Err(SendError::Refused { refusal, may_have_been_written: false });
+            }
+            Ok(v1::NewSchedule {
+                id,
+                time: Some(time.into()),
+                partition: partition.or(self.handle.0.settings().partition),
+                record: Some(v1::Record { key, value, headers: headers.collect(), timestamp_ms }),
+            })
+        };
+        schedules.into_iter().zip(0..).map(convert).collect()
+    }
+}
+
+/// Chooses the series of a request's generated IDs. Events with the same key, or without a key and
+/// with the same time, share a series and so keep their order. Others spread over the coordinators.
+fn series_for(first: &NewSchedule, random: u128) -> u16 {
+    let hash = |bytes: &[u8]| partition_for_key(bytes, 1 << 16).try_into().unwrap_or(0);
+    match (&first.record.key, first.time.into()) {
+        (Some(key), _) => hash(key),
+        (None, Time::AtMs(at_ms)) => hash(&at_ms.to_be_bytes()),
+        (None, Time::DelayMs(_)) => hash(&random.to_be_bytes()),
+    }
+}
+
+fn malformed(message: String) -> SendError {
+    let refusal = Refusal::local(reason::INTERNAL, Code::Internal, message);
+    SendError::Refused { refusal, may_have_been_written: true }
+}

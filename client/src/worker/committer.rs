@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::WorkerError;
 use super::dead_letter::ensure_topic;
-use super::executor::{ExitGuard, KeyedExecutor, Phase};
+use super::executor::{KeyedExecutor, Phase};
 use super::ledger::{Disposition, Ledger, ReadyEvent};
 use crate::config::Backoff;
 use crate::error::{SendError, reason};
@@ -79,12 +79,11 @@ impl<S: Send + Sync + 'static> Committer<S> {
 
     /// Commits until the worker's readers, which hold the receivers of `reading`, have ended.
     pub(super) async fn run(mut self, reading: watch::Sender<()>) {
-        let (executor, guard) = (Arc::clone(&self.executor), ExitGuard::new(&self.executor));
+        let executor = Arc::clone(&self.executor);
         tokio::select! {
             error = self.commit_until_error() => executor.fail(error),
             () = reading.closed() => {}
         }
-        guard.disarm();
     }
 
     async fn commit_until_error(&mut self) -> WorkerError {

@@ -86,18 +86,18 @@ pub(super) struct KeyedExecutor<S> {
 }
 
 /// Fails the worker if one of its tasks is dropped before it finishes.
-pub(super) struct ExitGuard<S: Send + Sync + 'static> {
+struct ExitGuard<S: Send + Sync + 'static> {
     executor: Arc<KeyedExecutor<S>>,
     is_finished: bool,
 }
 
 impl<S: Send + Sync + 'static> ExitGuard<S> {
-    pub(super) fn new(executor: &Arc<KeyedExecutor<S>>) -> Self {
+    fn new(executor: &Arc<KeyedExecutor<S>>) -> Self {
         Self { executor: Arc::clone(executor), is_finished: false }
     }
 
     /// Marks the task as finished normally.
-    pub(super) fn disarm(mut self) {
+    fn disarm(mut self) {
         self.is_finished = true;
     }
 }
@@ -202,11 +202,23 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         W: FnOnce(Arc<Self>) -> F + Send + 'static,
         F: Future<Output = ()> + Send + 'static,
     {
-        let (executor, guard) = (Arc::clone(self), ExitGuard::new(self));
-        self.client.shared.env.spawn(Task::WorkerKeyQueue, async move {
+        let executor = Arc::clone(self);
+        self.spawn(Task::WorkerKeyQueue, async move {
             executor.until_abandoned(work(Arc::clone(&executor))).await;
-            guard.disarm();
         });
+    }
+
+    /// Spawns a task whose death fails the worker, even if it dies before its first poll.
+    pub(super) fn spawn(
+        self: &Arc<Self>,
+        task: Task,
+        future: impl Future<Output = ()> + Send + 'static,
+    ) -> tokio::task::JoinHandle<()> {
+        let guard = ExitGuard::new(self);
+        self.client.shared.env.spawn(task, async move {
+            future.await;
+            guard.disarm();
+        })
     }
 
     async fn run_key_queue(self: &Arc<Self>, key: OrderingKey, first: Job) {

@@ -87,7 +87,7 @@ pub use outcome::Outcome;
 
 use attribution::FailureAttribution;
 use committer::Committer;
-use executor::{ExitGuard, KeyedExecutor, PROGRESS_EXTENSION, Phase};
+use executor::{KeyedExecutor, PROGRESS_EXTENSION, Phase};
 use handler::{Router, Routes};
 use ledger::Ledger;
 
@@ -362,7 +362,7 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
     /// Joins the group and starts handling events.
     pub async fn start(self) -> Result<Worker, WorkerError> {
         self.check()?;
-        let env = self.client.shared.env.clone();
+        let env = &self.client.shared.env;
         let dead_letter_topic =
             self.dead_letter.unwrap_or_else(|| format!("{}.dead-letter", self.group));
         dead_letter::ensure_topic(&self.client, &dead_letter_topic).await.map_err(|error| {
@@ -420,11 +420,12 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         // Each reader holds a receiver, so the channel closes when the last one ends.
         let reading = watch::Sender::new(());
         let read = |events| {
-            env.spawn(Task::WorkerReader, read(Arc::clone(&executor), events, reading.subscribe()))
+            executor
+                .spawn(Task::WorkerReader, read(Arc::clone(&executor), events, reading.subscribe()))
         };
         let mut tasks: Vec<_> = readers.into_iter().map(read).collect();
         if let Some(committer) = committer {
-            tasks.push(env.spawn(Task::WorkerCommitter, committer.run(reading)));
+            tasks.push(executor.spawn(Task::WorkerCommitter, committer.run(reading)));
         }
         Ok(Worker { control: executor, tasks })
     }
@@ -437,7 +438,6 @@ async fn read<S: Send + Sync + 'static>(
     mut events: GroupEvents,
     _reading: watch::Receiver<()>,
 ) {
-    let guard = ExitGuard::new(&executor);
     let mut keep_alive = KeepAlive::new(&executor);
     let mut reserved = None;
     let stop_error = loop {
@@ -485,7 +485,6 @@ async fn read<S: Send + Sync + 'static>(
     }
     committer::wait_for_last_commit(&executor).await;
     events.close().await;
-    guard.disarm();
 }
 
 /// Extends the group's progress timeout while the worker is busy, because handlers and retries may

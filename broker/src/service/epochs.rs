@@ -130,7 +130,7 @@ impl Service {
         check_epoch(&handle, known_epoch)?;
         match query {
             EpochQuery::Exact(epoch) => self.reached_epoch_end(&handle, epoch).await,
-            EpochQuery::UntilRecovery(epoch) => match reached(&handle, epoch) {
+            EpochQuery::UntilRecovery(epoch) => match reached(&handle, epoch).await? {
                 Some(epoch) => {
                     self.look_up_epoch_end(&handle, last_before_recovery(epoch)).await.map(Some)
                 }
@@ -144,7 +144,7 @@ impl Service {
         handle: &PartitionHandle,
         leader_epoch: i32,
     ) -> Result<Option<EpochEnd>, BrokerError> {
-        match reached(handle, leader_epoch) {
+        match reached(handle, leader_epoch).await? {
             Some(epoch) => self.look_up_epoch_end(handle, epoch).await.map(Some),
             None => Ok(None),
         }
@@ -161,6 +161,11 @@ impl Service {
 }
 
 /// Returns `leader_epoch` if the partition has reached it.
-fn reached(handle: &PartitionHandle, leader_epoch: i32) -> Option<u64> {
-    u64::try_from(leader_epoch).ok().filter(|epoch| *epoch <= handle.leader_epoch())
+///
+/// A consumer resets its position if the partition has not, so only a confirmed leader may report
+/// that. A deposed leader does not know the epoch in which another member committed an offset.
+async fn reached(handle: &PartitionHandle, leader_epoch: i32) -> Result<Option<u64>, BrokerError> {
+    let Ok(epoch) = u64::try_from(leader_epoch) else { return Ok(None) };
+    let is_reached = epoch <= handle.leader_epoch() || epoch <= handle.read_index().await?.term;
+    Ok(is_reached.then_some(epoch))
 }

@@ -88,6 +88,21 @@ async fn librdkafka_is_never_given_an_election_as_the_end_of_an_epoch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn leader_without_a_majority_does_not_deny_a_later_epoch() {
+    let mut cluster = Transferred::start().await;
+    let (leader, epoch) = cluster.current;
+    let (mut librdkafka, mut java) = (cluster.connect(leader).await, cluster.connect(leader).await);
+    for follower in [leader + 1, leader + 2] {
+        cluster.nodes.stop(follower % 3).await;
+    }
+    let later = epoch + 1;
+    let responses =
+        tokio::join!(librdkafka.epoch_end(2, epoch, later), java.epoch_end(4, epoch, later));
+    assert!(responses.0.0 != 0 && responses.1.0 != 0, "{responses:?}");
+    cluster.nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn follower_serves_only_clients_that_know_the_current_epoch() {
     let mut cluster = Transferred::start().await;
     let ((follower, old), (_, new)) = (cluster.former, cluster.current);

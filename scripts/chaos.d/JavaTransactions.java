@@ -171,7 +171,7 @@ public final class JavaTransactions {
         settings.put("session.timeout.ms", 6000);
         settings.put("heartbeat.interval.ms", 1000);
         settings.put("isolation.level", "read_committed");
-        settings.put("auto.offset.reset", "earliest");
+        settings.put("auto.offset.reset", "none");
         settings.put("enable.auto.commit", false);
         settings.put("allow.auto.create.topics", false);
         var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer());

@@ -156,7 +156,7 @@ class Worker:
                 "session.timeout.ms": 6000,
                 "heartbeat.interval.ms": 1000,
                 "isolation.level": "read_committed",
-                "auto.offset.reset": "earliest",
+                "auto.offset.reset": "error",
                 "enable.auto.commit": False,
             }
         )
@@ -196,6 +196,8 @@ def poll(consumer: Consumer, timeout_s: float) -> Record | None:
             # The cause is available only as text.
             is_fenced = "Static consumer fenced" in error.str()
             raise KafkaException(KafkaError(KafkaError.FENCED_INSTANCE_ID) if is_fenced else error)
+        if error.code() == KafkaError._AUTO_OFFSET_RESET:
+            raise RuntimeError(f"the consumer lost its position: {error.str()}")
         print(error, file=sys.stderr)
         return None
     return to_record(message)

@@ -173,6 +173,23 @@ class Reader:
         return True
 
 
+def commit_start_offsets(bootstrap: str, topic: str, partitions: int) -> None:
+    """Gives the copiers' group its first offsets, so that any reset of a position is a failure.
+
+    A consumer without them would ask for the earliest offset. If librdkafka receives that response
+    after a rebalance, it asks again and moves there, whatever has been committed since.
+    """
+    consumer = Consumer({"bootstrap.servers": bootstrap, "log_level": 2, "group.id": topic})
+    offsets = [TopicPartition(f"{topic}-input", number, 0) for number in range(partitions)]
+    while True:
+        try:
+            if not any(it.error for it in consumer.commit(offsets=offsets, asynchronous=False)):
+                return consumer.close()
+        except KafkaException as error:
+            print(f"first offsets: {error}", file=sys.stderr)
+        time.sleep(POLL_INTERVAL_S)
+
+
 def read_natively(command: list[str], topic: str, folder: Path, finish: threading.Event) -> None:
     """Reads the topics from their start repeatedly. A read that fails has still received a prefix."""
     for number, name in enumerate(itertools.cycle(TOPICS)):
@@ -212,6 +229,7 @@ def main() -> None:
         "librdkafka": [sys.executable, "-B", str(Path(__file__).with_name("librdkafka_transactions.py"))],
         "java": shlex.split(java_command),
     }
+    commit_start_offsets(bootstrap, topic, int(partitions))
     arguments = [bootstrap, topic, partitions, directory]
     clients = [Workers(it, commands[it] + arguments, topic, folder) for it in CLIENTS]
     readers = [Reader(bootstrap, f"{topic}-{it}", int(partitions), folder / f"{it}.kafka") for it in TOPICS]

@@ -3,6 +3,7 @@
 
 mod argument;
 mod capacity;
+mod condition;
 mod file_access;
 mod queue;
 mod transaction;
@@ -11,6 +12,7 @@ use highwater_proto::batch::BatchError;
 
 pub(crate) use self::argument::Argument;
 pub(crate) use self::capacity::CapacityLimit;
+pub use self::condition::ConditionError;
 pub(crate) use self::file_access::{data_dir_advice, read_advice};
 pub use self::queue::QueueErrorKind;
 pub use self::transaction::TransactionErrorKind;
@@ -101,6 +103,9 @@ pub enum BrokerError {
         /// The producer.
         producer_id: i64,
     },
+    /// A batch's condition does not hold.
+    #[error(transparent)]
+    Condition(#[from] ConditionError),
     /// A transactional request failed.
     #[error("{why}")]
     Transaction {
@@ -116,6 +121,24 @@ pub enum BrokerError {
         kind: QueueErrorKind,
         /// What failed, and what to do.
         why: String,
+    },
+    /// No pending or failed schedule has this ID.
+    #[error("schedule '{id}' does not exist; it may have been published or cancelled")]
+    UnknownSchedule {
+        /// The requested ID.
+        id: String,
+    },
+    /// The schedule can no longer be cancelled or replaced.
+    #[error("too late: schedule '{id}' is being published, or has been published")]
+    TooLate {
+        /// The schedule's ID.
+        id: String,
+    },
+    /// The time of a schedule is too far in the future.
+    #[error("the time is beyond the horizon: a record can be scheduled at most 365 days ahead")]
+    BeyondHorizon {
+        /// The latest time that was allowed, in milliseconds since the Unix epoch.
+        latest_ms: i64,
     },
     /// The offset is outside the readable range of the log.
     #[error(
@@ -299,8 +322,12 @@ impl BrokerError {
             Self::OutOfOrderSequence { .. } => "OUT_OF_ORDER_SEQUENCE",
             Self::ProducerFenced { .. } => "PRODUCER_FENCED",
             Self::UnknownProducer { .. } => "UNKNOWN_PRODUCER",
+            Self::Condition(error) => error.reason(),
             Self::Transaction { kind, .. } => kind.reason(),
             Self::Queue { kind, .. } => kind.reason(),
+            Self::UnknownSchedule { .. } => "UNKNOWN_SCHEDULE",
+            Self::TooLate { .. } => "TOO_LATE",
+            Self::BeyondHorizon { .. } => "BEYOND_HORIZON",
             Self::OffsetOutOfRange { .. } => "OFFSET_OUT_OF_RANGE",
             Self::FencedLeaderEpoch { .. } => "FENCED_LEADER_EPOCH",
             Self::NotCoordinator { .. } => "NOT_COORDINATOR",

@@ -3,10 +3,12 @@
 
 mod access;
 mod budget;
+mod conditions;
 mod groups;
 mod names;
 mod plain;
 mod process;
+mod schedules;
 mod transactions;
 
 use std::fmt;
@@ -22,11 +24,14 @@ use prometheus_client::registry::Registry;
 
 use access::AccessSeries;
 use budget::BudgetSeries;
+use conditions::ConditionSeries;
 pub use groups::GroupGauges;
 use groups::GroupSeries;
 use names::TopicSeries;
 pub use names::{GroupLag, SERIES_MAX, TopicTraffic};
 pub use plain::{PLAIN_TYPE, plain};
+use schedules::ScheduleSeries;
+pub(crate) use schedules::{ScheduleCounts, ScheduleFigures};
 pub(crate) use transactions::TransactionFigures;
 use transactions::TransactionSeries;
 
@@ -181,7 +186,9 @@ pub struct Metrics {
     tls_certificate_expires: Family<PortLabels, Gauge>,
     groups: GroupSeries,
     transactions: TransactionSeries,
+    schedules: ScheduleSeries,
     access: AccessSeries,
+    conditions: ConditionSeries,
     budget: BudgetSeries,
     topics: TopicSeries,
 }
@@ -246,7 +253,9 @@ impl Metrics {
             tls_certificate_expires: Family::default(),
             groups: GroupSeries::default(),
             transactions: TransactionSeries::default(),
+            schedules: ScheduleSeries::default(),
             access: AccessSeries::default(),
+            conditions: ConditionSeries::default(),
             budget: BudgetSeries::default(),
             topics: TopicSeries::new(series_max),
         };
@@ -254,7 +263,9 @@ impl Metrics {
         metrics.register_requests();
         metrics.groups.register(&mut metrics.registry);
         metrics.transactions.register(&mut metrics.registry);
+        metrics.schedules.register(&mut metrics.registry);
         metrics.access.register(&mut metrics.registry);
+        metrics.conditions.register(&mut metrics.registry);
         metrics.budget.register(&mut metrics.registry);
         metrics
     }
@@ -600,6 +611,7 @@ impl Metrics {
         let mut scraped = scrape_registry(figures);
         self.topics.register(&mut scraped, &figures.group_lags);
         self.transactions.register_figures(&mut scraped, self.topics.series_max);
+        self.schedules.register_figures(&mut scraped);
         let outcome = encode_registry(&mut text, &self.registry)
             .and_then(|()| encode_registry(&mut text, &scraped))
             .and_then(|()| encode_registry(&mut text, &process::registry()))

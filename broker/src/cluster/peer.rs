@@ -194,6 +194,24 @@ pub trait PeerCalls: Send + Sync + 'static {
         let why = "this transport cannot forward FindEpoch".to_owned();
         Err(PeerError::Unreachable { address: address.to_owned(), why })
     }
+    /// NodeService.ForwardConditionalProduce. By default it fails, as it does on an older node.
+    async fn forward_conditional_produce(
+        &self,
+        address: &str,
+        _request: v1::ConditionalProduceRequest,
+    ) -> Result<v1::ProduceResponse, PeerError> {
+        let why = "ForwardConditionalProduce is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
+    /// NodeService.ForwardClaimFence. By default it fails, as it does on an older node.
+    async fn forward_claim_fence(
+        &self,
+        address: &str,
+        _request: v1::ClaimFenceRequest,
+    ) -> Result<v1::ClaimFenceResponse, PeerError> {
+        let why = "ForwardClaimFence is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
     /// NodeService.ForwardTrim.
     async fn forward_trim(
         &self,
@@ -258,6 +276,24 @@ pub trait PeerCalls: Send + Sync + 'static {
         _request: internal::WriteMarkersRequest,
     ) -> Result<internal::WriteMarkersResponse, PeerError> {
         let why = "WriteMarkers is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
+    /// NodeService.CallScheduleCoordinator. By default it fails, as it does on an older node.
+    async fn call_schedule_coordinator(
+        &self,
+        address: &str,
+        _request: internal::CallScheduleCoordinatorRequest,
+    ) -> Result<internal::CallScheduleCoordinatorResponse, PeerError> {
+        let why = "CallScheduleCoordinator is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
+    /// NodeService.AppendRelayed. By default it fails, as it does on an older node.
+    async fn append_relayed(
+        &self,
+        address: &str,
+        _request: internal::AppendRelayedRequest,
+    ) -> Result<internal::AppendRelayedResponse, PeerError> {
+        let why = "AppendRelayed is not implemented".to_owned();
         Err(PeerError::Unreachable { address: address.to_owned(), why })
     }
     /// NodeService.ForwardDeleteGroup. By default it fails, as it does on an older node.

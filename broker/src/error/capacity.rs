@@ -14,10 +14,12 @@ pub(crate) enum CapacityLimit {
     StreamPartitions,
     Queues,
     TopicQueues,
+    /// The schedules in one partition of their internal topic.
+    Schedules,
 }
 
 impl CapacityLimit {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Topics,
         Self::Partitions,
         Self::Groups,
@@ -25,6 +27,7 @@ impl CapacityLimit {
         Self::StreamPartitions,
         Self::Queues,
         Self::TopicQueues,
+        Self::Schedules,
     ];
 
     fn description(self) -> &'static str {
@@ -36,6 +39,7 @@ impl CapacityLimit {
             Self::StreamPartitions => "partitions of one stream",
             Self::Queues => "number of queues",
             Self::TopicQueues => "queues of one topic",
+            Self::Schedules => "schedules of one coordinator",
         }
     }
 

@@ -20,12 +20,16 @@ pub(super) fn code(reason: &str) -> Code {
         | "UNKNOWN_GROUP"
         | "UNKNOWN_INSTANCE"
         | "UNKNOWN_QUEUE"
+        | "UNKNOWN_SCHEDULE"
         | "UNKNOWN_TRANSACTION" => Code::NotFound,
         "TRANSACTION_ABORTED" => Code::Aborted,
-        "TOPIC_EXISTS" | "QUEUE_EXISTS" => Code::AlreadyExists,
-        "INVALID_BATCH" | "TOO_LARGE" | "INVALID_ARGUMENT" | "INVALID_TRANSACTION_TIMEOUT" => {
-            Code::InvalidArgument
-        }
+        "TOPIC_EXISTS" | "QUEUE_EXISTS" | "ID_REUSED" => Code::AlreadyExists,
+        "INVALID_BATCH"
+        | "TOO_LARGE"
+        | "INVALID_ARGUMENT"
+        | "SEVERAL_PARTITIONS"
+        | "BEYOND_HORIZON"
+        | "INVALID_TRANSACTION_TIMEOUT" => Code::InvalidArgument,
         "OFFSET_OUT_OF_RANGE" => Code::OutOfRange,
         "TOPIC_ID_MISMATCH"
         | "OUT_OF_ORDER_SEQUENCE"
@@ -34,6 +38,10 @@ pub(super) fn code(reason: &str) -> Code {
         | "UNKNOWN_PRODUCER"
         | "QUEUE_TOPIC_DELETED"
         | "STALE_RECEIPT"
+        | "WRONG_OFFSET"
+        | "WRITER_FENCED"
+        | "UNKNOWN_FENCE"
+        | "TOO_LATE"
         | "GROUP_NOT_EMPTY"
         | "INVALID_TRANSACTION_STATE"
         | "MEMBER_FENCED" => Code::FailedPrecondition,
@@ -148,6 +156,7 @@ mod tests {
 
     use super::*;
     use crate::cluster::peer::PeerError;
+    use crate::error::ConditionError;
     use crate::rpc::peers::failures::peer_error;
     use crate::service::error::from_peer;
 
@@ -165,6 +174,11 @@ mod tests {
             BrokerError::OutOfOrderSequence { producer_id: 1, expected: 2, found: 3 },
             BrokerError::ProducerFenced { producer_id: 1, epoch: 2, current: 3 },
             BrokerError::UnknownProducer { producer_id: 1 },
+            ConditionError::WrongOffset { expected: 1, next_offset: 2 }.into(),
+            ConditionError::WriterFenced { fence: text(), epoch: 1, newest: 2 }.into(),
+            ConditionError::UnknownFence { fence: text(), epoch: 1 }.into(),
+            ConditionError::IdReused { records: 1, original_records: 2 }.into(),
+            ConditionError::SeveralPartitions(0, 1).into(),
             BrokerError::OffsetOutOfRange { offset: 9, log_start_offset: 1, high_watermark: 5 },
             BrokerError::NotCoordinator { leader: Some(2) },
             BrokerError::UnknownGroup { group: text() },
@@ -176,6 +190,9 @@ mod tests {
             BrokerError::ResponderLost { service: text() },
             BrokerError::NoAnswer { service: text() },
             BrokerError::Overloaded { what: "x", limit: text() },
+            BrokerError::UnknownSchedule { id: text() },
+            BrokerError::TooLate { id: text() },
+            BrokerError::BeyondHorizon { latest_ms: 1 },
             BrokerError::DiskFull,
             BrokerError::Quarantined { why: text() },
             BrokerError::NotReady { why: text() },

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::cluster::NodeId;
 use crate::cluster::peer::PeerError;
-use crate::error::{BrokerError, CapacityLimit};
+use crate::error::{BrokerError, CapacityLimit, ConditionError};
 
 /// An error from this node, or from the node that the request was forwarded to.
 #[derive(Debug, thiserror::Error)]
@@ -97,6 +97,12 @@ pub(crate) fn error_details(
         BrokerError::ProducerFenced { current, .. } => {
             vec![("current_epoch", current.to_string())]
         }
+        BrokerError::Condition(ConditionError::WrongOffset { next_offset, .. }) => {
+            vec![("next_offset", next_offset.to_string())]
+        }
+        BrokerError::Condition(ConditionError::WriterFenced { newest, .. }) => {
+            vec![("newest", newest.to_string())]
+        }
         BrokerError::UnknownTopic { topic } => vec![("topic", topic.clone())],
         BrokerError::TopicIdMismatch { found, .. } => vec![("topic_id", found.clone())],
         BrokerError::UnknownPartition { partitions, .. } => {
@@ -105,6 +111,7 @@ pub(crate) fn error_details(
         BrokerError::TooLarge { bytes_max, setting, .. } => {
             vec![("bytes_max", bytes_max.to_string()), ("setting", (*setting).to_owned())]
         }
+        BrokerError::BeyondHorizon { latest_ms } => vec![("latest_ms", latest_ms.to_string())],
         BrokerError::MemberFenced { cause, .. } => vec![("cause", (*cause).to_owned())],
         BrokerError::InvalidArgument { field, .. } => vec![("field", field.clone())],
         _ => Vec::new(),

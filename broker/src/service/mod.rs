@@ -17,6 +17,7 @@ mod authorize;
 mod authorize_admin;
 mod backlog;
 mod cluster_admin;
+mod conditions;
 mod configs;
 mod coordinators;
 mod credit;
@@ -73,6 +74,7 @@ mod restore;
 mod retention_gaps;
 mod revocation;
 mod scan;
+mod schedules;
 mod scrape;
 mod sessions;
 mod size_limits;
@@ -99,10 +101,13 @@ use highwater_proto::v1;
 use tokio::sync::watch;
 
 pub(crate) use actions::Action;
-pub(crate) use append::{BatchOrigin, PendingAppend, TIMEOUT_MS_DEFAULT};
+pub(crate) use append::{
+    AppendMode, BatchOrigin, PendingAppend, TIMEOUT_MS_DEFAULT, produce_timeout,
+};
 pub(crate) use ask::RegisteredInstance;
 pub(crate) use authenticate::TLS_REQUIRED;
 pub(crate) use authorize::PublishCache;
+pub(crate) use conditions::RequestConditions;
 pub(crate) use configs::{ConfigChange, ConfigResource, ListChange, RateSetting};
 pub(crate) use cursor::{CURSOR_PARTITIONS_MAX, Cursor, LogPosition, PartitionSlice};
 pub(crate) use dead_letters::{LetterCounts, ReturnedLetters};
@@ -128,7 +133,7 @@ use passwords::Passwords;
 pub(crate) use permissions::check_rule;
 pub(crate) use poll::{FetchTarget, PollBounds, PollMode, PolledPartition};
 pub(crate) use positions::{FoundOffset, OffsetQuery};
-pub(crate) use produce::PublishPermit;
+pub(crate) use produce::{PublishPermit, Published};
 pub(crate) use progress::{Backlog, Lag, Progress, Rate, Total};
 pub(crate) use provider::Provider;
 pub(crate) use quotas::format_quota;
@@ -174,6 +179,7 @@ pub(crate) use crate::replica::{
     EpochEnd, Outcome, ProducerDescription, ProducerEpoch, STATE_BYTES_MAX,
     process_deferred_inputs, with_deferred_inputs,
 };
+use crate::schedules::Schedules;
 use crate::traces::Traces;
 use crate::transactions::{Dependencies, Transactions};
 pub(crate) use crate::transactions::{Enlist, Protocol};
@@ -197,6 +203,7 @@ pub(crate) struct Service {
     pub(crate) config: Config,
     groups: Groups,
     transactions: Transactions,
+    schedules: Schedules,
     pub(crate) read_limits: Arc<ReadLimits>,
     fault_hook: Option<FaultHook>,
     next_partition: AtomicU32,
@@ -243,6 +250,14 @@ impl Service {
             metrics: Arc::clone(&metrics),
         };
         let transactions = Transactions::start(dependencies, config.to_transaction_options());
+        let schedules = Schedules::start(
+            node.clone(),
+            Arc::clone(&calls),
+            Arc::clone(&clock),
+            tasks.clone(),
+            Arc::clone(&metrics),
+            config.groups.offsets_replication_factor,
+        );
         let passwords = Passwords::new(tasks.threads());
         Self {
             read_limits: Arc::new(ReadLimits::new(&metrics)),
@@ -254,6 +269,7 @@ impl Service {
             config,
             groups,
             transactions,
+            schedules,
             fault_hook: None,
             next_partition,
             topic_names: topic_lookup::TopicNames::default(),

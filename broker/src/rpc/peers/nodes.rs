@@ -62,6 +62,8 @@ impl NodeService {
         calls.unary(node_methods::FETCH_ENTRIES, &service, Self::fetch_entries);
         calls.unary(node_methods::GET_PARTITIONS, &service, Self::get_partitions);
         calls.unary(node_methods::FORWARD_PRODUCE, &service, Self::forward_produce);
+        calls.unary(node_methods::FORWARD_CONDITIONAL_PRODUCE, &service, Self::forward_produce_if);
+        calls.unary(node_methods::FORWARD_CLAIM_FENCE, &service, Self::forward_claim_fence);
         calls.unary(node_methods::FORWARD_FETCH, &service, Self::forward_fetch);
         calls.unary(
             node_methods::FORWARD_UNCOMMITTED_FETCH,
@@ -86,6 +88,8 @@ impl NodeService {
         calls.unary(node_methods::GET_STATISTICS, &service, Self::get_statistics);
         calls.unary(node_methods::CALL_TRANSACTION_COORDINATOR, &service, Self::call_coordinator);
         calls.unary(node_methods::WRITE_MARKERS, &service, Self::write_markers);
+        calls.unary(node_methods::CALL_SCHEDULE_COORDINATOR, &service, Self::call_schedules);
+        calls.unary(node_methods::APPEND_RELAYED, &service, Self::append_relayed);
         calls.unary(node_methods::FORWARD_DELETE_GROUP, &service, Self::forward_delete_group);
         calls.unary(node_methods::FORWARD_RESET_OFFSETS, &service, Self::forward_reset_offsets);
         calls.unary(node_methods::FORWARD_COMMIT_OFFSETS, &service, Self::forward_commit_offsets);
@@ -242,6 +246,22 @@ impl NodeService {
     ) -> Result<Response<v1::ProduceResponse>, Status> {
         self.check(&request)?;
         respond(self.context.produce_for_node(&self.in_flight, request.into_inner()).await)
+    }
+
+    async fn forward_produce_if(
+        self: Arc<Self>,
+        request: Request<v1::ConditionalProduceRequest>,
+    ) -> Result<Response<v1::ProduceResponse>, Status> {
+        self.check(&request)?;
+        respond(self.context.produce_if_for_node(&self.in_flight, request.into_inner()).await)
+    }
+
+    async fn forward_claim_fence(
+        self: Arc<Self>,
+        request: Request<v1::ClaimFenceRequest>,
+    ) -> Result<Response<v1::ClaimFenceResponse>, Status> {
+        self.check(&request)?;
+        respond(self.context.claim_fence_here(request.get_ref()).await)
     }
 
     async fn forward_fetch(
@@ -416,6 +436,23 @@ impl NodeService {
         self.check(&request)?;
         let transactions = self.context.internals_for_node().transactions;
         respond(transactions.write_markers_for_node(request.into_inner()).await)
+    }
+
+    async fn call_schedules(
+        self: Arc<Self>,
+        request: Request<internal::CallScheduleCoordinatorRequest>,
+    ) -> Result<Response<internal::CallScheduleCoordinatorResponse>, Status> {
+        self.check(&request)?;
+        respond(self.context.internals_for_node().schedules.serve(request.into_inner()).await)
+    }
+
+    async fn append_relayed(
+        self: Arc<Self>,
+        request: Request<internal::AppendRelayedRequest>,
+    ) -> Result<Response<internal::AppendRelayedResponse>, Status> {
+        self.check(&request)?;
+        let sender = self.context.internals_for_node().schedules.relay_sender();
+        respond(sender.append_here(request.into_inner()).await)
     }
 
     async fn forward_delete_group(

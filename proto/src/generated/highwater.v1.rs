@@ -1983,7 +1983,7 @@ pub struct SettlementFailure {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WorkRequest {
     /// The message type.
-    #[prost(oneof = "work_request::Message", tags = "1, 2, 3")]
+    #[prost(oneof = "work_request::Message", tags = "1, 2, 3, 4")]
     pub message: ::core::option::Option<work_request::Message>,
 }
 /// Nested message and enum types in `WorkRequest`.
@@ -2000,6 +2000,9 @@ pub mod work_request {
         /// Settles or extends messages.
         #[prost(message, tag = "3")]
         Settle(super::WorkSettle),
+        /// Sent last, for a clean shutdown.
+        #[prost(message, tag = "4")]
+        Close(super::WorkClose),
     }
 }
 /// Opens a Work stream.
@@ -2046,6 +2049,11 @@ pub struct WorkSettle {
     #[prost(message, repeated, tag = "2")]
     pub settlements: ::prost::alloc::vec::Vec<Settlement>,
 }
+/// Ends a Work stream cleanly: the broker responds to the pending requests, releases the worker's
+/// other messages without counting a failure, and ends the stream. A half-close cannot mean this,
+/// because gRPC libraries report a cancelled stream in the same way.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkClose {}
 /// What a broker sends on a Work stream. An error that concerns the whole queue ends the stream.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WorkResponse {
@@ -2743,10 +2751,8 @@ pub mod queue_service_client {
         /// Works on the partitions of one queue that this node leads, now or later. A worker opens a
         /// stream to every node that leads a partition of the topic.
         ///
-        /// Half-closing the stream is a clean shutdown: the broker responds to the pending settlements,
-        /// releases the worker's other messages without counting a failure, and ends the stream. If the
-        /// stream breaks instead, the locks are kept for 2 s. After that, each counts as a failed delivery
-        /// unless the worker has reconnected and extended it.
+        /// If the stream ends without WorkClose, the worker's locks are kept for 2 s. After that, each
+        /// counts as a failed delivery unless the worker has reconnected and extended it.
         pub async fn work(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::WorkRequest>,
@@ -3014,10 +3020,8 @@ pub mod queue_service_server {
         /// Works on the partitions of one queue that this node leads, now or later. A worker opens a
         /// stream to every node that leads a partition of the topic.
         ///
-        /// Half-closing the stream is a clean shutdown: the broker responds to the pending settlements,
-        /// releases the worker's other messages without counting a failure, and ends the stream. If the
-        /// stream breaks instead, the locks are kept for 2 s. After that, each counts as a failed delivery
-        /// unless the worker has reconnected and extended it.
+        /// If the stream ends without WorkClose, the worker's locks are kept for 2 s. After that, each
+        /// counts as a failed delivery unless the worker has reconnected and extended it.
         async fn work(
             &self,
             request: tonic::Request<tonic::Streaming<super::WorkRequest>>,

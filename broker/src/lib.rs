@@ -34,6 +34,7 @@ mod locks;
 pub mod metrics;
 mod net;
 pub mod open_files;
+mod queues;
 mod relay;
 pub mod replica;
 mod rpc;

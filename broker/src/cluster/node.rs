@@ -164,6 +164,11 @@ impl Node {
         self.inner.stopping.subscribe()
     }
 
+    /// Completes once the node has transferred its leaderships, or given up, and stops its replicas.
+    pub(crate) async fn stopped(&self) {
+        self.inner.cancel.cancelled().await;
+    }
+
     /// Runs the readiness checks.
     pub fn ready_state(&self) -> ReadyState {
         let mut checks = Vec::new();

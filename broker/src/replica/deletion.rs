@@ -20,6 +20,18 @@ pub(super) struct RetentionSegment {
     pub(super) time_ms: Option<i64>,
 }
 
+/// A queue with `retention=hold` keeps records for this multiple of the topic's retention.
+const HOLD_FACTOR: u8 = 2;
+
+/// How a partition's queues change its retention.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct QueueDemands {
+    /// The first offset that a queue with `retention=hold` still needs.
+    pub(super) held_from: Option<u64>,
+    /// If a queue has `retention=acknowledged`: the offset that all queues have passed.
+    pub(super) passed_to: Option<u64>,
+}
+
 /// Everything that needs the log, whatever the retention settings.
 #[derive(Debug)]
 pub(super) struct Demands {
@@ -31,6 +43,7 @@ pub(super) struct Demands {
     pub(super) transaction_wait_ms: u32,
     /// `None` if the wall clock is not trusted.
     pub(super) now_ms: Option<i64>,
+    pub(super) queues: QueueDemands,
 }
 
 impl Demands {
@@ -45,12 +58,13 @@ impl Demands {
 }
 
 /// Returns the offset below which retention may delete records: the end of the segments that are
-/// beyond the size limit or too old, and that nothing needs. The last of `segments` is the active
-/// one, which is never deleted.
+/// beyond the size limit, too old or passed by all queues, and that nothing needs. The last of
+/// `segments` is the active one, which is never deleted. `is_too_old` also receives the multiple of
+/// the topic's retention that applies to the segment.
 pub(super) fn deletable_to(
     segments: &[RetentionSegment],
     bytes_max: Option<u64>,
-    mut is_too_old: impl FnMut(&RetentionSegment) -> bool,
+    mut is_too_old: impl FnMut(&RetentionSegment, u8) -> bool,
     demands: &Demands,
 ) -> u64 {
     let needed_from = demands.first_offset();
@@ -59,8 +73,12 @@ pub(super) fn deletable_to(
     let deleted = sealed.iter().take_while(|segment| {
         // Delete a segment for size only if the remainder still reaches the limit.
         rest -= segment.bytes;
-        let is_over_size = bytes_max.is_some_and(|bytes_max| rest >= bytes_max);
-        (is_too_old(segment) || is_over_size) && segment.end_offset <= needed_from
+        let is_held = demands.queues.held_from.is_some_and(|from| segment.end_offset > from);
+        let factor = if is_held { HOLD_FACTOR } else { 1 };
+        let is_over_size = bytes_max.is_some_and(|it| rest >= it.saturating_mul(factor.into()));
+        let is_passed = demands.queues.passed_to.is_some_and(|to| segment.end_offset <= to);
+        (is_too_old(segment, factor) || is_over_size || is_passed)
+            && segment.end_offset <= needed_from
     });
     deleted.last().map_or(0, |segment| segment.end_offset)
 }
@@ -84,4 +102,44 @@ pub(super) fn droppable_to(
         is_obsolete && segment.end_index <= applied_index + 1
     });
     obsolete.last().map(|segment| segment.end_index)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns how many of ten segments, of one offset and one byte each, are deleted. The age of a
+    /// segment is the number of segments after it.
+    fn deleted(bytes_max: Option<u64>, age_max: Option<u64>, queues: QueueDemands) -> u64 {
+        let segment = |end_offset| RetentionSegment { end_offset, bytes: 1, ..Default::default() };
+        let segments: Vec<_> = (1..=10).map(segment).collect();
+        let is_too_old = |segment: &RetentionSegment, factor| {
+            age_max.is_some_and(|age_max| 10 - segment.end_offset >= age_max * u64::from(factor))
+        };
+        let demands = Demands {
+            high_watermark: 10,
+            transactions: Vec::new(),
+            transaction_wait_ms: 0,
+            now_ms: None,
+            queues,
+        };
+        deletable_to(&segments, bytes_max, is_too_old, &demands)
+    }
+
+    #[test]
+    fn hold_keeps_unfinished_messages_for_twice_the_retention() {
+        for (held_from, expected) in [(None, 7), (Some(9), 7), (Some(5), 5), (Some(0), 4)] {
+            let queues = QueueDemands { held_from, passed_to: None };
+            assert_eq!(deleted(Some(3), None, queues), expected, "by size, {held_from:?}");
+            assert_eq!(deleted(None, Some(3), queues), expected, "by age, {held_from:?}");
+        }
+    }
+
+    #[test]
+    fn acknowledged_segments_are_deleted_early_and_the_topics_retention_still_applies() {
+        let passed = |to| QueueDemands { held_from: None, passed_to: Some(to) };
+        assert_eq!(deleted(None, None, passed(4)), 4);
+        assert_eq!(deleted(None, None, passed(10)), 9);
+        assert_eq!(deleted(Some(3), None, passed(4)), 7);
+    }
 }

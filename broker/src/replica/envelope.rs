@@ -14,6 +14,7 @@ use raft::eraftpb::{Entry, EntryType};
 
 use super::fences::CONDITIONS_LEVEL;
 use super::marker::TRANSACTIONS_LEVEL;
+use super::queues::QUEUES_ENTRY_LEVEL;
 
 const VERSION: u8 = 1;
 const ENVELOPE_BYTES: usize = 20;
@@ -34,6 +35,8 @@ pub(crate) enum EntryKind {
     Command = 5,
     /// A writer's claim of a fence.
     Fence = 6,
+    /// Changes the state of the partition's queues.
+    Queues = 7,
     /// Commits or aborts a transaction, and occupies one offset.
     Marker = 8,
 }
@@ -47,6 +50,7 @@ impl EntryKind {
             4 => Self::AdvanceLogStart,
             5 => Self::Command,
             6 => Self::Fence,
+            7 => Self::Queues,
             8 => Self::Marker,
             _ => return None,
         })
@@ -62,6 +66,7 @@ impl EntryKind {
             | Self::AdvanceLogStart
             | Self::Command => 1,
             Self::Fence => CONDITIONS_LEVEL,
+            Self::Queues => QUEUES_ENTRY_LEVEL,
             Self::Marker => TRANSACTIONS_LEVEL,
         }
     }

@@ -710,6 +710,7 @@ impl PartitionHandle {
         if to == Some(self.shared.replica) {
             return Ok(self.shared.node);
         }
+        self.announce_transfer().await;
         let (sender, response) = oneshot::channel();
         self.inbox.push(Input::Transfer { group: self.shared.group, to, response: sender });
         let chosen = response.await.ok().flatten();
@@ -722,6 +723,7 @@ impl PartitionHandle {
 
     /// Starts a leadership transfer to `replica`.
     pub(crate) async fn transfer_to(&self, replica: u64) {
+        self.announce_transfer().await;
         let (sender, response) = oneshot::channel();
         let to = Some(replica);
         self.inbox.push(Input::Transfer { group: self.shared.group, to, response: sender });

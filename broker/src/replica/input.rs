@@ -13,6 +13,7 @@ use super::core::{CoreResponse, DurableDiscard, ProposalBody};
 use super::marker::ProducerDescription;
 use super::members::GroupProgress;
 use super::options::PartitionSettings;
+use super::queues::QueueStates;
 use super::sync_pacer::SyncUrgency;
 use super::worker_replica::Replica;
 use crate::error::BrokerError;
@@ -75,6 +76,8 @@ pub(crate) enum Input {
     Progress { group: u64, response: oneshot::Sender<Option<GroupProgress>> },
     /// Respond with the producers that the partition remembers.
     Producers { group: u64, response: oneshot::Sender<Vec<ProducerDescription>> },
+    /// Respond with the state of the partition's queues.
+    Queues { group: u64, response: oneshot::Sender<QueueStates> },
     /// The syncer has made these sync points durable.
     Synced(Vec<GroupSyncPoint>),
     /// The result of storing a discard request.
@@ -136,6 +139,7 @@ impl Input {
                 body: ProposalBody::Batch { batch, .. } | ProposalBody::Conditional { batch, .. },
                 ..
             } => batch.len(),
+            Self::Propose { body: ProposalBody::Queues { entry, .. }, .. } => entry.len(),
             _ => 0,
         }
     }

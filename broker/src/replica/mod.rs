@@ -54,12 +54,15 @@ mod marker_entry;
 #[doc(hidden)]
 pub mod measured;
 pub mod members;
+mod offset_set;
 mod options;
 mod partition_reader;
 mod peer_heartbeats;
 mod producers;
 mod progress;
 mod published;
+mod queue_handle;
+mod queues;
 mod raft_log;
 mod recovery;
 mod retention;
@@ -79,7 +82,9 @@ mod worker;
 mod worker_replica;
 
 pub use self::core::{Appended, Quarantine, StateMachine};
-pub(crate) use self::core::{Conditions, Expectations, FirstSequence, STATE_BYTES_MAX};
+pub(crate) use self::core::{
+    Conditions, Expectations, FirstSequence, ReplicaView, STATE_BYTES_MAX,
+};
 pub(crate) use aborted_index::AbortedTransaction;
 pub(crate) use compaction_policy::{CompactionTriggers, SettingsRequest};
 pub(crate) use deferral::{process_deferred_inputs, with_deferred_inputs};
@@ -99,6 +104,9 @@ pub(crate) use marker::{
 };
 pub(crate) use members::{Follower, ReplicaPosition};
 pub use members::{Members, Step};
+pub(crate) use offset_set::OffsetSet;
 pub use partition_reader::Stored;
 pub(crate) use producers::RELAY_PRODUCER_IDS;
+pub(crate) use queue_handle::TransferNotice;
+pub(crate) use queues::{QueueState, QueueStates, limits as queue_limits};
 pub(crate) use visibility::{Visibility, Visible};

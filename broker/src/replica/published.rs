@@ -5,13 +5,14 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 use super::compaction_policy::CompactionTriggers;
 use super::core::{Quarantine, ReplicaView, UnstableTransaction};
 use super::members::{Follower, Members};
 use super::options::PartitionSettings;
 use super::partition_reader::PartitionReader;
+use super::queue_handle::TransferNotice;
 use crate::locks::RankedLock;
 use crate::metrics::TopicTraffic;
 
@@ -35,6 +36,8 @@ pub(crate) struct SharedState {
     pub(crate) followers: RankedLock<Mutex<Vec<Follower>>>,
     /// Oldest first. Updated before `view`.
     pub(crate) transactions: RankedLock<Mutex<Vec<UnstableTransaction>>>,
+    /// Set once the partition's queues have had a leader on this node.
+    pub(crate) transfer_notices: RankedLock<Mutex<Option<mpsc::Sender<TransferNotice>>>>,
     pub(crate) quarantined: OnceLock<Quarantine>,
     /// The topic's traffic counters, cached so that counting produce and fetch traffic takes no
     /// lock.

@@ -71,16 +71,18 @@ pub(crate) fn check(
         return None;
     }
     let segments = segments(core, view.log_start_offset);
-    let is_too_old = |segment: &RetentionSegment| {
+    let is_too_old = |segment: &RetentionSegment, factor: u8| {
         let key = (segment.first_index, true);
         let has_expired = |(time_ms, age)| future_segments.has_expired(key, time_ms, age, now);
-        segment.time_ms.zip(settings.retention_ms).is_some_and(has_expired)
+        let age_ms = settings.retention_ms.map(|it| it.saturating_mul(factor.into()));
+        segment.time_ms.zip(age_ms).is_some_and(has_expired)
     };
     let demands = Demands {
         high_watermark: view.high_watermark,
         transactions: core.unstable_transactions(),
         transaction_wait_ms,
         now_ms: now.wall_ms,
+        queues: core.queue_states().demands(),
     };
     let start = deletion::deletable_to(&segments, settings.retention_bytes, is_too_old, &demands);
     let first = segments.first().map_or(0, |first| first.first_index);

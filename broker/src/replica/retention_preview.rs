@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use highwater_storage::{LogReader, SegmentInfo, StorageError};
 
 use super::PartitionHandle;
-use super::deletion::{self, Demands, RetentionSegment};
+use super::deletion::{self, Demands, QueueDemands, RetentionSegment};
 use super::retention::compacted_time_ms;
 use crate::error::BrokerError;
 
@@ -39,6 +39,8 @@ impl PartitionHandle {
             transactions: self.shared.transactions.lock().clone(),
             transaction_wait_ms: self.shared.transaction_wait_ms.load(Ordering::Relaxed),
             now_ms: Some(now_ms),
+            // A queue only postpones the deletion that the user must be warned about.
+            queues: QueueDemands::default(),
         };
         // The active segment can be deleted too: once it is rolled, its empty successor alone
         // satisfies a tiny limit.
@@ -48,7 +50,7 @@ impl PartitionHandle {
             RetentionSegment { end_offset, bytes, ..RetentionSegment::default() }
         });
         let segments: Vec<_> = segments.collect();
-        let by_size = deletion::deletable_to(&segments, bytes_max, |_| false, &demands);
+        let by_size = deletion::deletable_to(&segments, bytes_max, |_, _| false, &demands);
         let Some(cutoff_ms) = cutoff_ms else { return Ok(by_size) };
         let mut by_age = 0;
         for segment in &compacted {

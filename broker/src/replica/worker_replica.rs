@@ -52,6 +52,7 @@ impl Replica {
             view: watch::Sender::new(core.view()),
             followers: RankedLock::new(Rank::Leaf, Mutex::default()),
             transactions: RankedLock::new(Rank::Leaf, Mutex::new(core.unstable_transactions())),
+            transfer_notices: RankedLock::new(Rank::Leaf, Mutex::default()),
             quarantined: OnceLock::new(),
             traffic: OnceLock::new(),
         });

@@ -17,8 +17,9 @@ const DIRECTORIES: &[(&str, &str)] = &[
     // The layers below them, from the top down.
     (
         "service",
-        "schedules transactions groups cluster replica access budget config error metrics net traces",
+        "queues schedules transactions groups cluster replica access budget config error metrics net traces",
     ),
+    ("queues", "relay coordinator cluster replica budget error metrics"),
     ("schedules", "relay coordinator cluster replica error metrics"),
     ("transactions", "groups coordinator cluster replica access error metrics"),
     ("groups", "coordinator cluster replica error metrics"),

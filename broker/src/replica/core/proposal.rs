@@ -77,6 +77,8 @@ pub(crate) enum ProposalBody {
         /// The required leader epoch.
         leader_epoch: Option<u64>,
     },
+    /// An encoded `QueuesEntry`. The response is sent once it is committed.
+    Queues { entry: Bytes, leader_epoch: u64 },
     /// A state machine command. The response is the result of `apply`.
     Command(Bytes),
     /// Advances the log start offset. The response is the new offset, once applied.
@@ -91,16 +93,18 @@ impl ProposalBody {
             Self::Batch { .. } | Self::Conditional { .. } => EntryKind::Batch,
             Self::ClaimFence(_) => EntryKind::Fence,
             Self::Marker { .. } => EntryKind::Marker,
+            Self::Queues { .. } => EntryKind::Queues,
             Self::Command(_) => EntryKind::Command,
             Self::AdvanceLogStart(_) => EntryKind::AdvanceLogStart,
             Self::Members(_) => EntryKind::Members,
         }
     }
 
-    /// Returns the size of the batch, or 0 for other proposals.
+    /// Returns the size of a payload that may be large, or 0 for other proposals.
     pub(super) fn batch_bytes(&self) -> u64 {
         match self {
             Self::Batch { batch, .. } | Self::Conditional { batch, .. } => batch.len() as u64,
+            Self::Queues { entry, .. } => entry.len() as u64,
             _ => 0,
         }
     }

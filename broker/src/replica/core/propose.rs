@@ -114,6 +114,7 @@ impl Core {
                 ..
             }
             | ProposalBody::Marker { leader_epoch: Some(term), .. }
+            | ProposalBody::Queues { leader_epoch: term, .. }
                 if term != self.raw.raft.term =>
             {
                 return Err(BrokerError::NotLeader { leader: self.leader_node() });
@@ -168,6 +169,14 @@ impl Core {
             ProposalBody::Marker { marker, orphan_at, .. } => {
                 return self.draft_marker(token, marker, orphan_at, draft, effects);
             }
+            ProposalBody::Queues { entry, .. } => {
+                self.check_is_partition()?;
+                // Acknowledgements may use the reserve, because they let retention free space.
+                if !self.reserve.is_intact() && !self.reserve.draw(entry.len() as u64) {
+                    return Err(BrokerError::DiskFull);
+                }
+                (EntryKind::Queues, entry, Acks::QuorumFsync)
+            }
             ProposalBody::Command(command) if command.len() > COMMAND_BYTES_MAX => {
                 return Err(BrokerError::TooLarge {
                     what: "metadata command",
@@ -204,7 +213,7 @@ impl Core {
                 duplicate: false,
                 append_time_ms: draft.append_time_ms,
             },
-            awaits_apply: true,
+            awaits_apply: kind != EntryKind::Queues,
         });
         Ok(())
     }

@@ -14,6 +14,7 @@ use crate::replica::keyed_batches::{ENCODED_KEY_BYTES, KEYS_MAX, KeyedBatches, i
 use crate::replica::marker::OpenTransaction;
 use crate::replica::marker_entry::MarkerEntry;
 use crate::replica::producers::{BATCHES_REMEMBERED, PRODUCERS_MAX, Producers, RememberedBatch};
+use crate::replica::queues::{self, QUEUES_BYTES_MAX, QueueStates};
 use crate::replica::transactions::{
     EntryPosition, MARKERS_MAX, OPEN_TRANSACTIONS_MAX, Transactions,
 };
@@ -21,23 +22,26 @@ use crate::replica::transactions::{
 /// Maximum size of the encoded state, which must fit in the one message of a snapshot.
 pub(crate) const STATE_BYTES_MAX: usize = 8 << 20;
 
-/// Returns an upper bound on the encoded size of a nested message of `fields` numbers.
-const fn message_bytes_max(fields: usize) -> usize {
-    4 + 11 * fields
+/// Returns an upper bound on the encoded size of a nested message with `wide` numbers of up to 63
+/// bits and `narrow` ones of up to 32. None of them is negative.
+const fn message_bytes_max(wide: usize, narrow: usize) -> usize {
+    3 + 10 * wide + 6 * narrow
 }
 
 /// The share of a full producer table.
 const PRODUCERS_BYTES_MAX: usize =
-    PRODUCERS_MAX * (message_bytes_max(2) + BATCHES_REMEMBERED * message_bytes_max(6));
+    PRODUCERS_MAX * (message_bytes_max(1, 1) + BATCHES_REMEMBERED * message_bytes_max(4, 2));
 /// The share of a full marker table and the most open transactions.
 const TRANSACTIONS_BYTES_MAX: usize =
-    MARKERS_MAX * message_bytes_max(9) + OPEN_TRANSACTIONS_MAX * message_bytes_max(4);
+    MARKERS_MAX * message_bytes_max(7, 2) + OPEN_TRANSACTIONS_MAX * message_bytes_max(4, 0);
 /// The share of the most fences and idempotency keys.
 const CONDITIONS_BYTES_MAX: usize =
-    FENCES_MAX * (message_bytes_max(2) + NAME_BYTES_MAX) + KEYS_MAX * ENCODED_KEY_BYTES;
+    FENCES_MAX * (message_bytes_max(1, 1) + NAME_BYTES_MAX) + KEYS_MAX * ENCODED_KEY_BYTES;
 
-const _: () =
-    assert!(PRODUCERS_BYTES_MAX + TRANSACTIONS_BYTES_MAX + CONDITIONS_BYTES_MAX < STATE_BYTES_MAX);
+const _: () = assert!(
+    PRODUCERS_BYTES_MAX + TRANSACTIONS_BYTES_MAX + CONDITIONS_BYTES_MAX + QUEUES_BYTES_MAX
+        < STATE_BYTES_MAX
+);
 // Eviction skips the producers with an open transaction, and must find another.
 const _: () = assert!(OPEN_TRANSACTIONS_MAX < PRODUCERS_MAX);
 
@@ -55,6 +59,7 @@ pub(crate) struct PartitionState {
     pub(super) transactions: Transactions,
     pub(super) fences: Fences,
     pub(super) keyed_batches: KeyedBatches,
+    pub(super) queues: QueueStates,
     /// The highest append time in the log. Append times never decrease.
     pub(super) append_time_ms: i64,
 }
@@ -95,6 +100,10 @@ impl PartitionState {
                 self.producers.record(&header, produced, |id| self.transactions.is_open(id));
                 Ok(opens.then_some(TransactionChange::Opened))
             }
+            Some(EntryKind::Queues) => {
+                self.queues.apply(queues::decode_entry(meta.index, payload)?, meta.append_time_ms);
+                Ok(None)
+            }
             Some(EntryKind::Marker) => {
                 let entry = MarkerEntry::decode(meta.index, payload)?;
                 let ended = self.transactions.record_marker(&entry, at).map_err(malformed)?;
@@ -127,6 +136,7 @@ impl PartitionState {
 
     pub(super) fn to_partial_checkpoint(&self) -> ReplicaCheckpoint {
         ReplicaCheckpoint {
+            queues: self.queues.to_proto(),
             producers: self.producers.to_proto(),
             evicted_producer_id_max: self.producers.evicted_id_max(),
             transactions: self.transactions.to_proto(),
@@ -140,6 +150,7 @@ impl PartitionState {
     /// Restores the state from a checkpoint.
     pub(super) fn restore(checkpoint: &ReplicaCheckpoint) -> Self {
         Self {
+            queues: checkpoint.queues.as_ref().map(QueueStates::from_proto).unwrap_or_default(),
             producers: Producers::from_proto(
                 &checkpoint.producers,
                 checkpoint.evicted_producer_id_max,

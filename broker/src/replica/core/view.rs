@@ -2,6 +2,7 @@
 
 use super::Core;
 use crate::replica::aborted_index::AbortedSpan;
+use crate::replica::queues::QueueStates;
 
 /// The state of a replica that is published to readers and request routing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,6 +31,8 @@ pub(crate) struct ReplicaView {
     pub(crate) aborted: AbortedSpan,
     /// The offset after the last appended marker.
     pub(crate) markers_end_offset: u64,
+    /// The log state includes at least one queue.
+    pub(crate) has_queues: bool,
 }
 
 impl Core {
@@ -51,6 +54,12 @@ impl Core {
             committed_index: self.committed,
             aborted: self.derived.transactions.aborted_span(),
             markers_end_offset: self.derived.transactions.markers_end_offset(),
+            has_queues: !self.derived.queues.by_id.is_empty(),
         }
+    }
+
+    /// Returns the state of the partition's queues after the last appended entry.
+    pub(crate) fn queue_states(&self) -> &QueueStates {
+        &self.derived.queues
     }
 }

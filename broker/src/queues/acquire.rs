@@ -1,0 +1,268 @@
+//! Gets messages for a worker: asks the machine for offsets, reads them, and locks them.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use highwater_proto::batch::RecordView;
+
+use super::machine::{Delivery, Next, Queue, Receipt, Worker};
+use super::partition::QueuePartition;
+use super::reader::{Reader, offset_of};
+use crate::error::BrokerError;
+
+/// The most offsets that one call to the machine chooses or scans.
+const STEP_MESSAGES_MAX: usize = 512;
+/// The most such calls for one request. If they find nothing, the partition remains ready.
+const STEPS_MAX: usize = 1_024;
+/// What a record adds to a response besides its payload.
+const RECORD_OVERHEAD_BYTES: usize = 64;
+/// What each of its headers adds.
+const HEADER_OVERHEAD_BYTES: usize = 12;
+
+/// How much a worker wants.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Demand {
+    pub(crate) count_max: usize,
+    /// The first message or batch may exceed this.
+    pub(crate) bytes_max: usize,
+    /// Whether the worker holds nothing in other partitions.
+    pub(crate) is_idle: bool,
+}
+
+/// Locked messages.
+#[derive(Debug)]
+pub(crate) struct Acquired<T> {
+    pub(crate) messages: T,
+    pub(crate) lock: Duration,
+    /// The worker must get nothing more until it is idle, because of a message that may crash it.
+    /// It either holds that message, or is to get it next.
+    pub(crate) must_drain: bool,
+}
+
+/// A locked message.
+#[derive(Debug)]
+pub(crate) struct Message {
+    pub(crate) receipt: Receipt,
+    pub(crate) delivery_count: u32,
+    pub(crate) record: RecordView,
+}
+
+/// Whole stored batches, and the locked offsets among their records.
+#[derive(Debug, Default)]
+pub(crate) struct Batches {
+    pub(crate) batches: Vec<Bytes>,
+    pub(crate) ranges: Vec<AcquiredRange>,
+}
+
+/// Consecutive locked offsets with the same delivery count.
+#[derive(Debug)]
+pub(crate) struct AcquiredRange {
+    pub(crate) offsets: Range<u64>,
+    pub(crate) delivery_count: u32,
+}
+
+/// What has been read for a worker.
+struct Collected {
+    demand: Demand,
+    offsets: Vec<u64>,
+    bytes: usize,
+    content: Content,
+}
+
+enum Content {
+    /// One for each offset.
+    Records(Vec<RecordView>),
+    /// Each with its end offset. Unless `is_strict`, the last batch is delivered whole.
+    Batches { batches: Vec<(u64, Bytes)>, is_strict: bool },
+}
+
+/// The result of reading one offset.
+enum Read {
+    Collected,
+    /// The offsets from it up to this one have no message.
+    Gap(u64),
+    /// Nothing more can be collected.
+    End,
+}
+
+impl Collected {
+    /// Returns how many more messages from offset `from` on may be collected.
+    fn wanted(&self, from: u64) -> usize {
+        let rest_of_batch = match &self.content {
+            Content::Batches { batches, is_strict: false } => {
+                batches.last().map_or(0, |(end, _)| end.saturating_sub(from))
+            }
+            _ => 0,
+        };
+        let count = self.demand.count_max.saturating_sub(self.offsets.len());
+        count.max(usize::try_from(rest_of_batch).unwrap_or(usize::MAX))
+    }
+
+    async fn read(&mut self, reader: &mut Reader, offset: u64) -> Result<Read, BrokerError> {
+        if self.wanted(offset) == 0 {
+            return Ok(Read::End);
+        }
+        let mut fits = |bytes| {
+            self.bytes += bytes;
+            self.offsets.is_empty() || self.bytes <= self.demand.bytes_max
+        };
+        match &mut self.content {
+            Content::Records(records) => {
+                let Some(found) = reader.records(offset).await? else { return Ok(Read::End) };
+                match found.records.first() {
+                    Some(record) if offset_of(record) != offset => {
+                        return Ok(Read::Gap(offset_of(record)));
+                    }
+                    Some(record) if fits(response_bytes(record)) => records.push(record.clone()),
+                    Some(_) => return Ok(Read::End),
+                    None => return Ok(Read::Gap(found.end)),
+                }
+            }
+            Content::Batches { batches, .. } if batches.last().is_some_and(|it| offset < it.0) => {}
+            Content::Batches { batches, .. } => match reader.batch(offset)? {
+                Some((end, Some(batch))) if fits(batch.len()) => batches.push((end, batch)),
+                Some((end, None)) => return Ok(Read::Gap(end)),
+                _ => return Ok(Read::End),
+            },
+        }
+        self.offsets.push(offset);
+        Ok(Read::Collected)
+    }
+}
+
+fn response_bytes(record: &RecordView) -> usize {
+    record.payload_bytes() + RECORD_OVERHEAD_BYTES + HEADER_OVERHEAD_BYTES * record.headers.len()
+}
+
+impl QueuePartition {
+    /// Locks and decodes ready messages, in offset order. It does not wait for any.
+    pub(crate) async fn acquire(
+        &self,
+        worker: &Worker,
+        demand: Demand,
+    ) -> Result<Acquired<Vec<Message>>, BrokerError> {
+        let (content, acquired) =
+            self.lock_ready(worker, demand, Content::Records(Vec::new())).await?;
+        let Acquired { messages: deliveries, lock, must_drain } = acquired;
+        let mut messages = Vec::with_capacity(deliveries.len());
+        if let Content::Records(records) = content {
+            let mut records = records.into_iter();
+            messages.extend(deliveries.into_iter().filter_map(|Delivery { receipt, count }| {
+                let record = records.find(|record| offset_of(record) == receipt.offset)?;
+                Some(Message { receipt, delivery_count: count, record })
+            }));
+        }
+        Ok(Acquired { messages, lock, must_drain })
+    }
+
+    /// Like [`Self::acquire`], but returns the stored batches. Unless `is_strict`, it exceeds
+    /// `count_max` to lock the rest of the last batch.
+    pub(crate) async fn acquire_batches(
+        &self,
+        worker: &Worker,
+        demand: Demand,
+        is_strict: bool,
+    ) -> Result<Acquired<Batches>, BrokerError> {
+        let content = Content::Batches { batches: Vec::new(), is_strict };
+        let (content, acquired) = self.lock_ready(worker, demand, content).await?;
+        let Acquired { messages: deliveries, lock, must_drain } = acquired;
+        let mut messages = Batches::default();
+        for Delivery { receipt: Receipt { offset, .. }, count } in deliveries {
+            match messages.ranges.last_mut() {
+                Some(last) if (last.offsets.end, last.delivery_count) == (offset, count) => {
+                    last.offsets.end += 1;
+                }
+                _ => {
+                    let offsets = offset..offset + 1;
+                    messages.ranges.push(AcquiredRange { offsets, delivery_count: count });
+                }
+            }
+        }
+        if let (Content::Batches { batches, .. }, false) = (content, messages.ranges.is_empty()) {
+            messages.batches = batches.into_iter().map(|(_, batch)| batch).collect();
+        }
+        Ok(Acquired { messages, lock, must_drain })
+    }
+
+    async fn lock_ready(
+        &self,
+        worker: &Worker,
+        demand: Demand,
+        content: Content,
+    ) -> Result<(Content, Acquired<Vec<Delivery>>), BrokerError> {
+        let resources = self.leader.resources(self.id).await?;
+        let mut reader = resources.reader.lock().await;
+        reader.set_visibility(self.call(|queue| queue.visibility()).await?);
+        let mut collected = Collected { demand, offsets: Vec::new(), bytes: 0, content };
+        let must_drain = match self.collect(worker, &mut reader, &mut collected).await {
+            Err(BrokerError::OffsetOutOfRange { .. }) => {
+                // Retention has overtaken a message.
+                self.call(Queue::expire_deleted).await?;
+                false
+            }
+            outcome => outcome?,
+        };
+        if !collected.offsets.is_empty() {
+            self.leader.renew_lease().await?;
+        }
+        let deliver = |queue: &mut Queue| Acquired {
+            messages: queue.deliver(worker, &collected.offsets),
+            lock: queue.definition().settings.lock,
+            must_drain,
+        };
+        let acquired = self.call(deliver).await?;
+        Ok((collected.content, acquired))
+    }
+
+    /// Reads ready messages until the demand is met. Returns whether the worker must drain.
+    async fn collect(
+        &self,
+        worker: &Worker,
+        reader: &mut Reader,
+        collected: &mut Collected,
+    ) -> Result<bool, BrokerError> {
+        for _ in 0..STEPS_MAX {
+            let from = collected.offsets.last().map(|last| last + 1);
+            let wanted = collected.wanted(from.unwrap_or(0)).min(STEP_MESSAGES_MAX);
+            let is_idle = collected.demand.is_idle;
+            let (offsets, is_alone) =
+                match self.call(|it| it.next(worker, is_idle, from, wanted)).await? {
+                    Next::Read(offsets) => (offsets, false),
+                    Next::ReadAlone(offset) => (vec![offset], true),
+                    Next::Scan(offset) if self.scan(reader, offset).await? => continue,
+                    Next::Drain => return Ok(true),
+                    Next::Scan(_) | Next::Nothing => break,
+                };
+            let (mut gaps, mut has_ended) = (Vec::<Range<u64>>::new(), false);
+            for offset in offsets {
+                if has_ended || gaps.last().is_some_and(|gap| offset < gap.end) {
+                    continue;
+                }
+                match collected.read(reader, offset).await? {
+                    Read::Collected if is_alone => return Ok(true),
+                    Read::Collected => {}
+                    Read::Gap(end) => gaps.push(offset..end),
+                    Read::End => has_ended = true,
+                }
+            }
+            if !gaps.is_empty() {
+                self.call(|queue| gaps.into_iter().for_each(|gap| queue.skip_gap(gap))).await?;
+            }
+            if has_ended {
+                break;
+            }
+        }
+        Ok(false)
+    }
+
+    /// Passes the keys from `offset` on to the machine. Returns false if none can be read yet.
+    async fn scan(&self, reader: &mut Reader, offset: u64) -> Result<bool, BrokerError> {
+        let Some(found) = reader.records(offset).await? else { return Ok(false) };
+        let (records, rest) = found.records.split_at(found.records.len().min(STEP_MESSAGES_MAX));
+        let end = rest.first().map_or(found.end, offset_of);
+        let keys = records.iter().map(|record| (offset_of(record), record.key.as_deref()));
+        self.call(|queue| queue.scanned(offset..end, keys)).await?;
+        Ok(true)
+    }
+}

@@ -1,0 +1,69 @@
+//! The changes to one queue that share an entry.
+
+use std::collections::BTreeMap;
+
+use highwater_proto::internal::{
+    DeadLetterRoute, FailedMessage, QueueChange, QueueRetentionMode, RedrivenLetters,
+};
+
+use crate::replica::OffsetSet;
+
+/// A [`QueueChange`] that is not committed yet.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Changes {
+    pub(super) start_offset: Option<u64>,
+    pub(super) retention: Option<QueueRetentionMode>,
+    pub(super) seek_offset: Option<u64>,
+    pub(super) failed: BTreeMap<u64, FailedMessage>,
+    pub(super) expired: OffsetSet,
+    pub(super) acknowledged: OffsetSet,
+    pub(super) dead_lettered: u64,
+    pub(super) dropped: u64,
+    pub(super) route: Option<DeadLetterRoute>,
+    pub(super) redriven: Option<RedrivenLetters>,
+    /// How many of the changed messages were locked, and how many were finished.
+    pub(super) unlocked: u64,
+    pub(super) reopened: u64,
+    pub(super) reason_bytes: usize,
+}
+
+impl Changes {
+    pub(super) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Returns whether the changes replace the state of every message.
+    pub(super) fn moves_queue(&self) -> bool {
+        self.start_offset.is_some() || self.seek_offset.is_some()
+    }
+
+    pub(super) fn finishes(&self, offset: u64) -> bool {
+        self.acknowledged.contains(offset) || self.expired.contains(offset)
+    }
+
+    pub(super) fn includes(&self, offset: u64) -> bool {
+        self.failed.contains_key(&offset) || self.finishes(offset)
+    }
+
+    /// Removes the changed messages from `offsets`.
+    pub(super) fn remove_from(&self, offsets: &mut OffsetSet) {
+        let failed = self.failed.keys().map(|offset| *offset..offset + 1);
+        let changed = self.acknowledged.ranges().chain(self.expired.ranges()).chain(failed);
+        changed.for_each(|range| offsets.remove(range));
+    }
+
+    pub(super) fn to_proto(&self) -> QueueChange {
+        QueueChange {
+            start_offset: self.start_offset,
+            retention: self.retention.map(Into::into),
+            seek_offset: self.seek_offset,
+            failed: self.failed.values().cloned().collect(),
+            expired: self.expired.encode(),
+            acknowledged: self.acknowledged.encode(),
+            dead_lettered: self.dead_lettered,
+            dropped: self.dropped,
+            route: self.route.clone(),
+            redriven: self.redriven.clone(),
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! Moves exhausted messages to the dead-letter topic, exactly once, through the relay.
+//!
+//! The machine hands out one [`RelayStep`] at a time for each queue. The caller performs its I/O,
+//! and returns a [`RelayResult`].
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use highwater_proto::internal::{DeadLetterRoute, FailedMessage, FailedMessageState};
+
+use super::queue::Queue;
+use crate::cluster::GroupId;
+use crate::relay::{self, Progress, Relay, Route};
+use crate::replica::queue_limits::LETTERS_PER_INTENT_MAX;
+
+/// The backoff after a step failed on this node.
+const STEP_BACKOFF: Duration = Duration::from_millis(200);
+
+/// A queue's relay. It has at most one target at a time.
+#[derive(Debug, Default)]
+pub(super) struct DeadLetters {
+    /// The messages that are stored as dead-lettering, and whose state is not changing.
+    pub(super) waiting: BTreeSet<u64>,
+    relay: Relay<u64>,
+    /// The target existed at this index of the metadata.
+    metadata_index: u64,
+    is_step_running: bool,
+    not_before: Duration,
+}
+
+/// The I/O that the relay needs next.
+#[derive(Debug)]
+pub(in crate::queues) enum RelayStep {
+    /// Find the target, and check which of these messages it accepts.
+    Prepare(Vec<u64>),
+    /// Send one batch, with a record for each letter.
+    Send { target: GroupId, metadata_index: u64, route: Route<u64>, letters: Vec<Letter> },
+}
+
+/// What a dead letter says about its message.
+#[derive(Debug)]
+pub(in crate::queues) struct Letter {
+    pub(in crate::queues) offset: u64,
+    pub(in crate::queues) deliveries: u32,
+    pub(in crate::queues) reason: String,
+}
+
+/// The messages that a target accepts.
+#[derive(Debug)]
+pub(in crate::queues) struct Intent {
+    pub(in crate::queues) target: GroupId,
+    pub(in crate::queues) metadata_index: u64,
+    /// That of the current route if the target is the same, and else a new one.
+    pub(in crate::queues) producer_id: i64,
+    pub(in crate::queues) offsets: Vec<u64>,
+}
+
+/// The result of a [`RelayStep`].
+#[derive(Debug)]
+pub(in crate::queues) enum RelayResult {
+    /// `rejected` has the messages that no topic accepts, and why.
+    Prepared {
+        intent: Option<Intent>,
+        rejected: Vec<(u64, String)>,
+    },
+    Sent(relay::Outcome),
+    TargetDeleted,
+    /// The step should be repeated later.
+    Failed,
+}
+
+impl DeadLetters {
+    pub(super) fn restore(stored: Option<&DeadLetterRoute>) -> Self {
+        let mut restored = Self::default();
+        if let Some(stored) = stored {
+            let DeadLetterRoute { producer_id, first_sequence, .. } = *stored;
+            let route = Route { producer_id, first_sequence, intent: stored.intent.clone() };
+            restored.relay.restore(stored.target_group, route);
+            restored.metadata_index = stored.metadata_index;
+        }
+        restored
+    }
+
+    fn to_proto(&self) -> DeadLetterRoute {
+        let stored = |(target_group, route): (GroupId, &Route<u64>)| DeadLetterRoute {
+            target_group,
+            metadata_index: self.metadata_index,
+            producer_id: route.producer_id,
+            first_sequence: route.first_sequence,
+            intent: route.intent.clone(),
+        };
+        self.relay.routes().next().map(stored).unwrap_or_default()
+    }
+}
+
+impl Queue {
+    /// Returns the relay's target and producer ID, if it has any.
+    pub(in crate::queues) fn relay_route(&self) -> Option<(GroupId, i64)> {
+        self.dead_letters.relay.routes().next().map(|(target, route)| (target, route.producer_id))
+    }
+
+    pub(super) fn next_relay_step_at(&self) -> Option<Duration> {
+        let letters = &self.dead_letters;
+        if letters.is_step_running || self.context.is_handed_off || self.is_moving() {
+            return None;
+        }
+        match letters.relay.unsent().next() {
+            // Only a committed intent may be sent.
+            Some(_) if self.pending.route.is_some() || self.writing.route.is_some() => None,
+            Some((_, _, at)) => Some(at.max(letters.not_before)),
+            None => (!letters.waiting.is_empty()).then_some(letters.not_before),
+        }
+    }
+
+    pub(in crate::queues) fn take_relay_step(&mut self) -> Option<RelayStep> {
+        self.next_relay_step_at().filter(|at| *at <= self.now())?;
+        self.dead_letters.is_step_running = true;
+        let unsent = self.dead_letters.relay.unsent().next();
+        let Some((target, route)) = unsent.map(|(target, route, _)| (target, route.clone())) else {
+            let waiting = self.dead_letters.waiting.iter().copied();
+            return Some(RelayStep::Prepare(waiting.take(LETTERS_PER_INTENT_MAX).collect()));
+        };
+        self.dead_letters.relay.start_attempt(target);
+        let letter = |&offset| Letter {
+            offset,
+            deliveries: self.failures(offset),
+            reason: self.reason(offset).to_owned(),
+        };
+        let letters = route.intent.iter().map(letter).collect();
+        let metadata_index = self.dead_letters.metadata_index;
+        Some(RelayStep::Send { target, metadata_index, route, letters })
+    }
+
+    pub(in crate::queues) fn finish_relay_step(&mut self, result: RelayResult) {
+        self.dead_letters.is_step_running = false;
+        match result {
+            RelayResult::Prepared { intent, rejected } => {
+                rejected.into_iter().for_each(|(offset, why)| self.give_up(offset, &why));
+                if let Some(intent) = intent {
+                    self.begin_intent(intent);
+                }
+            }
+            RelayResult::Sent(outcome) => self.finish_attempt(outcome),
+            RelayResult::TargetDeleted => {
+                self.dead_letters.relay = Relay::default();
+                self.store_route();
+            }
+            RelayResult::Failed => {
+                self.dead_letters.not_before = self.now() + STEP_BACKOFF;
+                // Only a step that sends has an intent.
+                if self.relay_route().is_some_and(|(it, _)| !self.dead_letters.relay.is_idle(it)) {
+                    self.finish_attempt(relay::Outcome::Unavailable);
+                }
+            }
+        }
+    }
+
+    fn begin_intent(&mut self, intent: Intent) {
+        let Intent { target, metadata_index, producer_id, mut offsets } = intent;
+        let letters = &mut self.dead_letters;
+        offsets.retain(|offset| letters.waiting.contains(offset));
+        if offsets.is_empty() {
+            return;
+        }
+        if letters.relay.route(target).is_none() {
+            (letters.relay, letters.metadata_index) = (Relay::default(), metadata_index);
+        }
+        letters.relay.begin(target, producer_id, offsets);
+        self.store_route();
+    }
+
+    fn finish_attempt(&mut self, outcome: relay::Outcome) {
+        let Some((target, _)) = self.relay_route() else { return };
+        let now = self.now();
+        match self.dead_letters.relay.finish_attempt(now, target, outcome) {
+            Progress::Unchanged => return,
+            Progress::Renumbered => {}
+            Progress::Delivered(offsets) => {
+                self.pending.dead_lettered += offsets.len() as u64;
+                // A seek or a late acknowledgement may have changed a message in the meantime.
+                for offset in offsets {
+                    if self.dead_letters.waiting.contains(&offset) {
+                        self.acknowledge(offset);
+                    }
+                }
+            }
+        }
+        self.store_route();
+    }
+
+    fn store_route(&mut self) {
+        self.pending.route = Some(self.dead_letters.to_proto());
+    }
+
+    /// Handles a message that no dead-letter topic accepts.
+    fn give_up(&mut self, offset: u64, why: &str) {
+        let is_waiting = self.dead_letters.waiting.contains(&offset);
+        let Some(failed) = self.failure(offset).filter(|_| is_waiting) else { return };
+        if self.definition.share_group.is_some() {
+            return self.discard(offset);
+        }
+        let stuck = FailedMessage { state: FailedMessageState::Stuck.into(), ..failed.clone() };
+        let reason = format!("{} (not dead-lettered: {why})", self.reason(offset));
+        self.store_failure(stuck, reason.trim_start());
+    }
+}

@@ -1,0 +1,184 @@
+//! Chooses messages for a worker, and locks them.
+//!
+//! A delivery has three steps, because the machine cannot read the log: [`Queue::next`] names
+//! offsets, the caller reads their records, and [`Queue::deliver`] locks those that are still
+//! ready. A caller that gives up in between leaves nothing behind.
+
+use std::ops::Range;
+
+use super::messages::{Receipt, Worker};
+use super::queue::{Lock, Queue};
+use super::stamp::Stamp;
+use crate::cluster::QueueOrder;
+
+/// What the caller should do next to serve a worker.
+#[derive(Debug, PartialEq, Eq)]
+pub(in crate::queues) enum Next {
+    /// Read these ready offsets, which ascend.
+    Read(Vec<u64>),
+    /// Read this offset, and deliver nothing else.
+    ReadAlone(u64),
+    /// Pass the keys from this offset on to [`Queue::scanned`].
+    Scan(u64),
+    /// The worker gets nothing until it is idle.
+    Drain,
+    Nothing,
+}
+
+/// A message that was locked.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::queues) struct Delivery {
+    pub(in crate::queues) receipt: Receipt,
+    pub(in crate::queues) count: u32,
+}
+
+impl Queue {
+    fn is_delivering(&self) -> bool {
+        !self.definition.settings.is_paused && !self.context.is_handed_off && !self.is_moving()
+    }
+
+    /// Returns by how many offsets the frontier should advance at most.
+    fn admissible(&self) -> u64 {
+        let room = match self.order() {
+            QueueOrder::Partition => u64::from(self.unacked() == 0),
+            QueueOrder::None | QueueOrder::Key => self.room(),
+        };
+        room.min(self.visible_end().saturating_sub(self.frontier))
+    }
+
+    fn next_unscanned(&self) -> Option<u64> {
+        self.unscanned.first().filter(|offset| *offset < self.visible_end())
+    }
+
+    /// Returns whether a worker would probably get a message.
+    pub(in crate::queues) fn is_ready(&self) -> bool {
+        let first = [self.ready.first(), self.ready_alone.first().copied(), self.unscanned.first()];
+        let has_ready = first.into_iter().flatten().any(|offset| offset < self.visible_end());
+        self.is_delivering() && (has_ready || self.admissible() > 0)
+    }
+
+    /// Returns the next step towards at most `wanted` more messages. `from` follows the offsets
+    /// that the caller has chosen, if it has any. `is_idle` refers to the worker's other partitions.
+    pub(in crate::queues) fn next(
+        &mut self,
+        worker: &Worker,
+        is_idle: bool,
+        from: Option<u64>,
+        wanted: usize,
+    ) -> Next {
+        self.requested_at = Some(self.now());
+        if !self.is_delivering() || wanted == 0 {
+            return Next::Nothing;
+        }
+        if self.locked_alone.iter().any(|offset| self.locks[offset].worker.is(worker)) {
+            return Next::Drain;
+        }
+        if let Some(offset) = self.next_unscanned() {
+            return Next::Scan(offset);
+        }
+        let end = self.visible_end();
+        let suspect = self.ready_alone.first().copied().filter(|it| *it < end && from.is_none());
+        if let Some(offset) = suspect {
+            if is_idle && !self.locks.values().any(|lock| lock.worker.is(worker)) {
+                return Next::ReadAlone(offset);
+            }
+            if self.must_drain(worker) {
+                return Next::Drain;
+            }
+        }
+        loop {
+            let ready = self.ready.within(from.unwrap_or(0)..end).flatten();
+            let ready: Vec<u64> = ready.take(wanted).collect();
+            match self.admissible().min(wanted as u64) {
+                _ if !ready.is_empty() => return Next::Read(ready),
+                0 if suspect.is_some() => return Next::Drain,
+                0 => return Next::Nothing,
+                _ if self.order() == QueueOrder::Key => return Next::Scan(self.frontier),
+                count if self.admit(self.frontier + count - 1) => {}
+                _ => return Next::Nothing,
+            }
+        }
+    }
+
+    /// Chooses one busy worker to become idle for a suspect message, while the others continue.
+    fn must_drain(&mut self, worker: &Worker) -> bool {
+        let now = self.now();
+        self.draining.take_if(|(_, until)| *until <= now);
+        let until = now + self.definition.settings.lock;
+        self.draining.get_or_insert_with(|| (worker.clone(), until)).0.is(worker)
+    }
+
+    /// Takes the offset and key of every record in `offsets`, in order. It ignores those that it
+    /// knows, and those for which it has no room.
+    pub(in crate::queues) fn scanned<'a>(
+        &mut self,
+        offsets: Range<u64>,
+        records: impl IntoIterator<Item = (u64, Option<&'a [u8]>)>,
+    ) {
+        if self.is_moving() || offsets.start > self.frontier {
+            return;
+        }
+        let mut expected = offsets.start;
+        for (offset, key) in records {
+            self.skip_gap(expected..offset);
+            expected = offset + 1;
+            if !self.admit(offset) {
+                return;
+            }
+            if !self.unscanned.contains(offset) {
+                continue;
+            }
+            self.unscanned.remove(offset..offset + 1);
+            if let Some(displaced) = key.and_then(|key| self.keys.insert(offset, key)) {
+                self.ready.remove(displaced..displaced + 1);
+                self.ready_alone.remove(&displaced);
+            }
+            match self.locks.contains_key(&offset) {
+                true => self.keys.locked(offset),
+                false => self.offer(offset),
+            }
+        }
+        self.skip_gap(expected..offsets.end);
+    }
+
+    /// Acknowledges offsets that have no message: markers, and aborted or compacted records.
+    pub(in crate::queues) fn skip_gap(&mut self, offsets: Range<u64>) {
+        if !offsets.is_empty() && !self.is_moving() && offsets.start <= self.frontier {
+            let unclaimed = self.abandon(offsets);
+            unclaimed.ranges().for_each(|range| self.pending.acknowledged.insert(range));
+        }
+    }
+
+    /// Locks those of `offsets` that are still ready, or none if the leader's lease has lapsed.
+    pub(in crate::queues) fn deliver(&mut self, worker: &Worker, offsets: &[u64]) -> Vec<Delivery> {
+        // A message that is not scanned yet may precede any of these with the same key.
+        if !self.is_delivering() || !self.context.has_lease() || self.next_unscanned().is_some() {
+            return Vec::new();
+        }
+        self.deliveries += 1;
+        let mut deliveries = Vec::with_capacity(offsets.len());
+        for &offset in offsets {
+            let is_alone = offsets.len() == 1 && self.ready_alone.contains(&offset);
+            if !is_alone && !self.ready.contains(offset) {
+                continue;
+            }
+            if is_alone {
+                self.draining = None;
+            }
+            let (epoch, failures) = (self.context.takeover.leader_epoch, self.failures(offset));
+            let stamp = Stamp::new(epoch, self.state.resets, failures, self.deliveries);
+            self.lock(offset, self.new_lock(worker, stamp));
+            let delivery_id = stamp.delivery_id(self.scope(), offset);
+            let receipt = Receipt { offset, delivery_id, generation: self.state.generation };
+            deliveries.push(Delivery { receipt, count: failures + 1 });
+        }
+        deliveries
+    }
+
+    pub(super) fn new_lock(&self, worker: &Worker, stamp: Stamp) -> Lock {
+        let settings = &self.definition.settings;
+        let limit_at = self.now() + settings.lock_max;
+        let expires_at = limit_at.min(self.now() + settings.lock);
+        Lock { worker: worker.clone(), stamp, expires_at, limit_at, orphaned_until: None }
+    }
+}

@@ -1,0 +1,149 @@
+//! Reports a queue's state, and explains why it is or is not delivering.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use highwater_proto::internal::FailedMessageState;
+use highwater_proto::v1::{self, QueueMessageState, QueuePartitionState};
+
+use super::queue::Queue;
+use crate::cluster::QueueOrder;
+
+/// A worker without a stream counts as connected for this long after a request.
+const REQUEST_MEMORY: Duration = Duration::from_secs(10);
+
+fn wire(offset: u64) -> i64 {
+    i64::try_from(offset).unwrap_or(i64::MAX)
+}
+
+impl Queue {
+    pub(in crate::queues) fn ack_floor(&self) -> u64 {
+        // Messages in flight may remain below the log start, but none can be delivered from there.
+        self.state.ack_floor().max(self.log_start())
+    }
+
+    /// Describes the queue. `has_streams` is whether any worker waits for messages on this node.
+    pub(in crate::queues) fn describe(&self, has_streams: bool) -> v1::QueuePartition {
+        let counts = self.counts();
+        let high_watermark = self.context.log.high_watermark;
+        let first_unfinished = self.state.first_unfinished();
+        let is_full = self.room() == 0 && self.frontier < self.visible_end();
+        let blocking_offset = match self.order() {
+            QueueOrder::Key => self.keys.first_blocking(),
+            QueueOrder::Partition if counts.ready > 0 && !self.is_ready() => Some(first_unfinished),
+            QueueOrder::Partition | QueueOrder::None => None,
+        };
+        let has_workers = has_streams
+            || !self.locks.is_empty()
+            || self.requested_at.is_some_and(|at| self.now() < at + REQUEST_MEMORY);
+        let state = match () {
+            () if self.definition.settings.is_paused => QueuePartitionState::Paused,
+            () if !self.grace.offsets.is_empty() => QueuePartitionState::WorkersReconnecting,
+            () if self.is_ready() && has_workers => QueuePartitionState::Flowing,
+            () if self.is_ready() => QueuePartitionState::NoWorkers,
+            () if blocking_offset.is_some() => QueuePartitionState::BlockedByKeys,
+            () if is_full => QueuePartitionState::TooManyUnacknowledged,
+            () if counts.in_flight > 0 => QueuePartitionState::AllInFlight,
+            () if counts.delayed > 0 => QueuePartitionState::Delayed,
+            () => QueuePartitionState::CaughtUp,
+        };
+        v1::QueuePartition {
+            state: state.into(),
+            counts: Some(counts),
+            start_offset: wire(self.state.start_offset),
+            ack_floor: wire(self.ack_floor()),
+            high_watermark: wire(high_watermark),
+            blocking_offset: blocking_offset.or(is_full.then_some(first_unfinished)).map(wire),
+            delayed_until_ms: self.backoffs.values().min().map(|at| self.wall_ms(*at)),
+            first_unfinished_offset: wire(first_unfinished.min(high_watermark)),
+            ..v1::QueuePartition::default()
+        }
+    }
+
+    /// Counts the committed states. A message stays in flight until its outcome is committed.
+    fn counts(&self) -> v1::QueueCounts {
+        let state = &self.state;
+        let count =
+            |wanted| state.failed().values().filter(|it| it.state() == wanted).count() as u64;
+        let in_flight = self.locks.len() as u64 + self.pending.unlocked + self.writing.unlocked;
+        let delayed = self.backoffs.len() as u64;
+        let dead_lettering = count(FailedMessageState::DeadLettering);
+        let stuck = count(FailedMessageState::Stuck);
+        let unfinished = self.context.log.high_watermark.saturating_sub(state.finished_count());
+        v1::QueueCounts {
+            ready: unfinished.saturating_sub(in_flight + delayed + dead_lettering + stuck),
+            in_flight,
+            delayed,
+            dead_lettering,
+            stuck,
+            acknowledged: state.finished_count().saturating_sub(state.start_offset + state.expired),
+            expired: state.expired,
+            dead_lettered: state.dead_lettered,
+            dropped: state.dropped,
+        }
+    }
+
+    fn wall_ms(&self, monotonic: Duration) -> i64 {
+        let remaining_ms = monotonic.saturating_sub(self.now()).as_millis();
+        self.context.now.wall_ms.saturating_add(i64::try_from(remaining_ms).unwrap_or(i64::MAX))
+    }
+
+    /// Returns the workers that hold locks, by name.
+    pub(in crate::queues) fn workers(&self) -> Vec<v1::QueueWorker> {
+        let mut held = BTreeMap::<&str, u64>::new();
+        for lock in self.locks.values() {
+            *held.entry(&lock.worker.name).or_default() += 1;
+        }
+        let worker =
+            |(name, in_flight): (&str, u64)| v1::QueueWorker { name: name.into(), in_flight };
+        held.into_iter().map(worker).collect()
+    }
+
+    /// Returns which messages are finished, in the form that a backup stores.
+    pub(in crate::queues) fn progress(&self) -> v1::QueueProgress {
+        let end_offset = self.state.end_offset();
+        let unfinished = self.state.unfinished(self.log_start().min(end_offset)..end_offset);
+        v1::QueueProgress {
+            end_offset: wire(end_offset),
+            unfinished: unfinished.ranges().flatten().map(wire).collect(),
+        }
+    }
+
+    /// Lists the messages from offset `from` on that are locked or have failed, without the fields
+    /// that only their records have. If `states` is not empty, it selects among them.
+    pub(in crate::queues) fn unfinished(
+        &self,
+        states: &[QueueMessageState],
+        from: u64,
+        count_max: usize,
+    ) -> Vec<v1::UnfinishedMessage> {
+        let locked = self.locks.range(from..).map(|(offset, _)| *offset);
+        let failed = self.state.failed().range(from..).map(|(offset, _)| *offset);
+        let offsets: BTreeSet<u64> = locked.chain(failed).collect();
+        let messages = offsets.into_iter().map(|offset| self.describe_message(offset));
+        messages
+            .filter(|it| states.is_empty() || states.contains(&it.state()))
+            .take(count_max)
+            .collect()
+    }
+
+    fn describe_message(&self, offset: u64) -> v1::UnfinishedMessage {
+        let (lock, backoff) = (self.locks.get(&offset), self.backoffs.get(&offset).copied());
+        let state = match self.failure(offset).map(|failed| failed.state()) {
+            _ if lock.is_some() => QueueMessageState::InFlight,
+            _ if backoff.is_some() => QueueMessageState::Delayed,
+            Some(FailedMessageState::DeadLettering) => QueueMessageState::DeadLettering,
+            Some(FailedMessageState::Stuck) => QueueMessageState::Stuck,
+            Some(FailedMessageState::Delayed) | None => QueueMessageState::Ready,
+        };
+        v1::UnfinishedMessage {
+            offset: wire(offset),
+            state: state.into(),
+            delivery_count: self.failures(offset) + u32::from(lock.is_some()),
+            reason: self.reason(offset).to_owned(),
+            worker: lock.map(|lock| lock.worker.name.to_string()).unwrap_or_default(),
+            until_ms: lock.map(|lock| lock.expires_at).or(backoff).map(|at| self.wall_ms(at)),
+            ..v1::UnfinishedMessage::default()
+        }
+    }
+}

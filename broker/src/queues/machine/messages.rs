@@ -1,0 +1,128 @@
+//! What workers and operators send to a queue, and what they get back.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Longer names of workers are shortened.
+const NAME_BYTES_MAX: usize = 128;
+
+/// A receiver of messages.
+#[derive(Clone, Debug)]
+pub(crate) struct Worker {
+    pub(crate) id: u64,
+    pub(crate) kind: WorkerKind,
+    /// For operators to read.
+    pub(crate) name: Arc<str>,
+}
+
+/// How a worker is connected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum WorkerKind {
+    /// By a stream. It reports its locks after reconnecting.
+    Stream,
+    /// By single requests, which have no common identity.
+    Request,
+    /// As a member of a share group.
+    Member,
+}
+
+impl Worker {
+    pub(crate) fn stream(id: u64, name: &str) -> Self {
+        Self::new(id, WorkerKind::Stream, name)
+    }
+
+    pub(crate) fn request(name: &str) -> Self {
+        Self::new(0, WorkerKind::Request, name)
+    }
+
+    pub(crate) fn member(member_id: &str) -> Self {
+        Self::new(hash(member_id), WorkerKind::Member, member_id)
+    }
+
+    fn new(id: u64, kind: WorkerKind, name: &str) -> Self {
+        Self { id, kind, name: shortened(name, NAME_BYTES_MAX).into() }
+    }
+
+    /// Returns whether both are known to be the same worker.
+    pub(super) fn is(&self, other: &Self) -> bool {
+        self.kind != WorkerKind::Request && (self.id, self.kind) == (other.id, other.kind)
+    }
+}
+
+/// Why a worker is gone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Disconnect {
+    /// It shut down. Its messages are released without counting a failure.
+    Clean,
+    /// Its stream broke. Its locks last for the grace period, unless it extends them.
+    Broken,
+    /// It cannot return. Each of its messages counts a lost worker.
+    Lost,
+}
+
+/// Identifies one delivery of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Receipt {
+    pub(crate) offset: u64,
+    pub(crate) delivery_id: u64,
+    pub(crate) generation: u64,
+}
+
+/// One action on some messages.
+#[derive(Clone, Debug)]
+pub(crate) struct Settlement {
+    pub(crate) action: Action,
+    pub(crate) receipts: Vec<Receipt>,
+}
+
+/// What a worker does with a message.
+#[derive(Clone, Debug)]
+pub(crate) enum Action {
+    Acknowledge,
+    /// The delivery failed. `delay` replaces the backoff.
+    Retry {
+        delay: Option<Duration>,
+        reason: String,
+    },
+    /// The message can never be handled.
+    Reject {
+        reason: String,
+    },
+    /// Restarts the lock, and reports it to a new stream or leader.
+    Extend,
+    /// Gives up the lock without counting a failure.
+    Release {
+        delay: Duration,
+    },
+}
+
+/// The result of an action on one message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Done,
+    /// The lock is lost.
+    Stale,
+    /// The lock is extended, but until the grace period ends another worker may have a better
+    /// claim to it.
+    Unconfirmed,
+}
+
+/// The messages that an operator retries or skips.
+#[derive(Clone, Debug)]
+pub(crate) enum Selection {
+    Offsets(Vec<u64>),
+    AllStuck,
+}
+
+/// Returns the longest prefix of `text` that has at most `bytes_max` bytes.
+pub(super) fn shortened(text: &str, bytes_max: usize) -> &str {
+    &text[..text.floor_char_boundary(bytes_max)]
+}
+
+/// Returns a hash for leader memory. It may differ between versions.
+pub(super) fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}

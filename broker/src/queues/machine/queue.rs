@@ -1,0 +1,505 @@
+//! One queue in one partition: its leader memory, and how that follows the committed state.
+//!
+//! The leader looks only at the messages below its *frontier*, which it advances when a worker
+//! wants more. The backlog above the frontier takes no memory. At most `unacked_max` offsets below
+//! it are unfinished, which bounds both this memory and the log state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_proto::internal::{
+    FailedMessage, FailedMessageState, QueueChange, QueueHandOff, QueueRetentionMode,
+};
+
+use super::changes::Changes;
+use super::dead_letters::DeadLetters;
+use super::keys::Keys;
+use super::messages::Worker;
+use super::stamp::{Scope, Stamp};
+use super::{Context, Definition, GRACE_PERIOD, GRACE_TICK, visibility};
+use crate::cluster::{QueueId, QueueOrder, QueueRetention};
+use crate::replica::queue_limits::UNACKED_GUARANTEED;
+use crate::replica::{OffsetSet, QueueState, Visibility};
+
+/// After this many lost workers, a message is delivered alone.
+pub(super) const LOST_WORKERS_MAX: u32 = 2;
+/// The shortest interval between two passes over the locks and backoffs.
+const TIMER_RESOLUTION: Duration = Duration::from_millis(10);
+
+/// A worker's hold on a message.
+#[derive(Clone, Debug)]
+pub(super) struct Lock {
+    pub(super) worker: Worker,
+    pub(super) stamp: Stamp,
+    pub(super) expires_at: Duration,
+    /// It cannot be extended beyond this time.
+    pub(super) limit_at: Duration,
+    /// While its worker has no stream: the running time at which that worker counts as lost.
+    pub(super) orphaned_until: Option<Duration>,
+}
+
+/// Messages that are not delivered because a worker that the leader does not know may hold them.
+#[derive(Debug, Default)]
+pub(super) struct Grace {
+    pub(super) offsets: OffsetSet,
+    /// In running time.
+    pub(super) until: Duration,
+}
+
+/// A queue's state on the leader of one partition.
+///
+/// Invariant: everything below but `state` concerns only unfinished messages below `frontier`. Such
+/// a message is in at most one of `ready`, `ready_alone`, `locks`, `backoffs` and the uncommitted
+/// changes. If it is in none, it waits for its order, the grace period, the relay or an operator.
+#[derive(Debug)]
+pub(in crate::queues) struct Queue {
+    pub(super) id: QueueId,
+    pub(super) definition: Definition,
+    pub(super) context: Context,
+    pub(super) state: QueueState,
+    /// The changes of the next entry, and of the entry that is being written.
+    pub(super) pending: Changes,
+    pub(super) writing: Changes,
+    pub(super) frontier: u64,
+    /// May include offsets without a message, which are discovered when they are read.
+    pub(super) ready: OffsetSet,
+    /// Ready messages that may have crashed their workers.
+    pub(super) ready_alone: BTreeSet<u64>,
+    pub(super) locks: BTreeMap<u64, Lock>,
+    /// The locked messages that were delivered alone.
+    pub(super) locked_alone: BTreeSet<u64>,
+    /// The worker that gets nothing so that it becomes idle, and until when it is waited for.
+    pub(super) draining: Option<(Worker, Duration)>,
+    /// When each delayed message becomes ready.
+    pub(super) backoffs: BTreeMap<u64, Duration>,
+    /// No lock or backoff ends before this time.
+    pub(super) next_timer: Option<Duration>,
+    /// No orphaned lock ends before this running time.
+    pub(super) next_orphan: Option<Duration>,
+    pub(super) grace: Grace,
+    pub(super) keys: Keys,
+    /// With order by key: the messages whose keys are not known yet.
+    pub(super) unscanned: OffsetSet,
+    /// The full text of the reasons that were shortened to fit in the log state.
+    pub(super) long_reasons: BTreeMap<u64, Arc<str>>,
+    pub(super) dead_letters: DeadLetters,
+    pub(super) deliveries: u64,
+    /// When a worker last requested messages.
+    pub(super) requested_at: Option<Duration>,
+}
+
+impl Queue {
+    fn new(id: QueueId, definition: &Definition, state: QueueState, context: Context) -> Self {
+        Self {
+            id,
+            definition: definition.clone(),
+            context,
+            dead_letters: DeadLetters::restore(state.route.as_ref()),
+            state,
+            pending: Changes::default(),
+            writing: Changes::default(),
+            frontier: 0,
+            ready: OffsetSet::default(),
+            ready_alone: BTreeSet::new(),
+            locks: BTreeMap::new(),
+            locked_alone: BTreeSet::new(),
+            draining: None,
+            backoffs: BTreeMap::new(),
+            next_timer: None,
+            next_orphan: None,
+            grace: Grace::default(),
+            keys: Keys::default(),
+            unscanned: OffsetSet::default(),
+            long_reasons: BTreeMap::new(),
+            deliveries: 0,
+            requested_at: None,
+        }
+    }
+
+    pub(super) fn create(
+        id: QueueId,
+        definition: &Definition,
+        start: u64,
+        context: Context,
+    ) -> Self {
+        let mut queue = Self::new(id, definition, QueueState::default(), context);
+        queue.pending.start_offset = Some(start);
+        queue.pending.retention = Some(retention_mode(definition));
+        queue
+    }
+
+    /// Takes over a queue from an earlier leader.
+    pub(super) fn load(
+        id: QueueId,
+        definition: &Definition,
+        state: QueueState,
+        hand_off: Option<&QueueHandOff>,
+        context: Context,
+    ) -> Self {
+        let mut queue = Self::new(id, definition, state, context);
+        if hand_off.is_none() && definition.share_group.is_none() {
+            queue.start_grace_period(queue.state.unfinished(0..context.takeover.offset));
+        }
+        queue.rebuild();
+        if let Some(hand_off) = hand_off {
+            queue.take_over_locks(hand_off);
+        }
+        queue.configure(definition);
+        queue
+    }
+
+    pub(super) fn configure(&mut self, definition: &Definition) {
+        self.definition.clone_from(definition);
+        let stored = self.pending.retention.or(self.writing.retention);
+        let retention = retention_mode(definition);
+        if retention != stored.unwrap_or(self.state.retention) {
+            self.pending.retention = Some(retention);
+        }
+    }
+
+    pub(in crate::queues) fn definition(&self) -> &Definition {
+        &self.definition
+    }
+
+    /// Returns whether the queue's starting offset is committed.
+    pub(in crate::queues) fn is_started(&self) -> bool {
+        self.pending.start_offset.is_none() && self.writing.start_offset.is_none()
+    }
+
+    pub(in crate::queues) fn visibility(&self) -> Visibility {
+        visibility(&self.definition.settings)
+    }
+
+    pub(super) fn now(&self) -> Duration {
+        self.context.now.monotonic
+    }
+
+    pub(super) fn order(&self) -> QueueOrder {
+        self.definition.settings.order
+    }
+
+    pub(super) fn scope(&self) -> Scope {
+        [self.context.takeover.raft_group, self.id, self.state.generation]
+    }
+
+    /// Returns the first retained offset. A new leader's log may not show a recent deletion yet.
+    pub(super) fn log_start(&self) -> u64 {
+        self.context.log.start_offset.max(self.state.expired_end_offset)
+    }
+
+    /// Returns the first offset that cannot be delivered yet.
+    pub(super) fn visible_end(&self) -> u64 {
+        match self.definition.settings.is_uncommitted {
+            true => self.context.log.high_watermark,
+            false => self.context.log.stable_offset,
+        }
+    }
+
+    /// Returns whether a start or a seek is about to replace the state of every message.
+    pub(super) fn is_moving(&self) -> bool {
+        self.pending.moves_queue() || self.writing.moves_queue()
+    }
+
+    pub(super) fn is_changing(&self, offset: u64) -> bool {
+        self.pending.includes(offset) || self.writing.includes(offset)
+    }
+
+    /// Returns whether the message is finished, or will be once the changes so far are committed.
+    pub(super) fn is_finishing(&self, offset: u64) -> bool {
+        self.state.is_finished(offset)
+            || self.pending.finishes(offset)
+            || self.writing.finishes(offset)
+    }
+
+    pub(super) fn failure(&self, offset: u64) -> Option<&FailedMessage> {
+        self.state.failed().get(&offset)
+    }
+
+    pub(super) fn failures(&self, offset: u64) -> u32 {
+        self.failure(offset).map_or(0, |failed| failed.failures)
+    }
+
+    /// Returns whether the message is stuck or on its way to the dead-letter topic.
+    pub(super) fn is_exhausted(&self, offset: u64) -> bool {
+        self.failure(offset).is_some_and(|failed| failed.state() != FailedMessageState::Delayed)
+    }
+
+    fn is_suspect(&self, offset: u64) -> bool {
+        self.failure(offset).is_some_and(|failed| failed.lost_workers >= LOST_WORKERS_MAX)
+    }
+
+    /// Returns the number of unfinished offsets below the frontier.
+    pub(super) fn unacked(&self) -> u64 {
+        let reopening = self.pending.reopened + self.writing.reopened;
+        self.frontier.saturating_sub(self.state.finished_count()) + reopening
+    }
+
+    /// Returns by how much [`Self::unacked`] may grow.
+    pub(super) fn room(&self) -> u64 {
+        let share = self.context.unacked_share.max(UNACKED_GUARANTEED);
+        share.min(self.definition.settings.unacked_max.into()).saturating_sub(self.unacked())
+    }
+
+    pub(super) fn reason_bytes(&self) -> usize {
+        self.state.reason_bytes() + self.pending.reason_bytes + self.writing.reason_bytes
+    }
+
+    /// Moves the frontier past `offset`, unless that would exceed the limit.
+    pub(super) fn admit(&mut self, offset: u64) -> bool {
+        let is_admitted = offset < self.frontier || offset - self.frontier < self.room();
+        if is_admitted {
+            self.advance_frontier(offset + 1);
+        }
+        is_admitted
+    }
+
+    pub(super) fn advance_frontier(&mut self, end: u64) {
+        if end <= self.frontier {
+            return;
+        }
+        let admitted = std::mem::replace(&mut self.frontier, end)..end;
+        match self.order() {
+            QueueOrder::Key => self.unscanned.insert(admitted),
+            QueueOrder::None if self.grace.offsets.is_empty() => self.ready.insert(admitted),
+            QueueOrder::None | QueueOrder::Partition => admitted.for_each(|it| self.offer(it)),
+        }
+    }
+
+    /// Returns whether the queue's order lets the message be in flight, as far as keys are known.
+    pub(super) fn is_in_order(&self, offset: u64) -> bool {
+        match self.order() {
+            QueueOrder::None => true,
+            QueueOrder::Key => self.keys.allows(offset),
+            QueueOrder::Partition => {
+                self.locks.is_empty() && offset == self.state.first_unfinished()
+            }
+        }
+    }
+
+    /// Makes a message ready, unless anything holds it back. Each event that removes an obstacle
+    /// calls this.
+    pub(super) fn offer(&mut self, offset: u64) {
+        let is_held_back = offset >= self.frontier
+            || self.locks.contains_key(&offset)
+            || self.backoffs.contains_key(&offset)
+            || self.grace.offsets.contains(offset)
+            || self.unscanned.contains(offset)
+            || self.state.is_finished(offset)
+            || self.is_changing(offset)
+            || self.is_exhausted(offset)
+            || !self.is_in_order(offset);
+        match (is_held_back, self.is_suspect(offset)) {
+            (true, _) => {}
+            (false, true) => _ = self.ready_alone.insert(offset),
+            (false, false) => self.ready.insert(offset..offset + 1),
+        }
+    }
+
+    /// Offers the message that is first in the same order as `offset`, which may be that message.
+    pub(super) fn offer_first_like(&mut self, offset: u64) {
+        self.offer(match self.order() {
+            QueueOrder::None => offset,
+            QueueOrder::Key => self.keys.oldest_like(offset),
+            QueueOrder::Partition => self.state.first_unfinished(),
+        });
+    }
+
+    fn offer_all(&mut self) {
+        self.unclaimed(0..self.frontier).ranges().flatten().for_each(|offset| self.offer(offset));
+    }
+
+    /// Makes messages neither ready nor delayed.
+    pub(super) fn withdraw(&mut self, offsets: Range<u64>) {
+        self.ready.remove(offsets.clone());
+        self.ready_alone.extract_if(offsets.clone(), |_| true).for_each(drop);
+        self.backoffs.extract_if(offsets, |_, _| true).for_each(drop);
+    }
+
+    /// Returns the unfinished offsets that no worker, uncommitted change or relay is dealing with.
+    fn unclaimed(&self, bounds: Range<u64>) -> OffsetSet {
+        let mut offsets = self.state.unfinished(bounds.clone());
+        if !offsets.is_empty() {
+            let locked = self.locks.range(bounds.clone()).map(|(offset, _)| offset);
+            let claimed = locked.chain(self.dead_letters.waiting.range(bounds));
+            claimed.for_each(|offset| offsets.remove(*offset..offset + 1));
+            self.pending.remove_from(&mut offsets);
+            self.writing.remove_from(&mut offsets);
+        }
+        offsets
+    }
+
+    /// Stops delivering offsets that have no message, and returns those that must be finished. They
+    /// must not start above the frontier.
+    pub(super) fn abandon(&mut self, offsets: Range<u64>) -> OffsetSet {
+        self.frontier = self.frontier.max(offsets.end);
+        self.unscanned.remove(offsets.clone());
+        let unclaimed = self.unclaimed(offsets);
+        unclaimed.ranges().for_each(|range| self.withdraw(range));
+        unclaimed
+    }
+
+    pub(super) fn lock(&mut self, offset: u64, lock: Lock) {
+        self.withdraw(offset..offset + 1);
+        self.keys.locked(offset);
+        if self.is_suspect(offset) {
+            self.locked_alone.insert(offset);
+        }
+        self.set_timer(lock.expires_at);
+        self.next_orphan = self.next_orphan.into_iter().chain(lock.orphaned_until).min();
+        self.locks.insert(offset, lock);
+    }
+
+    /// Removes a message's lock, and returns whether it had one.
+    pub(super) fn unlock(&mut self, offset: u64) -> bool {
+        self.keys.unlocked(offset);
+        self.locked_alone.remove(&offset);
+        self.locks.remove(&offset).is_some()
+    }
+
+    fn set_timer(&mut self, at: Duration) {
+        self.next_timer = Some(self.next_timer.map_or(at, |next| next.min(at)));
+    }
+
+    pub(super) fn start_grace_period(&mut self, offsets: OffsetSet) {
+        if !offsets.is_empty() {
+            offsets.ranges().for_each(|range| self.grace.offsets.insert(range));
+            self.grace.until = self.context.running + GRACE_PERIOD;
+        }
+    }
+
+    /// Forgets everything about single messages.
+    pub(super) fn clear(&mut self) {
+        (self.ready, self.ready_alone, self.locks, self.locked_alone) = Default::default();
+        (self.backoffs, self.keys, self.unscanned, self.long_reasons) = Default::default();
+        self.dead_letters.waiting.clear();
+    }
+
+    /// Derives the leader memory from the committed state.
+    fn rebuild(&mut self) {
+        self.clear();
+        self.frontier = self.state.end_offset();
+        if self.order() == QueueOrder::Key {
+            self.unscanned = self.state.unfinished(0..self.frontier);
+        }
+        let now_ms = self.context.now.wall_ms;
+        let waited =
+            |it: &FailedMessage| now_ms.saturating_sub(it.stored_at_ms).max(0).unsigned_abs();
+        let failed: Vec<_> =
+            self.state.failed().values().map(|it| (it.offset, waited(it))).collect();
+        for (offset, waited_ms) in failed {
+            self.follow_failure(offset, waited_ms);
+        }
+        self.offer_all();
+    }
+
+    /// Starts the backoff of a failed message, or passes it to the relay.
+    fn follow_failure(&mut self, offset: u64, waited_ms: u64) {
+        let Some(failed) = self.failure(offset).filter(|_| !self.is_changing(offset)) else {
+            return;
+        };
+        let delay = Duration::from_millis(u64::from(failed.delay_ms).saturating_sub(waited_ms));
+        match failed.state() {
+            FailedMessageState::Delayed if !delay.is_zero() => {
+                self.backoffs.insert(offset, self.now() + delay);
+                self.set_timer(self.now() + delay);
+            }
+            FailedMessageState::DeadLettering => _ = self.dead_letters.waiting.insert(offset),
+            FailedMessageState::Delayed | FailedMessageState::Stuck => {}
+        }
+    }
+
+    pub(super) fn take_change(&mut self) -> QueueChange {
+        self.writing = std::mem::take(&mut self.pending);
+        self.writing.to_proto()
+    }
+
+    pub(super) fn committed(&mut self, change: &QueueChange, append_time_ms: i64) {
+        let changes = std::mem::take(&mut self.writing);
+        let failed = changes.failed.keys().copied();
+        let reopened: Vec<u64> = failed.clone().filter(|it| self.state.is_finished(*it)).collect();
+        self.state.apply(change, append_time_ms);
+        if self.is_moving() {
+            return;
+        }
+        if changes.moves_queue() {
+            return self.rebuild();
+        }
+        for offset in reopened {
+            match self.order() {
+                QueueOrder::None => {}
+                QueueOrder::Key => self.unscanned.insert(offset..offset + 1),
+                QueueOrder::Partition => self.withdraw_later(offset),
+            }
+        }
+        for offset in failed.clone() {
+            self.follow_failure(offset, 0);
+        }
+        failed.for_each(|offset| self.offer_first_like(offset));
+        for range in changes.acknowledged.ranges().chain(changes.expired.ranges()) {
+            self.unscanned.remove(range.clone());
+            self.grace.offsets.remove(range.clone());
+            self.long_reasons.extract_if(range.clone(), |_, _| true).for_each(drop);
+            self.keys.remove(range).into_iter().for_each(|next| self.offer(next));
+        }
+        if self.order() == QueueOrder::Partition {
+            self.offer(self.state.first_unfinished());
+        }
+    }
+
+    /// Makes the messages after a reopened one wait for it.
+    fn withdraw_later(&mut self, offset: u64) {
+        self.ready.remove(offset..u64::MAX);
+        self.ready_alone.retain(|other| *other < offset);
+    }
+
+    /// Finishes the messages that retention has deleted, except those that are in flight.
+    pub(in crate::queues) fn expire_deleted(&mut self) {
+        if !self.is_moving() && self.state.first_unfinished() < self.log_start() {
+            let deleted = self.abandon(0..self.log_start());
+            deleted.ranges().for_each(|range| self.pending.expired.insert(range));
+        }
+    }
+
+    pub(super) fn tick(&mut self) {
+        if self.is_moving() {
+            return;
+        }
+        let (now, running) = (self.now(), self.context.running);
+        self.expire_deleted();
+        if !self.grace.offsets.is_empty() && running >= self.grace.until {
+            self.grace = Grace::default();
+            self.offer_all();
+        }
+        if self.next_timer.is_some_and(|at| at <= now)
+            || self.next_orphan.is_some_and(|at| at <= running)
+        {
+            self.expire_locks();
+            let due: Vec<_> = self.backoffs.extract_if(.., |_, at| *at <= now).collect();
+            due.into_iter().for_each(|(offset, _)| self.offer(offset));
+            let expiries = self.locks.values().map(|lock| lock.expires_at);
+            let next = expiries.chain(self.backoffs.values().copied()).min();
+            self.next_timer = next.map(|at| at.max(now + TIMER_RESOLUTION));
+            self.next_orphan = self.locks.values().filter_map(|lock| lock.orphaned_until).min();
+        }
+    }
+
+    /// Returns the monotonic time by which the queue needs a tick.
+    pub(in crate::queues) fn next_deadline(&self) -> Option<Duration> {
+        if self.is_moving() {
+            return None;
+        }
+        let is_in_grace = !self.grace.offsets.is_empty() || self.next_orphan.is_some();
+        let grace = is_in_grace.then(|| self.now() + GRACE_TICK);
+        [self.next_timer, grace, self.next_relay_step_at()].into_iter().flatten().min()
+    }
+}
+
+fn retention_mode(definition: &Definition) -> QueueRetentionMode {
+    match definition.settings.retention {
+        QueueRetention::Topic => QueueRetentionMode::Topic,
+        QueueRetention::Hold => QueueRetentionMode::Hold,
+        QueueRetention::Acknowledged => QueueRetentionMode::Acknowledged,
+    }
+}

@@ -1,0 +1,270 @@
+//! Ends and extends locks: by a worker's action, by its disconnection, or by time.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use highwater_proto::internal::{FailedMessage, FailedMessageState};
+
+use super::messages::{Action, Disconnect, Outcome, Receipt, Settlement, Worker, shortened};
+use super::queue::{LOST_WORKERS_MAX, Queue};
+use super::stamp::Stamp;
+use super::{GRACE_PERIOD, LOCK_RELIANCE};
+use crate::cluster::{OnFailure, QUEUE_DELAYS};
+
+/// Longer reasons are shortened.
+const REASON_BYTES_MAX: usize = 1_024;
+/// A stored reason takes at most this fraction of the space that is left for reasons.
+const REASON_ROOM_DIVISOR: usize = 128;
+
+/// Why a delivery failed.
+#[derive(Clone, Copy)]
+enum Failure<'a> {
+    Retried { delay: Option<Duration>, reason: &'a str },
+    Rejected { reason: &'a str },
+    LockExpired,
+    WorkerLost,
+}
+
+impl Queue {
+    /// Applies the actions in order, and returns one outcome for each receipt.
+    pub(in crate::queues) fn settle(
+        &mut self,
+        worker: &Worker,
+        settlements: &[Settlement],
+    ) -> Vec<Outcome> {
+        let receipts = settlements.iter().flat_map(|settlement| {
+            settlement.receipts.iter().map(|receipt| (&settlement.action, *receipt))
+        });
+        receipts.map(|(action, receipt)| self.settle_one(worker, action, receipt)).collect()
+    }
+
+    fn settle_one(&mut self, worker: &Worker, action: &Action, receipt: Receipt) -> Outcome {
+        let Receipt { offset, delivery_id, generation } = receipt;
+        let is_current = generation == self.state.generation && !self.is_moving();
+        let Some(stamp) = Stamp::of(delivery_id, self.scope(), offset).filter(|_| is_current)
+        else {
+            return Outcome::Stale;
+        };
+        let lock = self.locks.get(&offset);
+        let is_valid = match (action, lock) {
+            (_, Some(lock)) if lock.stamp == stamp => true,
+            (Action::Acknowledge, Some(lock)) => lock.worker.is(worker),
+            (Action::Acknowledge, None) if self.is_finishing(offset) => return Outcome::Done,
+            (Action::Acknowledge, None) => self.admit_delivered(offset),
+            _ => self.adopt(worker, offset, stamp),
+        };
+        if is_valid { self.act(worker, action, offset) } else { Outcome::Stale }
+    }
+
+    /// Admits a message that an earlier leader may have delivered.
+    fn admit_delivered(&mut self, offset: u64) -> bool {
+        offset < self.frontier.max(self.context.takeover.offset) && self.admit(offset)
+    }
+
+    /// Restores a lock that an earlier leader granted, unless it is known to have ended.
+    fn adopt(&mut self, worker: &Worker, offset: u64, stamp: Stamp) -> bool {
+        let is_free = match self.locks.get(&offset) {
+            Some(lock) => self.is_disputable(offset, lock.stamp) && lock.stamp.0 < stamp.0,
+            None => self.is_in_order(offset),
+        };
+        let is_adopted = is_free
+            && !stamp.has_epoch(self.context.takeover.leader_epoch)
+            && stamp.has_failures(self.failures(offset))
+            && !self.state.is_finished(offset)
+            && !self.is_changing(offset)
+            && !self.is_exhausted(offset)
+            && self.admit_delivered(offset);
+        if is_adopted {
+            self.lock(offset, self.new_lock(worker, stamp));
+        }
+        is_adopted
+    }
+
+    /// Returns whether another worker may hold a newer lock that it has not reported yet. A leader
+    /// stores a failure before it redelivers a message that it has locked. But it redelivers without
+    /// a trace those that earlier leaders locked, and an operator can reset the count of failures.
+    fn is_disputable(&self, offset: u64, stamp: Stamp) -> bool {
+        self.grace.offsets.contains(offset)
+            && !(stamp.has_epoch(self.context.takeover.previous_epoch)
+                && stamp.has_resets(self.state.resets))
+    }
+
+    /// Applies a share group member's actions. Returns false, and changes nothing, if the member
+    /// does not hold one of the offsets from the ack floor on.
+    pub(in crate::queues) fn settle_ranges(
+        &mut self,
+        worker: &Worker,
+        ranges: &[(Range<u64>, Action)],
+    ) -> bool {
+        let floor = self.ack_floor();
+        let (mut held, mut previous_end) = (Vec::new(), 0);
+        for (range, action) in ranges {
+            if range.is_empty() || range.start < std::mem::replace(&mut previous_end, range.end) {
+                return false;
+            }
+            let mut missing = range.end.saturating_sub(range.start.max(floor));
+            for (offset, _) in self.locks.range(range.clone()).filter(|it| it.1.worker.is(worker)) {
+                missing -= u64::from(*offset >= floor);
+                held.push((*offset, action));
+            }
+            if missing > 0 {
+                return false;
+            }
+        }
+        for (offset, action) in held {
+            self.act(worker, action, offset);
+        }
+        true
+    }
+
+    fn act(&mut self, worker: &Worker, action: &Action, offset: u64) -> Outcome {
+        match action {
+            Action::Acknowledge => self.acknowledge(offset),
+            Action::Retry { delay, reason } => {
+                self.fail(offset, Failure::Retried { delay: *delay, reason });
+            }
+            Action::Reject { reason } => self.fail(offset, Failure::Rejected { reason }),
+            Action::Release { delay } => self.release(offset, *delay),
+            Action::Extend => return self.extend(worker, offset),
+        }
+        Outcome::Done
+    }
+
+    pub(super) fn acknowledge(&mut self, offset: u64) {
+        self.detach(offset);
+        self.pending.acknowledged.insert(offset..offset + 1);
+    }
+
+    /// Takes a message from whatever deals with it, before its new state is stored.
+    fn detach(&mut self, offset: u64) {
+        if self.unlock(offset) {
+            self.pending.unlocked += 1;
+        } else {
+            self.withdraw(offset..offset + 1);
+            self.dead_letters.waiting.remove(&offset);
+        }
+    }
+
+    fn extend(&mut self, worker: &Worker, offset: u64) -> Outcome {
+        let (now, duration) = (self.now(), self.definition.settings.lock);
+        let Some(lock) = self.locks.get_mut(&offset) else { return Outcome::Stale };
+        lock.worker.clone_from(worker);
+        lock.orphaned_until = None;
+        lock.expires_at = lock.expires_at.max(lock.limit_at.min(now + duration));
+        let (stamp, expires_at) = (lock.stamp, lock.expires_at);
+        if expires_at < now + duration.min(LOCK_RELIANCE) {
+            // It reaches `lock_max` before the worker would stop relying on a confirmation.
+            Outcome::Stale
+        } else if self.is_disputable(offset, stamp) {
+            Outcome::Unconfirmed
+        } else {
+            Outcome::Done
+        }
+    }
+
+    fn release(&mut self, offset: u64, delay: Duration) {
+        if delay.is_zero() {
+            self.unlock(offset);
+            return self.offer_first_like(offset);
+        }
+        let before = self.failure(offset).cloned().unwrap_or_default();
+        let reason = self.reason(offset).to_owned();
+        self.store_failure(FailedMessage { offset, delay_ms: delay_ms(delay), ..before }, &reason);
+    }
+
+    fn fail(&mut self, offset: u64, failure: Failure<'_>) {
+        let settings = &self.definition.settings;
+        let failures = self.failures(offset).saturating_add(1);
+        let (delay, reason) = match failure {
+            Failure::Retried { delay, reason } => {
+                let backoff = settings.backoff.saturating_mul(1 << (failures - 1).min(31));
+                (delay.unwrap_or(backoff.min(settings.backoff_max)), reason)
+            }
+            Failure::Rejected { reason } => (Duration::ZERO, reason),
+            Failure::LockExpired => (Duration::ZERO, "the lock expired"),
+            Failure::WorkerLost => (Duration::ZERO, "the worker disconnected"),
+        };
+        let is_exhausted =
+            matches!(failure, Failure::Rejected { .. }) || failures >= settings.max_deliveries;
+        let (state, delay) = match settings.on_failure {
+            _ if !is_exhausted => (FailedMessageState::Delayed, delay),
+            OnFailure::DeadLetter => (FailedMessageState::DeadLettering, Duration::ZERO),
+            OnFailure::Keep => (FailedMessageState::Stuck, Duration::ZERO),
+            OnFailure::Drop => return self.discard(offset),
+        };
+        let lost_workers = self.failure(offset).map_or(0, |before| before.lost_workers)
+            + u32::from(matches!(failure, Failure::WorkerLost));
+        let failed = FailedMessage {
+            offset,
+            state: state.into(),
+            failures,
+            lost_workers: lost_workers.min(LOST_WORKERS_MAX),
+            delay_ms: delay_ms(delay),
+            ..FailedMessage::default()
+        };
+        self.store_failure(failed, reason);
+    }
+
+    pub(super) fn discard(&mut self, offset: u64) {
+        self.acknowledge(offset);
+        self.pending.dropped += 1;
+    }
+
+    /// Stores a message's new state, with as much of `reason` as the log state has room for.
+    pub(super) fn store_failure(&mut self, failed: FailedMessage, reason: &str) {
+        let offset = failed.offset;
+        self.detach(offset);
+        let reason = shortened(reason, REASON_BYTES_MAX);
+        let stored = shortened(reason, self.context.reason_room / REASON_ROOM_DIVISOR);
+        match stored.len() < reason.len() {
+            true => self.long_reasons.insert(offset, reason.into()),
+            false => self.long_reasons.remove(&offset),
+        };
+        self.context.reason_room -= stored.len();
+        self.pending.reason_bytes += stored.len();
+        let failed = FailedMessage { reason: stored.to_owned(), stored_at_ms: 0, ..failed };
+        self.pending.failed.insert(offset, failed);
+    }
+
+    /// Returns why the message's last delivery failed.
+    pub(super) fn reason(&self, offset: u64) -> &str {
+        let stored = self.failure(offset).map_or("", |failed| failed.reason.as_str());
+        self.long_reasons.get(&offset).map_or(stored, |reason| reason)
+    }
+
+    pub(in crate::queues) fn disconnect(&mut self, worker: &Worker, how: Disconnect) {
+        self.draining.take_if(|(draining, _)| draining.is(worker));
+        let held = self.locks.iter().filter(|(_, lock)| lock.worker.is(worker));
+        let held: Vec<u64> = held.map(|(offset, _)| *offset).collect();
+        for offset in held {
+            match how {
+                Disconnect::Clean => self.release(offset, Duration::ZERO),
+                Disconnect::Lost => self.fail(offset, Failure::WorkerLost),
+                Disconnect::Broken => {
+                    let until = self.context.running + GRACE_PERIOD;
+                    self.next_orphan.get_or_insert(until);
+                    self.locks
+                        .entry(offset)
+                        .and_modify(|it| _ = it.orphaned_until.get_or_insert(until));
+                }
+            }
+        }
+    }
+
+    pub(super) fn expire_locks(&mut self) {
+        let (now, running) = (self.now(), self.context.running);
+        let ended = self.locks.iter().filter_map(|(offset, lock)| match lock.orphaned_until {
+            Some(until) if until <= running || lock.expires_at <= now => {
+                Some((*offset, Failure::WorkerLost))
+            }
+            _ => (lock.expires_at <= now).then_some((*offset, Failure::LockExpired)),
+        });
+        for (offset, failure) in ended.collect::<Vec<_>>() {
+            self.fail(offset, failure);
+        }
+    }
+}
+
+fn delay_ms(delay: Duration) -> u32 {
+    u32::try_from(delay.min(*QUEUE_DELAYS.end()).as_millis()).unwrap_or(u32::MAX)
+}

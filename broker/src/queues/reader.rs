@@ -1,0 +1,211 @@
+//! Reads a partition's records by offset. A small cache lets many workers share a batch that was
+//! verified and decompressed once.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+use std::time::Duration;
+
+use bytes::Bytes;
+use highwater_proto::batch::{BatchHeader, RecordView};
+
+use crate::budget::{BatchKey, Parts};
+use crate::env::Tasks;
+use crate::error::BrokerError;
+use crate::replica::{PartitionHandle, Source, Visibility};
+
+/// The size of one read from the log.
+const READ_BYTES: u64 = 128 << 10;
+/// The cache exceeds this size only by the batch in use and by one read.
+const CACHE_BYTES_MAX: usize = 1 << 20;
+
+/// A stored batch, or a range of offsets without one.
+#[derive(Debug, Default)]
+struct Span {
+    start: u64,
+    batch: Option<Bytes>,
+    parts: Option<Parts>,
+    /// The index and the records of the part that was decoded last.
+    decoded: Option<(usize, Vec<RecordView>)>,
+}
+
+impl Span {
+    fn memory_bytes(&self) -> usize {
+        let parts = self.parts.iter().flat_map(|parts| parts.iter());
+        let decoded = self.decoded.as_ref().map_or(0, |(_, records)| size_of_val(&records[..]));
+        let stored = self.batch.as_ref().map_or(0, Bytes::len);
+        size_of::<Self>() + decoded + stored.max(parts.map(|part| part.decompressed_bytes()).sum())
+    }
+}
+
+/// The records from a requested offset up to `end`. Other offsets before `end` have no record.
+pub(super) struct Records<'a> {
+    pub(super) records: &'a [RecordView],
+    pub(super) end: u64,
+}
+
+/// Reads one partition on its leader.
+#[derive(Debug)]
+pub(super) struct Reader {
+    handle: PartitionHandle,
+    topic: String,
+    tasks: Tasks,
+    visibility: Visibility,
+    /// By end offset.
+    cache: BTreeMap<u64, Span>,
+    cache_bytes: usize,
+    /// When the cache was first seen unused since its last use.
+    idle_since: Option<Duration>,
+}
+
+/// Returns a stored record's offset, which is never negative.
+pub(super) fn offset_of(record: &RecordView) -> u64 {
+    record.offset.cast_unsigned()
+}
+
+impl Reader {
+    pub(super) fn new(handle: PartitionHandle, topic: String, tasks: Tasks) -> Self {
+        Self {
+            handle,
+            topic,
+            tasks,
+            visibility: Visibility::Committed,
+            cache: BTreeMap::new(),
+            cache_bytes: 0,
+            idle_since: None,
+        }
+    }
+
+    pub(super) fn set_visibility(&mut self, visibility: Visibility) {
+        if std::mem::replace(&mut self.visibility, visibility) != visibility {
+            self.clear();
+        }
+    }
+
+    fn clear(&mut self) {
+        (self.cache, self.cache_bytes) = (BTreeMap::new(), 0);
+    }
+
+    /// Drops the cache if it was unused for `idle`. Returns when to check again, if at all.
+    pub(super) fn drop_cache_if_idle(&mut self, now: Duration, idle: Duration) -> Option<Duration> {
+        let due = *self.idle_since.get_or_insert(now) + idle;
+        if due <= now {
+            self.clear();
+        }
+        (!self.cache.is_empty()).then_some(due)
+    }
+
+    /// Returns the end of the batch or gap that contains `offset`, and the batch. Returns `None` if
+    /// the offset is not readable yet.
+    pub(super) fn batch(
+        &mut self,
+        offset: u64,
+    ) -> Result<Option<(u64, Option<Bytes>)>, BrokerError> {
+        Ok(self.find(offset)?.map(|end| (end, self.cache[&end].batch.clone())))
+    }
+
+    /// Returns at least the record at `offset`, if it has one, or `None` if it is not readable yet.
+    pub(super) async fn records(
+        &mut self,
+        offset: u64,
+    ) -> Result<Option<Records<'_>>, BrokerError> {
+        let Some(key) = self.find(offset)? else { return Ok(None) };
+        if let Span { batch: Some(batch), parts: None, .. } = &self.cache[&key] {
+            let parts = self.split(batch.clone()).await?;
+            self.update(key, |span| span.parts = Some(parts));
+        }
+        let span = &self.cache[&key];
+        let parts = span.parts.as_deref().unwrap_or_default();
+        let index = parts.partition_point(|part| part.last_offset().cast_unsigned() < offset);
+        let Some(part) = parts.get(index) else {
+            return Ok(Some(Records { records: &[], end: key }));
+        };
+        let end = part.last_offset().cast_unsigned() + 1;
+        if span.decoded.as_ref().is_none_or(|(decoded, _)| *decoded != index) {
+            let records = part.records().and_then(Iterator::collect).map_err(|error| {
+                BrokerError::Internal(format!(
+                    "the record at offset {offset} cannot be read: {error}"
+                ))
+            })?;
+            self.update(key, |span| span.decoded = Some((index, records)));
+        }
+        let records = self.cache[&key].decoded.as_ref().map_or(&[][..], |(_, records)| records);
+        let first = records.partition_point(|record| offset_of(record) < offset);
+        Ok(Some(Records { records: &records[first..], end }))
+    }
+
+    /// Returns the record at `offset`, unless retention or compaction has deleted it.
+    pub(super) async fn record(&mut self, offset: u64) -> Result<Option<RecordView>, BrokerError> {
+        match self.records(offset).await {
+            Ok(found) => {
+                let first = found.and_then(|found| found.records.first());
+                Ok(first.filter(|record| offset_of(record) == offset).cloned())
+            }
+            Err(BrokerError::OffsetOutOfRange { .. }) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn split(&self, batch: Bytes) -> Result<Parts, BrokerError> {
+        let key = BatchKey::new(self.handle.group(), &BatchHeader::read(&batch)?);
+        let decompressor = self.handle.decompressor();
+        match decompressor.try_parts(&self.topic, key, &batch)? {
+            Some(parts) => Ok(parts),
+            None => decompressor.parts(&self.tasks, &self.topic, key, batch).await,
+        }
+    }
+
+    /// Caches the span that contains `offset`, and returns its key.
+    fn find(&mut self, offset: u64) -> Result<Option<u64>, BrokerError> {
+        self.idle_since = None;
+        if let Some(end) = self.cached(offset) {
+            return Ok(Some(end));
+        }
+        let read = self.handle.read_visible(offset, READ_BYTES, Source::Leader, self.visibility)?;
+        self.evict(None);
+        let mut start = offset;
+        for entry in read.entries {
+            let end = entry.end_offset();
+            self.insert(entry.base_offset, Span { start, ..Span::default() });
+            let batch = Some(entry.payload);
+            self.insert(end, Span { start: entry.base_offset, batch, ..Span::default() });
+            start = end;
+        }
+        self.insert(read.next_offset, Span { start, ..Span::default() });
+        Ok(self.cached(offset))
+    }
+
+    fn cached(&self, offset: u64) -> Option<u64> {
+        let (end, span) = self.cache.range((Excluded(offset), Unbounded)).next()?;
+        (span.start <= offset).then_some(*end)
+    }
+
+    /// Adds a span, in place of any that it overlaps.
+    fn insert(&mut self, end: u64, span: Span) {
+        if span.start >= end {
+            return;
+        }
+        for (_, old) in self.cache.extract_if(span.start + 1..=end, |_, _| true) {
+            self.cache_bytes -= old.memory_bytes();
+        }
+        self.cache_bytes += span.memory_bytes();
+        self.cache.insert(end, span);
+    }
+
+    fn update(&mut self, key: u64, change: impl FnOnce(&mut Span)) {
+        if let Some(span) = self.cache.get_mut(&key) {
+            self.cache_bytes -= span.memory_bytes();
+            change(span);
+            self.cache_bytes += span.memory_bytes();
+        }
+        self.evict(Some(key));
+    }
+
+    /// Evicts the lowest offsets, which were usually delivered first.
+    fn evict(&mut self, keep: Option<u64>) {
+        while self.cache_bytes > CACHE_BYTES_MAX
+            && let Some(key) = self.cache.keys().copied().find(|key| Some(*key) != keep)
+        {
+            self.cache_bytes -= self.cache.remove(&key).map_or(0, |span| span.memory_bytes());
+        }
+    }
+}

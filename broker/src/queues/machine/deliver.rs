@@ -130,11 +130,10 @@ impl Queue {
             }
             self.unscanned.remove(offset..offset + 1);
             if let Some(displaced) = key.and_then(|key| self.keys.insert(offset, key)) {
-                self.ready.remove(displaced..displaced + 1);
-                self.ready_alone.remove(&displaced);
+                self.hold_back(displaced..displaced + 1);
             }
             match self.locks.contains_key(&offset) {
-                true => self.keys.locked(offset),
+                true => self.occupy_order(offset),
                 false => self.offer(offset),
             }
         }

@@ -297,23 +297,28 @@ impl Queue {
         }
     }
 
-    /// Offers the message that is first in the same order as `offset`, which may be that message.
-    pub(super) fn offer_first_like(&mut self, offset: u64) {
-        self.offer(match self.order() {
+    /// Returns the message that is first in the same order as `offset`, which may be that message.
+    pub(super) fn first_like(&self, offset: u64) -> u64 {
+        match self.order() {
             QueueOrder::None => offset,
             QueueOrder::Key => self.keys.oldest_like(offset),
             QueueOrder::Partition => self.state.first_unfinished(),
-        });
+        }
     }
 
     fn offer_all(&mut self) {
         self.unclaimed(0..self.frontier).ranges().flatten().for_each(|offset| self.offer(offset));
     }
 
+    /// Takes messages out of the ready ones, until they are offered again.
+    pub(super) fn hold_back(&mut self, offsets: Range<u64>) {
+        self.ready.remove(offsets.clone());
+        self.ready_alone.extract_if(offsets, |_| true).for_each(drop);
+    }
+
     /// Makes messages neither ready nor delayed.
     pub(super) fn withdraw(&mut self, offsets: Range<u64>) {
-        self.ready.remove(offsets.clone());
-        self.ready_alone.extract_if(offsets.clone(), |_| true).for_each(drop);
+        self.hold_back(offsets.clone());
         self.backoffs.extract_if(offsets, |_, _| true).for_each(drop);
     }
 
@@ -334,6 +339,11 @@ impl Queue {
     /// must not start above the frontier.
     pub(super) fn abandon(&mut self, offsets: Range<u64>) -> OffsetSet {
         self.frontier = self.frontier.max(offsets.end);
+        // A lock from an earlier leader cannot hold back a key that nobody will learn.
+        let locked = self.locks.range(offsets.clone()).map(|(offset, _)| *offset);
+        for offset in locked.filter(|it| self.unscanned.contains(*it)).collect::<Vec<_>>() {
+            self.unlock(offset);
+        }
         self.unscanned.remove(offsets.clone());
         let unclaimed = self.unclaimed(offsets);
         unclaimed.ranges().for_each(|range| self.withdraw(range));
@@ -342,13 +352,23 @@ impl Queue {
 
     pub(super) fn lock(&mut self, offset: u64, lock: Lock) {
         self.withdraw(offset..offset + 1);
-        self.keys.locked(offset);
+        self.occupy_order(offset);
         if self.is_suspect(offset) {
             self.locked_alone.insert(offset);
         }
         self.set_timer(lock.expires_at);
         self.next_orphan = self.next_orphan.into_iter().chain(lock.orphaned_until).min();
         self.locks.insert(offset, lock);
+    }
+
+    /// Makes the messages in the same order wait for a locked one. A lock from an earlier leader may
+    /// be on a later message than a reopened one that is ready.
+    pub(super) fn occupy_order(&mut self, offset: u64) {
+        self.keys.locked(offset);
+        let first = self.first_like(offset);
+        if first != offset {
+            self.hold_back(first..first + 1);
+        }
     }
 
     /// Removes a message's lock, and returns whether it had one.
@@ -430,13 +450,13 @@ impl Queue {
             match self.order() {
                 QueueOrder::None => {}
                 QueueOrder::Key => self.unscanned.insert(offset..offset + 1),
-                QueueOrder::Partition => self.withdraw_later(offset),
+                QueueOrder::Partition => self.hold_back(offset..u64::MAX),
             }
         }
         for offset in failed.clone() {
             self.follow_failure(offset, 0);
         }
-        failed.for_each(|offset| self.offer_first_like(offset));
+        failed.for_each(|offset| self.offer(self.first_like(offset)));
         for range in changes.acknowledged.ranges().chain(changes.expired.ranges()) {
             self.unscanned.remove(range.clone());
             self.grace.offsets.remove(range.clone());
@@ -446,12 +466,6 @@ impl Queue {
         if self.order() == QueueOrder::Partition {
             self.offer(self.state.first_unfinished());
         }
-    }
-
-    /// Makes the messages after a reopened one wait for it.
-    fn withdraw_later(&mut self, offset: u64) {
-        self.ready.remove(offset..u64::MAX);
-        self.ready_alone.retain(|other| *other < offset);
     }
 
     /// Finishes the messages that retention has deleted, except those that are in flight.

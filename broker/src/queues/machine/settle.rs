@@ -165,7 +165,7 @@ impl Queue {
     fn release(&mut self, offset: u64, delay: Duration) {
         if delay.is_zero() {
             self.unlock(offset);
-            return self.offer_first_like(offset);
+            return self.offer(self.first_like(offset));
         }
         let before = self.failure(offset).cloned().unwrap_or_default();
         let reason = self.reason(offset).to_owned();

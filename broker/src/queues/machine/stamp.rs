@@ -48,8 +48,9 @@ impl Stamp {
 
     pub(super) fn delivery_id(self, scope: Scope, offset: u64) -> u64 {
         // Every version must compute the same checksum, so this cannot be the standard hasher.
-        let mix =
-            |sum: u64, value: u64| (sum.rotate_left(29) ^ value).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let mix = |sum: u64, value: u64| {
+            (sum.rotate_left(29) ^ value).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+        };
         let sum = scope.into_iter().chain([self.0, offset]).fold(1, mix);
         self.0 << CHECKSUM_BITS | sum >> (64 - CHECKSUM_BITS)
     }

@@ -1,0 +1,232 @@
+//! Synchronous stand-ins for the machine's callers, which tests and the simulator share.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::{
+    Action, Definition, Definitions, Delivery, LogBounds, Machine, Next, Outcome, Queue, Receipt,
+    Settlement, Takeover, Worker,
+};
+use crate::cluster::{QueueId, QueueSettings};
+use crate::coordinator::Now;
+use crate::replica::{QueueState, QueueStates};
+
+/// What the log has at an offset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::queues) enum Slot {
+    Gap,
+    Message { key: Option<Vec<u8>> },
+}
+
+/// Locks up to `count` messages. `read` returns `None` for an offset that cannot be read. Also
+/// returns whether the worker must drain.
+pub(in crate::queues) fn acquire(
+    queue: &mut Queue,
+    worker: &Worker,
+    count: usize,
+    read: impl Fn(u64) -> Option<Slot>,
+) -> (Vec<Delivery>, bool) {
+    let (mut chosen, mut must_drain) = (Vec::<u64>::new(), false);
+    'steps: while !must_drain {
+        let from = chosen.last().map(|last| last + 1);
+        let (offsets, is_alone) = match queue.next(worker, true, from, count - chosen.len()) {
+            Next::Read(offsets) => (offsets, false),
+            Next::ReadAlone(offset) => (vec![offset], true),
+            Next::Scan(offset) => {
+                let keys = match read(offset) {
+                    Some(Slot::Message { key }) => Some((offset, key)),
+                    Some(Slot::Gap) => None,
+                    None => break,
+                };
+                queue.scanned(
+                    offset..offset + 1,
+                    keys.iter().map(|(at, key)| (*at, key.as_deref())),
+                );
+                continue;
+            }
+            Next::Drain => return (Vec::new(), true),
+            Next::Nothing => break,
+        };
+        for offset in offsets {
+            match read(offset) {
+                Some(Slot::Message { .. }) => {
+                    chosen.push(offset);
+                    must_drain = is_alone;
+                }
+                Some(Slot::Gap) => queue.skip_gap(offset..offset + 1),
+                None => break 'steps,
+            }
+        }
+    }
+    (queue.deliver(worker, &chosen), must_drain)
+}
+
+/// The ID of a [`TestPartition`]'s first queue.
+pub(super) const QUEUE: QueueId = 7;
+
+/// A partition whose log is in memory, and whose leader always has a majority.
+pub(super) struct TestPartition {
+    pub(super) machine: Machine,
+    pub(super) stored: QueueStates,
+    pub(super) log: Vec<Slot>,
+    pub(super) log_start: u64,
+    pub(super) now: Duration,
+    pub(super) definitions: Definitions,
+    /// The entry that is being written.
+    pub(super) writing: Option<highwater_proto::internal::QueuesEntry>,
+    epoch: u64,
+}
+
+impl TestPartition {
+    /// Creates a partition with one started queue, whose settings `configure` changes.
+    pub(super) fn new(configure: impl FnOnce(&mut QueueSettings)) -> Self {
+        let definitions = Definitions::default();
+        let takeover = Takeover { leader_epoch: 1, ..Takeover::default() };
+        let (stored, now, log) = Default::default();
+        let mut partition = Self {
+            machine: Machine::new(stored, &definitions, takeover, now, log),
+            stored: QueueStates::default(),
+            log: Vec::new(),
+            log_start: 0,
+            now: Duration::ZERO,
+            definitions,
+            writing: None,
+            epoch: 1,
+        };
+        partition.add_queue(QUEUE, configure);
+        partition
+    }
+
+    pub(super) fn add_queue(&mut self, id: QueueId, configure: impl FnOnce(&mut QueueSettings)) {
+        let mut settings = QueueSettings::defaults("jobs");
+        configure(&mut settings);
+        self.definitions.metadata_index = id;
+        self.definitions
+            .by_id
+            .insert(id, Definition { name: "jobs".into(), settings, share_group: None });
+        self.machine.configure(&self.definitions, &BTreeMap::from([(id, 0)]));
+        self.commit_all();
+    }
+
+    pub(super) fn publish<'a>(&mut self, keys: impl IntoIterator<Item = &'a str>) {
+        let key = |key: &str| (!key.is_empty()).then(|| key.as_bytes().to_vec());
+        self.log.extend(keys.into_iter().map(|it| Slot::Message { key: key(it) }));
+    }
+
+    fn time(&self) -> Now {
+        Now { monotonic: self.now, wall_ms: self.now.as_millis().try_into().unwrap() }
+    }
+
+    fn bounds(&self) -> LogBounds {
+        let end = self.log.len() as u64;
+        LogBounds { start_offset: self.log_start, stable_offset: end, high_watermark: end }
+    }
+
+    pub(super) fn observe(&mut self) -> &mut Machine {
+        self.machine.observe(self.time(), self.bounds());
+        self.machine.confirm_leadership(self.now);
+        &mut self.machine
+    }
+
+    pub(super) fn queue(&mut self) -> &mut Queue {
+        self.observe().queue(QUEUE).unwrap()
+    }
+
+    pub(super) fn state(&self) -> &QueueState {
+        &self.stored.by_id[&QUEUE]
+    }
+
+    pub(super) fn acquire_from(
+        &mut self,
+        id: QueueId,
+        worker: &Worker,
+        count: usize,
+    ) -> (Vec<Delivery>, bool) {
+        self.observe().tick();
+        let (log, start) = (&self.log, self.log_start);
+        let read =
+            |offset| log.get(usize::try_from(offset).ok()?).filter(|_| offset >= start).cloned();
+        acquire(self.machine.queue(id).unwrap(), worker, count, read)
+    }
+
+    pub(super) fn acquire(&mut self, worker: &Worker, count: usize) -> Vec<Delivery> {
+        self.acquire_from(QUEUE, worker, count).0
+    }
+
+    pub(super) fn settle(&mut self, worker: &Worker, action: Action, receipt: Receipt) -> Outcome {
+        self.queue().settle(worker, &[Settlement { action, receipts: vec![receipt] }])[0]
+    }
+
+    /// Starts writing the next entry, and returns whether there was one to start.
+    pub(super) fn begin_write(&mut self) -> bool {
+        let entry = self.observe().take_entry();
+        let has_begun = entry.is_some();
+        self.writing = self.writing.take().or(entry);
+        has_begun
+    }
+
+    pub(super) fn finish_write(&mut self) {
+        if let Some(entry) = self.writing.take() {
+            let now_ms = self.time().wall_ms;
+            self.observe().committed(&entry, now_ms);
+            self.stored.apply(entry, now_ms);
+            for (id, stored) in &self.stored.by_id {
+                let queue = self.machine.queue(*id);
+                assert!(queue.is_none_or(|it| it.state == *stored), "the leader's state diverged");
+            }
+        }
+    }
+
+    /// Commits all changes, and returns the number of entries.
+    pub(super) fn commit_all(&mut self) -> usize {
+        self.finish_write();
+        let commit = |_: &u32| {
+            self.observe().tick();
+            let has_begun = self.begin_write();
+            self.finish_write();
+            has_begun
+        };
+        (0..).take_while(commit).count()
+    }
+
+    /// Lets time pass, ticks whenever the machine asks for it, and commits the results.
+    pub(super) fn wait(&mut self, duration: Duration) {
+        let end = self.now + duration;
+        loop {
+            self.commit_all();
+            if self.now == end {
+                return;
+            }
+            let deadline = self.machine.next_deadline().filter(|at| *at > self.now);
+            self.now = deadline.map_or(end, |at| at.min(end));
+        }
+    }
+
+    /// Replaces the leader. Uncommitted changes are lost.
+    pub(super) fn fail_over(&mut self) {
+        self.epoch += 1;
+        let takeover = Takeover {
+            raft_group: 0,
+            leader_epoch: self.epoch,
+            previous_epoch: self.epoch - 1,
+            offset: self.log.len() as u64,
+        };
+        self.writing = None;
+        self.machine = Machine::new(
+            self.stored.clone(),
+            &self.definitions,
+            takeover,
+            self.time(),
+            self.bounds(),
+        );
+    }
+
+    /// Transfers leadership with a hand-off.
+    pub(super) fn transfer(&mut self) {
+        self.observe().begin_hand_off();
+        self.commit_all();
+        assert!(self.machine.has_handed_off());
+        self.fail_over();
+        self.commit_all();
+    }
+}

@@ -167,7 +167,7 @@ impl FromStr for Right {
         };
         right.ok_or_else(|| {
             format!(
-                "'{text}' is not a valid permission: use see|publish|consume|admin, followed by topic NAME, group NAME, transaction NAME or cluster"
+                "'{text}' is not a valid permission: use see|publish|consume|admin, followed by topic NAME, group NAME, queue NAME, transaction NAME or cluster"
             )
         })
     }
@@ -423,6 +423,7 @@ mod tests {
             "admin cluster",
             "see topic *",
             "publish transaction billing-*",
+            "consume queue charges",
         ] {
             assert_eq!(text.parse::<Right>().unwrap().to_string(), text);
         }

@@ -84,7 +84,7 @@ named_enum! {
     AclOperation(v1::AclOperation, "operation") {
         /// Every operation.
         All = "all",
-        /// Consume a topic, or join a group.
+        /// Consume a topic or a queue, or join a group.
         Read = "read",
         /// Publish to a topic, or use a transactional ID.
         Write = "write",
@@ -126,6 +126,8 @@ named_enum! {
         DelegationToken = "delegation-token",
         /// A user, as the owner of delegation tokens.
         User = "user",
+        /// A work queue.
+        Queue = "queue",
     }
 }
 
@@ -236,7 +238,7 @@ impl Acl {
 pub struct AclCheck {
     /// `User:NAME`.
     pub principal: String,
-    /// A topic, a group, a transactional ID or the cluster.
+    /// A topic, a group, a queue, a transactional ID or the cluster.
     pub resource_type: AclResourceType,
     /// The name of the resource.
     pub name: String,
@@ -305,12 +307,13 @@ impl Right {
     /// permission that brokers reject, such as `publish group`.
     pub fn acls(&self, user: &str) -> Vec<Acl> {
         use AclOperation as Op;
-        use AclResourceType::{Cluster, Group, Topic, TransactionalId};
+        use AclResourceType::{Cluster, Group, Queue, Topic, TransactionalId};
         use v1::RightWord::{Admin, Consume, Publish, See};
 
         let (resource_type, name) = match ResourceType::of(&self.0) {
             Some(ResourceType::Topic) => (Topic, self.0.name.as_str()),
             Some(ResourceType::Group) => (Group, self.0.name.as_str()),
+            Some(ResourceType::Queue) => (Queue, self.0.name.as_str()),
             Some(ResourceType::Transaction) => (TransactionalId, self.0.name.as_str()),
             Some(ResourceType::Cluster) => (Cluster, Acl::CLUSTER_NAME),
             _ => return Vec::new(),
@@ -321,9 +324,10 @@ impl Right {
             (See, Topic) => &[Op::Describe, Op::DescribeConfigs],
             (See, _) => &[Op::Describe],
             (Publish, Topic | TransactionalId) => &[Op::Write],
-            (Consume, Topic | Group) => &[Op::Read],
+            (Consume, Topic | Group | Queue) => &[Op::Read],
             (Admin, Topic) => &[Op::Create, Op::Delete, Op::Alter, Op::AlterConfigs],
             (Admin, Group) => &[Op::Delete, Op::Alter],
+            (Admin, Queue) => &[Op::Create, Op::Delete, Op::Alter],
             (Admin, TransactionalId) => &[Op::Alter],
             (Admin, _) => {
                 let others =

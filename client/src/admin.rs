@@ -433,15 +433,7 @@ impl Admin {
             )
             .await?;
         let topic: Arc<str> = Arc::from(topic);
-        let event = |record: v1::FetchedRecord| Event {
-            topic: topic.clone(),
-            partition,
-            offset: record.offset,
-            timestamp_ms: record.timestamp_ms,
-            key: record.key,
-            value: record.value,
-            headers: record.headers.into_iter().map(Into::into).collect(),
-        };
+        let event = |record| Event::fetched(&topic, partition, record);
         Ok(Fetched {
             events: response.records.into_iter().map(event).collect(),
             next_offset: response.next_offset,

@@ -172,7 +172,7 @@ impl CircuitBreaker {
             self.transition_to(&mut core, Phase::HalfOpen { in_flight: 0, succeeded: 0 });
         }
         if let Phase::HalfOpen { in_flight, succeeded } = &mut core.phase {
-            if *in_flight + *succeeded >= self.policy.probes.max(1) {
+            if *in_flight + *succeeded >= self.probes() {
                 return Err(None);
             }
             *in_flight += 1;
@@ -194,6 +194,11 @@ impl CircuitBreaker {
                 },
             }
         }
+    }
+
+    /// Returns the number of calls allowed while half-open.
+    pub(crate) fn probes(&self) -> u32 {
+        self.policy.probes.max(1)
     }
 
     /// Returns the window, within which repeated failures of one item count once.
@@ -247,7 +252,7 @@ impl CircuitBreaker {
                     return false;
                 }
                 *succeeded += 1;
-                if *succeeded >= self.policy.probes.max(1) {
+                if *succeeded >= self.probes() {
                     self.transition_to(&mut core, Phase::Closed);
                 }
                 false

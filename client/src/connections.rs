@@ -25,6 +25,7 @@ use highwater_proto::v1::client_quota_service_client::ClientQuotaServiceClient;
 use highwater_proto::v1::cluster_service_client::ClusterServiceClient;
 use highwater_proto::v1::consumer_service_client::ConsumerServiceClient;
 use highwater_proto::v1::group_service_client::GroupServiceClient;
+use highwater_proto::v1::queue_service_client::QueueServiceClient;
 use highwater_proto::v1::registry_service_client::RegistryServiceClient;
 use highwater_proto::v1::schedule_service_client::ScheduleServiceClient;
 use highwater_proto::v1::share_group_service_client::ShareGroupServiceClient;
@@ -373,6 +374,10 @@ pub(crate) fn transaction_service(
 
 pub(crate) fn schedule_service(channel: GuardedChannel) -> ScheduleServiceClient<GuardedChannel> {
     ScheduleServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+pub(crate) fn queue_service(channel: GuardedChannel) -> QueueServiceClient<GuardedChannel> {
+    QueueServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 pub(crate) fn registry_service(channel: GuardedChannel) -> RegistryServiceClient<GuardedChannel> {

@@ -33,9 +33,10 @@
 //! # Ok(()) }
 //! ```
 //!
-//! [`event`] adds typed events, [`worker`] runs handlers for them, and [`ask`] provides request and
-//! response between services. [`Client::transaction`] publishes to several partitions and commits
-//! consumer offsets atomically. [`ConditionalSend`] publishes only if a condition holds.
+//! [`event`] adds typed events, [`worker`] runs handlers for them, [`queue`] delivers single events
+//! to competing workers, and [`ask`] provides request and response between services.
+//! [`Client::transaction`] publishes to several partitions and commits consumer offsets atomically.
+//! [`ConditionalSend`] publishes only if a condition holds.
 //!
 //! # A complete example
 //!
@@ -102,6 +103,7 @@ mod metadata;
 mod opening;
 mod operate;
 mod producer;
+pub mod queue;
 mod record;
 mod refresher;
 mod registry;

@@ -246,6 +246,19 @@ impl Event {
         }
     }
 
+    /// Converts a record that a broker has decoded.
+    pub(crate) fn fetched(topic: &Arc<str>, partition: u32, record: v1::FetchedRecord) -> Self {
+        Self {
+            topic: topic.clone(),
+            partition,
+            offset: record.offset,
+            timestamp_ms: record.timestamp_ms,
+            key: record.key,
+            value: record.value,
+            headers: record.headers.into_iter().map(Into::into).collect(),
+        }
+    }
+
     /// Returns the value as text, if it is UTF-8.
     pub fn value_str(&self) -> Option<&str> {
         self.value.as_deref().and_then(|value| std::str::from_utf8(value).ok())

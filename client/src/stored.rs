@@ -10,7 +10,7 @@ use tonic::Code;
 
 use crate::admin::{Admin, RetryMode};
 use crate::config::Backoff;
-use crate::connections::{consumer_service, group_service, topic_service};
+use crate::connections::{GuardedChannel, consumer_service, group_service, topic_service};
 use crate::error::{AdminError, Refusal, reason};
 use crate::metadata::with_timeout;
 use crate::record::Event;
@@ -184,6 +184,20 @@ impl Admin {
     /// Lists topics on the metadata leader. [`Admin::list_topics`] queries any node, and one that
     /// is lagging or cut off omits the newest topics and partitions.
     pub async fn list_topics_at_leader(&self) -> Result<Vec<TopicListing>, AdminError> {
+        let list = |channel| async {
+            topic_service(channel).list(v1::TopicServiceListRequest::default()).await
+        };
+        Ok(self.read_at_metadata_leader(list).await?.topics.into_iter().map(Into::into).collect())
+    }
+
+    /// Sends a read-only call to the metadata leader, retrying up to the request timeout.
+    pub(crate) async fn read_at_metadata_leader<T, F>(
+        &self,
+        call: impl Fn(GuardedChannel) -> F,
+    ) -> Result<T, AdminError>
+    where
+        F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+    {
         let shared = &self.client.shared;
         let deadline = shared.env.now() + shared.config.request_timeout;
         let mut backoff = Backoff::default();
@@ -193,14 +207,10 @@ impl Admin {
             let refusal = match leader {
                 Some(leader) => {
                     // Use half the timeout, to leave time to try the next leader if this one hangs.
-                    let list = |channel| {
-                        with_timeout(shared.config.request_timeout / 2, async move {
-                            let request = v1::TopicServiceListRequest::default();
-                            topic_service(channel).list(request).await
-                        })
-                    };
-                    match shared.connections.call_node(leader, list).await {
-                        Ok(list) => return Ok(list.topics.into_iter().map(Into::into).collect()),
+                    let timeout = shared.config.request_timeout / 2;
+                    let attempt = |channel| with_timeout(timeout, call(channel));
+                    match shared.connections.call_node(leader, attempt).await {
+                        Ok(response) => return Ok(response),
                         Err(refusal) => refusal,
                     }
                 }

@@ -26,6 +26,12 @@ pub(crate) enum Task {
     /// Runs a group member's session. The event stream yields an error, then ends, and a pending
     /// commit or join fails.
     Member,
+    /// Drives one queue consumer. Its stream yields an error, then ends, and pending settlements
+    /// fail.
+    QueueConsumer,
+    /// Reads one `Work` stream. The queue consumer treats the stream as lost, and reports its locks
+    /// on a new one.
+    WorkStream,
     /// Watches a service's instances. `changed` and `wait_for_any` restart it.
     Instances,
     /// Renews an instance's lease. `is_held` turns false when the lease expires, and `close` fails.
@@ -35,11 +41,12 @@ pub(crate) enum Task {
     Responder,
     /// Handles one request. The caller gets the error `FAILED`.
     RequestHandler,
-    /// Reads one topic for a worker. The worker fails with
+    /// Reads one topic, or all queues, for a worker. The worker fails with
     /// [`WorkerError::Ended`](crate::worker::WorkerError::Ended).
     WorkerReader,
-    /// Handles a worker's events for one key, or one event without a key. The worker fails with
-    /// [`WorkerError::Ended`](crate::worker::WorkerError::Ended), and the events are redelivered.
+    /// Handles a worker's events for one key, one event without a key, or one message of a queue.
+    /// The worker fails with [`WorkerError::Ended`](crate::worker::WorkerError::Ended), and the
+    /// events are redelivered.
     WorkerKeyQueue,
     /// Commits an exactly-once worker's transactions. The worker fails with
     /// [`WorkerError::Ended`](crate::worker::WorkerError::Ended), and the events are redelivered.

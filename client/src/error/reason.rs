@@ -56,6 +56,14 @@ pub const UNKNOWN_GROUP: &str = "UNKNOWN_GROUP";
 pub const GROUP_NOT_EMPTY: &str = "GROUP_NOT_EMPTY";
 /// The caller is no longer a member of its consumer group.
 pub const MEMBER_FENCED: &str = "MEMBER_FENCED";
+/// No queue has this name.
+pub const UNKNOWN_QUEUE: &str = "UNKNOWN_QUEUE";
+/// A queue with this name already exists.
+pub const QUEUE_EXISTS: &str = "QUEUE_EXISTS";
+/// The queue's topic was deleted.
+pub const QUEUE_TOPIC_DELETED: &str = "QUEUE_TOPIC_DELETED";
+/// The lock on a queue's message was lost, so the message is or was delivered again.
+pub const STALE_RECEIPT: &str = "STALE_RECEIPT";
 /// The service instance is not registered, or its lease has expired.
 pub const UNKNOWN_INSTANCE: &str = "UNKNOWN_INSTANCE";
 /// The service has no instances. The request was not delivered.

@@ -11,8 +11,9 @@ use tokio::sync::watch;
 
 use super::WorkerError;
 use super::dead_letter::ensure_topic;
-use super::executor::{KeyedExecutor, Phase};
+use super::executor::KeyedExecutor;
 use super::ledger::{Disposition, Ledger, ReadyEvent};
+use super::runner::Phase;
 use crate::config::Backoff;
 use crate::error::{SendError, reason};
 use crate::transaction::{AbortCause, TransactionError, TransactionalProducer};
@@ -81,7 +82,7 @@ impl<S: Send + Sync + 'static> Committer<S> {
     pub(super) async fn run(mut self, reading: watch::Sender<()>) {
         let executor = Arc::clone(&self.executor);
         tokio::select! {
-            error = self.commit_until_error() => executor.fail(error),
+            error = self.commit_until_error() => executor.runner.fail(error),
             () = reading.closed() => {}
         }
     }
@@ -125,7 +126,8 @@ impl<S: Send + Sync + 'static> Committer<S> {
     }
 
     fn sweep(&self) {
-        self.ledger().sweep(|disposition| disposition.count(&mut self.executor.stats.lock()));
+        self.ledger()
+            .sweep(|disposition| disposition.count(&mut self.executor.runner.stats.lock()));
     }
 
     /// Prepares the next attempt after the transaction of `events` has failed.
@@ -150,7 +152,7 @@ impl<S: Send + Sync + 'static> Committer<S> {
                 if topic == dead_letter_topic && cause.reason() == reason::UNKNOWN_TOPIC =>
             {
                 // The topic was deleted, probably to empty it.
-                if let Err(error) = ensure_topic(&self.executor.client, topic).await {
+                if let Err(error) = ensure_topic(&self.executor.runner.client, topic).await {
                     tracing::warn!(topic, %error, "cannot create the dead-letter topic");
                 }
             }
@@ -164,7 +166,7 @@ impl<S: Send + Sync + 'static> Committer<S> {
                 }
             }
         }
-        let shared = &self.executor.client.shared;
+        let shared = &self.executor.runner.client.shared;
         let retry_at = self.backoff.record_failure(&shared.config.retry, &shared.env);
         tokio::time::sleep_until(retry_at).await;
         Ok(())
@@ -196,8 +198,8 @@ impl<S: Send + Sync + 'static> Committer<S> {
 
 /// Creates a producer with a name that no other worker has.
 fn new_producer<S>(executor: &KeyedExecutor<S>, timeout: Duration) -> TransactionalProducer {
-    let client = &executor.client;
-    let name = format!("{}.worker-{:032x}", executor.group, client.shared.env.random_id());
+    let client = &executor.runner.client;
+    let name = format!("{}.worker-{:032x}", executor.runner.group, client.shared.env.random_id());
     client.transaction(name).timeout(timeout).delivery_timeout(timeout).build()
 }
 
@@ -225,7 +227,7 @@ fn is_caused_by_record(error: &SendError) -> bool {
 pub(super) async fn wait_for_last_commit<S: Send + Sync + 'static>(executor: &KeyedExecutor<S>) {
     let Some(ledger) = &executor.ledger else { return };
     let timeout = async {
-        executor.wait_for_phase(Phase::Abandoned).await;
+        executor.runner.wait_for_phase(Phase::Abandoned).await;
         tokio::time::sleep(LAST_COMMIT_TIMEOUT).await;
     };
     tokio::select! {

@@ -10,34 +10,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::OwnedSemaphorePermit;
 
-use super::attempt::{Attempts, catch_panic};
+use super::attempt::Attempts;
 use super::attribution::FailureAttribution;
 use super::dead_letter::{DeadLetterError, is_for_another_group, send_to_dead_letter};
-use super::handler::{HandlerService, Routes};
-use super::inbox::{EventId, Inbox};
+use super::inbox::EventId;
 use super::ledger::{Disposition, Finished, Ledger};
-use super::{Outcome, WorkerError, WorkerStats};
+use super::runner::{Phase, Runner, location_of};
+use super::{Outcome, WorkerError};
 use crate::breaker::{BreakerState, CircuitBreaker};
-use crate::client::Client;
-use crate::config::RetryPolicy;
 use crate::error::SendError;
 use crate::group::Delivery;
 use crate::producer::{HeldOutput, Producer};
 use crate::record::Event;
 use crate::tasks::Task;
-
-/// The stage of a worker's shutdown.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Phase {
-    /// The worker accepts events.
-    Running,
-    /// The worker accepts no more events, and finishes those in progress.
-    Draining,
-    /// The worker drops the events in progress.
-    Abandoned,
-}
 
 /// The topic, partition and key whose events are handled in order.
 pub(super) type OrderingKey = (Arc<str>, u32, Bytes);
@@ -56,95 +43,31 @@ pub(super) struct Job {
     _permit: OwnedSemaphorePermit,
 }
 
-/// The state that a worker's tasks share.
+/// The state that the tasks of a consumer group's worker share.
 pub(super) struct KeyedExecutor<S> {
-    pub(super) client: Client,
-    pub(super) group: String,
-    pub(super) state: Arc<S>,
-    pub(super) routes: Arc<Routes<S>>,
-    pub(super) service: HandlerService<S>,
-    pub(super) retry: RetryPolicy,
+    pub(super) runner: Arc<Runner<S>>,
     pub(super) failures_max: u32,
-    pub(super) inbox: Option<Arc<dyn Inbox>>,
     pub(super) dead_letter_producer: Producer,
-    pub(super) breaker: Option<Arc<CircuitBreaker>>,
-    /// Limits the handlers that run concurrently.
-    pub(super) running: Arc<Semaphore>,
-    /// Limits the events in progress, including those that are waiting.
-    pub(super) in_progress: Arc<Semaphore>,
-    pub(super) in_progress_max: u32,
-    pub(super) phase: watch::Sender<Phase>,
-    pub(super) stats: Mutex<WorkerStats>,
-    pub(super) error: Mutex<Option<WorkerError>>,
     pub(super) key_queues: Mutex<HashMap<OrderingKey, VecDeque<Job>>>,
     pub(super) events: EventsInProgress,
     pub(super) attribution: FailureAttribution,
-    /// The timeout of one attempt.
-    pub(super) handling_max: Duration,
     /// The events that await their transaction. Only an exactly-once worker has it.
     pub(super) ledger: Option<Ledger>,
 }
 
-/// Fails the worker if one of its tasks is dropped before it finishes.
-struct ExitGuard<S: Send + Sync + 'static> {
-    executor: Arc<KeyedExecutor<S>>,
-    is_finished: bool,
-}
-
-impl<S: Send + Sync + 'static> ExitGuard<S> {
-    fn new(executor: &Arc<KeyedExecutor<S>>) -> Self {
-        Self { executor: Arc::clone(executor), is_finished: false }
-    }
-
-    /// Marks the task as finished normally.
-    fn disarm(mut self) {
-        self.is_finished = true;
-    }
-}
-
-impl<S: Send + Sync + 'static> Drop for ExitGuard<S> {
-    fn drop(&mut self) {
-        if !self.is_finished {
-            self.executor.fail(WorkerError::Ended);
-        }
-    }
-}
-
 impl<S: Send + Sync + 'static> KeyedExecutor<S> {
-    /// Advances to `phase`, unless the worker is already past it.
-    pub(super) fn enter(&self, phase: Phase) {
-        self.phase.send_if_modified(|now| {
-            let is_later = phase > *now;
-            *now = phase.max(*now);
-            is_later
-        });
-    }
-
-    /// Completes when the worker is in this phase or a later one.
-    pub(super) async fn wait_for_phase(&self, phase: Phase) {
-        let mut phases = self.phase.subscribe();
-        // The sender lives as long as `self`.
-        _ = phases.wait_for(|now| *now >= phase).await;
-    }
-
-    /// Stops the worker with an error. The first error is kept.
-    pub(super) fn fail(&self, error: WorkerError) {
-        self.error.lock().get_or_insert(error);
-        self.enter(Phase::Abandoned);
-    }
-
     /// Waits for a permit for one more event. No events are accepted while the breaker blocks
     /// calls, or while the ledger is full.
     pub(super) async fn reserve(&self) -> OwnedSemaphorePermit {
         if let Some(ledger) = &self.ledger {
             ledger.wait_for_room().await;
         }
-        if let Some(breaker) = &self.breaker {
-            let env = &self.client.shared.env;
+        if let Some(breaker) = &self.runner.breaker {
+            let env = &self.runner.client.shared.env;
             // Wait until the breaker allows calls. The permit itself is not needed.
             drop(breaker.permit(|| env.now()).await);
         }
-        let permit = Arc::clone(&self.in_progress).acquire_owned().await;
+        let permit = Arc::clone(&self.runner.in_progress).acquire_owned().await;
         permit.expect("the semaphore is never closed")
     }
 
@@ -154,13 +77,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         let is_closed = |breaker: &Arc<CircuitBreaker>| breaker.state() == BreakerState::Closed;
         !self.events.lock().is_empty()
             || !self.ledger.as_ref().is_none_or(Ledger::is_empty)
-            || !self.breaker.as_ref().is_none_or(is_closed)
-    }
-
-    /// Completes when no event is in progress.
-    pub(super) async fn drained(&self) {
-        let all = self.in_progress.acquire_many(self.in_progress_max).await;
-        drop(all.expect("the semaphore is never closed"));
+            || !self.runner.breaker.as_ref().is_none_or(is_closed)
     }
 
     /// Starts handling an event, or appends it to its key's queue.
@@ -168,7 +85,9 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         if let Some(ledger) = &self.ledger {
             ledger.register(&delivery);
         }
-        if !self.routes.accepts(&delivery) || is_for_another_group(&delivery, &self.group) {
+        if !self.runner.routes.accepts(&delivery)
+            || is_for_another_group(&delivery, &self.runner.group)
+        {
             return self.complete([delivery], Finished::without_output(Disposition::Skipped));
         }
         let key = delivery.key.clone();
@@ -203,22 +122,14 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         F: Future<Output = ()> + Send + 'static,
     {
         let executor = Arc::clone(self);
-        self.spawn(Task::WorkerKeyQueue, async move {
-            executor.until_abandoned(work(Arc::clone(&executor))).await;
+        self.runner.spawn(Task::WorkerKeyQueue, async move {
+            tokio::select! {
+                () = work(Arc::clone(&executor)) => {}
+                () = executor.runner.wait_for_phase(Phase::Abandoned) => {
+                    executor.key_queues.lock().clear();
+                }
+            }
         });
-    }
-
-    /// Spawns a task whose death fails the worker, even if it dies before its first poll.
-    pub(super) fn spawn(
-        self: &Arc<Self>,
-        task: Task,
-        future: impl Future<Output = ()> + Send + 'static,
-    ) -> tokio::task::JoinHandle<()> {
-        let guard = ExitGuard::new(self);
-        self.client.shared.env.spawn(task, async move {
-            future.await;
-            guard.disarm();
-        })
     }
 
     async fn run_key_queue(self: &Arc<Self>, key: OrderingKey, first: Job) {
@@ -226,7 +137,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         while let Some(job) = next {
             self.handle(job).await;
             // Later events must not overtake the one that stopped the worker.
-            if *self.phase.borrow() == Phase::Abandoned {
+            if *self.runner.phase.borrow() == Phase::Abandoned {
                 return;
             }
             let mut queues = self.key_queues.lock();
@@ -234,13 +145,6 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
             if next.is_none() {
                 queues.remove(&key);
             }
-        }
-    }
-
-    async fn until_abandoned(&self, work: impl Future<Output = ()>) {
-        tokio::select! {
-            () = work => {}
-            () = self.wait_for_phase(Phase::Abandoned) => self.key_queues.lock().clear(),
         }
     }
 
@@ -253,7 +157,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
     /// Acknowledges the deliveries of one event, or leaves that to its transaction.
     fn complete(&self, deliveries: impl IntoIterator<Item = Delivery>, finished: Finished) {
         let Some(ledger) = &self.ledger else {
-            finished.disposition.count(&mut self.stats.lock());
+            finished.disposition.count(&mut self.runner.stats.lock());
             return deliveries.into_iter().for_each(Delivery::ack);
         };
         let finished = Arc::new(finished);
@@ -279,10 +183,11 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
     /// Handles one event, with retries, until it has a final outcome.
     async fn handle(self: &Arc<Self>, job: Job) {
         let event = Arc::new(job.delivery.event().clone());
-        let id = self.inbox.as_ref().and_then(|_| EventId::of(&event));
+        let id = self.runner.inbox.as_ref().and_then(|_| EventId::of(&event));
         let mut history = Attempts::new(&self.attribution);
         let dead_letter_reason = loop {
-            let (outcome, counts_against_event) = match self.is_duplicate(id.as_ref()).await {
+            let (outcome, counts_against_event) = match self.runner.is_duplicate(id.as_ref()).await
+            {
                 Ok(true) => {
                     return self.finish(job, Finished::without_output(Disposition::Duplicate));
                 }
@@ -294,14 +199,14 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
             };
             let delay = match outcome {
                 Outcome::Done => {
-                    self.remember(id.as_ref()).await;
+                    self.runner.remember(id.as_ref()).await;
                     return self.finish(job, history.finish(Disposition::Done, &event));
                 }
                 Outcome::Skip => {
                     return self.finish(job, history.finish(Disposition::Skipped, &event));
                 }
                 Outcome::Fatal(why) => {
-                    return self.fail(WorkerError::Fatal { at: location_of(&event), why });
+                    return self.runner.fail(WorkerError::Fatal { at: location_of(&event), why });
                 }
                 Outcome::DeadLetter(why) => break why,
                 Outcome::RetryAfter(delay) => delay,
@@ -314,16 +219,18 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
                     if history.failures >= self.failures_max {
                         break why;
                     }
-                    self.retry.backoff(history.backoff_steps.max(1), &self.client.shared.env)
+                    self.runner
+                        .retry
+                        .backoff(history.backoff_steps.max(1), &self.runner.client.shared.env)
                 }
             };
             history.output.clear();
-            self.stats.lock().retried += 1;
-            self.wait(tokio::time::sleep(delay)).await;
+            self.runner.stats.lock().retried += 1;
+            self.runner.wait(tokio::time::sleep(delay)).await;
         };
         match self.dead_letter(&event, &dead_letter_reason, history.attempts).await {
             Ok(finished) => self.finish(job, finished),
-            Err(error) => self.fail(error),
+            Err(error) => self.runner.fail(error),
         }
     }
 
@@ -335,13 +242,13 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         why: &str,
         attempts: u32,
     ) -> Result<Finished, WorkerError> {
-        let held = self.ledger.is_some().then(|| HeldOutput::new(&self.client));
+        let held = self.ledger.is_some().then(|| HeldOutput::new(&self.runner.client));
         let mut failures = 0;
         loop {
             let publishing = send_to_dead_letter(
-                &self.client,
+                &self.runner.client,
                 &self.dead_letter_producer,
-                &self.group,
+                &self.runner.group,
                 event,
                 why,
                 attempts,
@@ -353,7 +260,7 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
                 }
                 Err(DeadLetterError::Retriable(error)) => {
                     failures += 1;
-                    self.back_off(failures, "publishing a dead letter", &error).await;
+                    self.runner.back_off(failures, "publishing a dead letter", &error).await;
                 }
             }
         }
@@ -366,47 +273,6 @@ impl<S: Send + Sync + 'static> KeyedExecutor<S> {
         let topic = self.dead_letter_producer.topic().to_owned();
         WorkerError::NotBuried { topic, at: location_of(event), error: Box::new(error) }
     }
-
-    /// Records an event in the inbox, retrying until it succeeds: its offset must not be committed
-    /// earlier.
-    async fn remember(&self, id: Option<&EventId>) {
-        let (Some(inbox), Some(id)) = (&self.inbox, id) else { return };
-        let mut failures = 0;
-        while let Err(error) = catch_panic(|| inbox.remember(id)).await {
-            failures += 1;
-            self.back_off(failures, "recording an event in the inbox", &error).await;
-        }
-    }
-
-    async fn is_duplicate(&self, id: Option<&EventId>) -> Result<bool, String> {
-        let (Some(inbox), Some(id)) = (&self.inbox, id) else { return Ok(false) };
-        let known = catch_panic(|| inbox.contains(id)).await;
-        known.map_err(|error| format!("the inbox lookup failed: {error}"))
-    }
-
-    async fn back_off(&self, failures: u32, what: &str, error: &str) {
-        tracing::warn!(error, "{what} failed; retrying");
-        let delay = self.retry.backoff(failures, &self.client.shared.env);
-        self.wait(tokio::time::sleep(delay)).await;
-    }
-
-    /// Awaits `future`, and counts the event as waiting in the statistics meanwhile.
-    pub(super) async fn wait<F: Future>(&self, future: F) -> F::Output {
-        struct Waiting<'a>(&'a Mutex<WorkerStats>);
-        impl Drop for Waiting<'_> {
-            fn drop(&mut self) {
-                self.0.lock().waiting -= 1;
-            }
-        }
-        self.stats.lock().waiting += 1;
-        let _waiting = Waiting(&self.stats);
-        future.await
-    }
-}
-
-/// Formats an event's location as `topic:partition@offset`.
-fn location_of(event: &Event) -> String {
-    format!("{}:{}@{}", event.topic, event.partition, event.offset)
 }
 
 /// The extension of the progress timeout that a busy worker requests.

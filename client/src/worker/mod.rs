@@ -28,6 +28,8 @@
 //!
 //! # Guarantees
 //!
+//! These apply in a consumer group. [`WorkerBuilder::queue`] describes what differs for a queue.
+//!
 //! - An event is handled at least once. Its offset is committed only after it is done, skipped, or
 //!   durable in the dead-letter topic. With an [`Inbox`], duplicates are skipped for as long as the
 //!   inbox remembers the event. With [`WorkerBuilder::exactly_once`], each event's output is
@@ -50,16 +52,18 @@ mod attribution;
 mod committer;
 mod dead_letter;
 mod executor;
+mod group_reader;
 mod handler;
 mod inbox;
 mod ledger;
 mod outcome;
+mod queues;
+mod runner;
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
@@ -73,7 +77,8 @@ use crate::config::RetryPolicy;
 use crate::env::clamp_duration;
 use crate::error::{AdminError, ConsumeError, SendError};
 use crate::event::{self, Cause};
-use crate::group::{GroupConsumerBuilder, GroupEvents};
+use crate::group::GroupConsumerBuilder;
+use crate::queue::QueueError;
 use crate::tasks::Task;
 use crate::transaction::TransactionError;
 
@@ -87,9 +92,11 @@ pub use outcome::Outcome;
 
 use attribution::FailureAttribution;
 use committer::Committer;
-use executor::{KeyedExecutor, PROGRESS_EXTENSION, Phase};
+use executor::KeyedExecutor;
 use handler::{Router, Routes};
 use ledger::Ledger;
+use queues::QueueExecutor;
+use runner::{Phase, Runner};
 
 /// Customizes the worker's group members.
 type MembershipConfig = Box<dyn Fn(GroupConsumerBuilder) -> GroupConsumerBuilder + Send + Sync>;
@@ -103,23 +110,28 @@ pub struct WorkerBuilder<S> {
     group: String,
     state: Arc<S>,
     topics: Vec<String>,
+    queues: Vec<String>,
     routes: Routes<S>,
     /// A configuration error, which `start` reports.
     config_error: Option<String>,
     layers: Vec<BoxLayer<S>>,
     concurrency: usize,
-    retry: RetryPolicy,
-    failures_max: u32,
+    retry: Option<RetryPolicy>,
+    failures_max: Option<u32>,
     dead_letter: Option<String>,
     inbox: Option<Arc<dyn Inbox>>,
     breaker: Option<BreakerPolicy>,
-    membership: MembershipConfig,
+    membership: Option<MembershipConfig>,
     handling_max: Duration,
     topic_wait: Duration,
     is_exactly_once: bool,
     transaction_timeout: Option<Duration>,
 }
 
+/// The defaults of `retry` and `failures_max` in a consumer group. A queue has its own.
+const RETRY: RetryPolicy =
+    RetryPolicy { backoff_first: Duration::from_millis(100), backoff_max: Duration::from_secs(30) };
+const FAILURES_MAX: u32 = 10;
 /// The default timeout of an attempt: the longest that a group waits for a member.
 const HANDLING_MAX: Duration = Duration::from_secs(86_400);
 /// The default of `topic_wait`. It is long because services often start before their topics exist.
@@ -128,13 +140,15 @@ const TOPIC_WAIT: Duration = Duration::from_secs(30);
 impl<S> std::fmt::Debug for WorkerBuilder<S> {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let mut debug = formatter.debug_struct("WorkerBuilder");
-        debug.field("group", &self.group).field("topics", &self.topics).finish_non_exhaustive()
+        debug.field("group", &self.group).field("topics", &self.topics);
+        debug.field("queues", &self.queues).finish_non_exhaustive()
     }
 }
 
 impl Client {
-    /// Returns a builder for a worker in the consumer group `group`. All handlers share `state`;
-    /// pass `()` if they need none.
+    /// Returns a builder for a worker in the consumer group `group`, which for a worker of
+    /// [queues](WorkerBuilder::queue) is only its name. All handlers share `state`; pass `()` if
+    /// they need none.
     pub fn worker<S: Send + Sync + 'static>(
         &self,
         group: impl Into<String>,
@@ -145,19 +159,17 @@ impl Client {
             group: group.into(),
             state: state.into(),
             topics: Vec::new(),
+            queues: Vec::new(),
             routes: Routes::default(),
             config_error: None,
             layers: Vec::new(),
             concurrency: 16,
-            retry: RetryPolicy {
-                backoff_first: Duration::from_millis(100),
-                backoff_max: Duration::from_secs(30),
-            },
-            failures_max: 10,
+            retry: None,
+            failures_max: None,
             dead_letter: None,
             inbox: None,
             breaker: Some(BreakerPolicy::default()),
-            membership: Box::new(|builder| builder),
+            membership: None,
             handling_max: HANDLING_MAX,
             topic_wait: TOPIC_WAIT,
             is_exactly_once: false,
@@ -170,6 +182,20 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
     /// Adds a topic to consume.
     pub fn topic(mut self, topic: impl Into<String>) -> Self {
         self.topics.push(topic.into());
+        self
+    }
+
+    /// Consumes a [queue](crate::queue) instead of joining a consumer group, with the same handlers.
+    ///
+    /// The queue's settings then decide the order, the backoff, the number of deliveries and the
+    /// dead-letter topic. Every failed attempt counts as a failed delivery, and
+    /// [`Context::attempt`] is the delivery count. While the breaker is open, the worker takes no
+    /// messages.
+    ///
+    /// A worker with several queues prefers them in the order in which they were added. It may then
+    /// hold up to [`concurrency`](Self::concurrency) messages of each.
+    pub fn queue(mut self, queue: impl Into<String>) -> Self {
+        self.queues.push(queue.into());
         self
     }
 
@@ -227,11 +253,12 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         self
     }
 
-    /// Sets the backoff between attempts. Default: 100 ms doubling to 30 s, with jitter.
+    /// Sets the backoff between attempts. Default: 100 ms doubling to 30 s, with jitter; for a
+    /// queue, its own backoff.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         let (backoff_first, backoff_max) =
             (clamp_duration(policy.backoff_first), clamp_duration(policy.backoff_max));
-        self.retry = RetryPolicy { backoff_first, backoff_max };
+        self.retry = Some(RetryPolicy { backoff_first, backoff_max });
         self
     }
 
@@ -241,8 +268,10 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
     /// while it is not closed, and failures while other events also fail and none succeeds. The
     /// value must exceed [`BreakerPolicy::calls_min`], so that the breaker can open before an event
     /// is dead-lettered.
+    ///
+    /// For a queue, every failure counts, and the value can only lower its `max_deliveries`.
     pub fn failures_max(mut self, failures: u32) -> Self {
-        self.failures_max = failures;
+        self.failures_max = Some(failures);
         self
     }
 
@@ -283,7 +312,8 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         self
     }
 
-    /// Sets how long [`WorkerBuilder::start`] waits for a topic to be created. Default: 30 s.
+    /// Sets how long [`WorkerBuilder::start`] waits for a topic or a queue to be created. Default:
+    /// 30 s.
     pub fn topic_wait(mut self, time: Duration) -> Self {
         self.topic_wait = clamp_duration(time);
         self
@@ -294,7 +324,7 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         mut self,
         change: impl Fn(GroupConsumerBuilder) -> GroupConsumerBuilder + Send + Sync + 'static,
     ) -> Self {
-        self.membership = Box::new(change);
+        self.membership = Some(Box::new(change));
         self
     }
 
@@ -330,13 +360,13 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         if let Some(config_error) = &self.config_error {
             return invalid(config_error);
         }
-        if self.topics.is_empty() {
-            return invalid("there is no topic to read: call .topic(\"...\")");
+        if self.topics.is_empty() && self.queues.is_empty() {
+            return invalid("there is no topic to read: call .topic(\"...\") or .queue(\"...\")");
         }
         if self.routes.is_empty() {
             return invalid("there is no handler: call .on(...)");
         }
-        if self.concurrency == 0 || self.failures_max == 0 {
+        if self.concurrency == 0 || self.failures_max == Some(0) {
             return invalid("concurrency and failures_max must be at least 1");
         }
         if self.is_exactly_once && self.inbox.is_some() {
@@ -348,9 +378,12 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         if self.transaction_timeout.is_some() && !self.is_exactly_once {
             return invalid("transaction_timeout requires .exactly_once()");
         }
+        if !self.queues.is_empty() {
+            return self.group_only_setting().map_or(Ok(()), invalid);
+        }
         let calls_min = self.breaker.map_or(0, |policy| policy.calls_min);
-        if self.failures_max <= calls_min {
-            let failures_max = self.failures_max;
+        let failures_max = self.failures_max.unwrap_or(FAILURES_MAX);
+        if failures_max <= calls_min {
             return invalid(&format!(
                 "with failures_max {failures_max} an event is dead-lettered before the breaker can open after {calls_min} calls: \
                  set failures_max above the breaker's calls_min"
@@ -359,60 +392,95 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         Ok(())
     }
 
-    /// Joins the group and starts handling events.
-    pub async fn start(self) -> Result<Worker, WorkerError> {
+    /// Describes a setting that a worker of queues cannot apply.
+    fn group_only_setting(&self) -> Option<&'static str> {
+        if self.is_exactly_once {
+            Some("a transaction cannot acknowledge a queue's messages: remove .exactly_once()")
+        } else if self.dead_letter.is_some() {
+            Some("the queue's setting dead_letter_topic applies: remove .dead_letter(...)")
+        } else if self.membership.is_some() {
+            Some("the worker of a queue joins no consumer group: remove .membership(...)")
+        } else {
+            None
+        }
+    }
+
+    /// Joins the group, or connects to the queues, and starts handling events.
+    pub async fn start(mut self) -> Result<Worker, WorkerError> {
         self.check()?;
-        let env = &self.client.shared.env;
+        let runner = Arc::new(self.take_runner());
+        let tasks = match self.queues.is_empty() {
+            true => self.start_in_group(&runner).await?,
+            false => self.start_on_queues(&runner).await?,
+        };
+        Ok(Worker { control: runner, tasks })
+    }
+
+    /// Moves the handlers and their layers into a runner.
+    fn take_runner(&mut self) -> Runner<S> {
+        let routes = Arc::new(std::mem::take(&mut self.routes));
+        let router = Router { routes: Arc::clone(&routes) };
+        let router = router.map_err(|never: Infallible| -> Cause { match never {} });
+        let mut service: HandlerService<S> = BoxCloneSyncService::new(router);
+        for layer in self.layers.drain(..) {
+            service = layer(service);
+        }
+        // Only in a group do events wait at the worker, for their key or for a retry.
+        let per_handler = if self.queues.is_empty() { 2 } else { 1 };
+        let in_progress_max = self.concurrency.saturating_mul(per_handler);
+        let in_progress_max = in_progress_max.min(Semaphore::MAX_PERMITS);
+        let in_progress_max = u32::try_from(in_progress_max).unwrap_or(u32::MAX);
+        let now = self.client.shared.env.now();
+        Runner {
+            client: self.client.clone(),
+            group: self.group.clone(),
+            state: Arc::clone(&self.state),
+            routes,
+            service,
+            retry: self.retry.unwrap_or(RETRY),
+            inbox: self.inbox.take(),
+            breaker: self.breaker.map(|policy| Arc::new(CircuitBreaker::new(policy, now))),
+            running: Arc::new(Semaphore::new(self.concurrency.min(Semaphore::MAX_PERMITS))),
+            in_progress: Arc::new(Semaphore::new(in_progress_max as usize)),
+            in_progress_max,
+            phase: watch::Sender::new(Phase::Running),
+            stats: Mutex::default(),
+            error: Mutex::default(),
+            handling_max: self.handling_max,
+        }
+    }
+
+    async fn start_in_group(
+        self,
+        runner: &Arc<Runner<S>>,
+    ) -> Result<Vec<JoinHandle<()>>, WorkerError> {
         let dead_letter_topic =
             self.dead_letter.unwrap_or_else(|| format!("{}.dead-letter", self.group));
         dead_letter::ensure_topic(&self.client, &dead_letter_topic).await.map_err(|error| {
             let (topic, error) = (dead_letter_topic.clone(), Box::new(error));
             WorkerError::DeadLetterTopic { topic, error }
         })?;
-        let routes = Arc::new(self.routes);
-        let router = Router { routes: Arc::clone(&routes) };
-        let router = router.map_err(|never: Infallible| -> Cause { match never {} });
-        let mut service: HandlerService<S> = BoxCloneSyncService::new(router);
-        for layer in self.layers {
-            service = layer(service);
-        }
-        let in_progress_max = self.concurrency.saturating_mul(2).min(Semaphore::MAX_PERMITS);
-        let in_progress_max = u32::try_from(in_progress_max).unwrap_or(u32::MAX);
-        let (phase, _) = watch::channel(Phase::Running);
-        let breaker = self.breaker.map(|policy| Arc::new(CircuitBreaker::new(policy, env.now())));
         let executor = Arc::new(KeyedExecutor {
+            runner: Arc::clone(runner),
+            failures_max: self.failures_max.unwrap_or(FAILURES_MAX),
             dead_letter_producer: self.client.producer(dead_letter_topic).build(),
-            client: self.client.clone(),
-            group: self.group.clone(),
-            state: self.state,
-            routes,
-            service,
-            retry: self.retry,
-            failures_max: self.failures_max,
-            inbox: self.inbox,
-            breaker,
-            running: Arc::new(Semaphore::new(self.concurrency.min(Semaphore::MAX_PERMITS))),
-            in_progress: Arc::new(Semaphore::new(in_progress_max as usize)),
-            in_progress_max,
-            phase,
-            stats: Mutex::default(),
-            error: Mutex::default(),
             key_queues: Mutex::default(),
             events: Mutex::default(),
             attribution: FailureAttribution::default(),
-            handling_max: self.handling_max,
             ledger: self.is_exactly_once.then(Ledger::default),
         });
         let committer = Committer::start(&executor, self.transaction_timeout).await?;
         let mut readers = Vec::new();
         for topic in self.topics {
             let member = self.client.consumer(topic).topic_wait(self.topic_wait);
-            let member = member.group(self.group.clone());
-            let member = (self.membership)(member).explicit_acks();
-            let subscribed = member.join(self.is_exactly_once).await;
+            let mut member = member.group(self.group.clone());
+            if let Some(customize) = &self.membership {
+                member = customize(member);
+            }
+            let subscribed = member.explicit_acks().join(self.is_exactly_once).await;
             // On an error, the subscriptions that have already started are dropped.
             let events = subscribed.map_err(|error| WorkerError::Consume(Box::new(error)))?;
-            if let Some(breaker) = &executor.breaker {
+            if let Some(breaker) = &runner.breaker {
                 events.report_pauses_from(breaker.watch());
             }
             readers.push(events);
@@ -420,107 +488,39 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
         // Each reader holds a receiver, so the channel closes when the last one ends.
         let reading = watch::Sender::new(());
         let read = |events| {
-            executor
-                .spawn(Task::WorkerReader, read(Arc::clone(&executor), events, reading.subscribe()))
+            let reader = group_reader::read(Arc::clone(&executor), events, reading.subscribe());
+            runner.spawn(Task::WorkerReader, reader)
         };
         let mut tasks: Vec<_> = readers.into_iter().map(read).collect();
         if let Some(committer) = committer {
-            tasks.push(executor.spawn(Task::WorkerCommitter, committer.run(reading)));
+            tasks.push(runner.spawn(Task::WorkerCommitter, committer.run(reading)));
         }
-        Ok(Worker { control: executor, tasks })
+        Ok(tasks)
     }
-}
 
-/// Consumes one topic until the worker stops, then waits for the events in progress, commits and
-/// leaves the group.
-async fn read<S: Send + Sync + 'static>(
-    executor: Arc<KeyedExecutor<S>>,
-    mut events: GroupEvents,
-    _reading: watch::Receiver<()>,
-) {
-    let mut keep_alive = KeepAlive::new(&executor);
-    let mut reserved = None;
-    let stop_error = loop {
-        let permit = match reserved.take() {
-            Some(permit) => permit,
-            None => tokio::select! {
-                permit = executor.reserve() => permit,
-                () = executor.wait_for_phase(Phase::Draining) => break None,
-                () = keep_alive.tick() => {
-                    keep_alive.extend(&events);
-                    continue;
-                }
-            },
-        };
-        let next = tokio::select! {
-            next = events.next() => next,
-            () = executor.wait_for_phase(Phase::Draining) => break None,
-            () = keep_alive.tick() => {
-                keep_alive.extend(&events);
-                reserved = Some(permit);
-                continue;
-            }
-        };
-        match next {
-            Some(Ok(delivery)) => {
-                executor.dispatch(delivery, permit);
-                keep_alive.extend_if_stale(&events);
-            }
-            Some(Err(error @ (ConsumeError::Fenced { .. } | ConsumeError::Stopped { .. }))) => {
-                break Some(WorkerError::Consume(Box::new(error)));
-            }
-            Some(Err(error)) => tracing::warn!(%error, "consumer error; continuing"),
-            None => break Some(WorkerError::Ended),
+    async fn start_on_queues(
+        self,
+        runner: &Arc<Runner<S>>,
+    ) -> Result<Vec<JoinHandle<()>>, WorkerError> {
+        let mut found = Vec::new();
+        for queue in self.queues {
+            let consumer = self.client.queue(queue).name(&self.group).queue_wait(self.topic_wait);
+            let queue = consumer.find_queue().await?;
+            found.push((consumer.in_flight_max(self.concurrency), queue));
         }
-    };
-    if let Some(error) = stop_error {
-        executor.fail(error);
-    }
-    loop {
-        tokio::select! {
-            () = executor.drained() => break,
-            () = executor.wait_for_phase(Phase::Abandoned) => break,
-            () = keep_alive.tick() => keep_alive.extend(&events),
+        let has_queue = |topic: &String| found.iter().any(|(_, queue)| queue.topic == *topic);
+        if let Some(topic) = self.topics.into_iter().find(|topic| !has_queue(topic)) {
+            let why = format!(
+                "none of its queues is of topic '{topic}', and it cannot also join a group: remove .topic(...)"
+            );
+            return Err(WorkerError::Misconfigured { why });
         }
-    }
-    committer::wait_for_last_commit(&executor).await;
-    events.close().await;
-}
-
-/// Extends the group's progress timeout while the worker is busy, because handlers and retries may
-/// take longer.
-struct KeepAlive<'a, S> {
-    executor: &'a KeyedExecutor<S>,
-    ticks: tokio::time::Interval,
-    extended_at: Option<tokio::time::Instant>,
-}
-
-impl<'a, S: Send + Sync + 'static> KeepAlive<'a, S> {
-    /// The interval between extensions: a quarter of [`PROGRESS_EXTENSION`].
-    const INTERVAL: Duration = Duration::from_secs(PROGRESS_EXTENSION.as_secs() / 4);
-
-    fn new(executor: &'a KeyedExecutor<S>) -> Self {
-        Self { executor, ticks: tokio::time::interval(Self::INTERVAL), extended_at: None }
-    }
-
-    async fn tick(&mut self) {
-        self.ticks.tick().await;
-    }
-
-    fn extend(&mut self, events: &GroupEvents) {
-        if self.executor.is_busy() {
-            self.extended_at = Some(self.executor.client.shared.env.now());
-            events.extend(PROGRESS_EXTENSION);
+        let mut consumers = Vec::new();
+        for (consumer, queue) in found {
+            consumers.push(consumer.subscribe_to(queue).await?);
         }
-    }
-
-    /// Extends the timeout unless that was done recently. The first event after an idle period
-    /// cannot wait for the next tick, because the progress timeout may expire before that tick.
-    fn extend_if_stale(&mut self, events: &GroupEvents) {
-        let now = self.executor.client.shared.env.now();
-        if self.extended_at.is_none_or(|extended_at| now - extended_at >= Self::INTERVAL) {
-            self.extend(events);
-        }
+        let executor = QueueExecutor::new(Arc::clone(runner), self.retry, self.failures_max);
+        Ok(vec![runner.spawn(Task::WorkerReader, executor.read(consumers))])
     }
 }
 
@@ -533,9 +533,9 @@ trait WorkerControl: Send + Sync {
     fn take_error(&self) -> Option<WorkerError>;
 }
 
-impl<S: Send + Sync + 'static> WorkerControl for KeyedExecutor<S> {
+impl<S: Send + Sync + 'static> WorkerControl for Runner<S> {
     fn enter(&self, phase: Phase) {
-        KeyedExecutor::enter(self, phase);
+        Runner::enter(self, phase);
     }
 
     fn stats(&self) -> WorkerStats {
@@ -592,7 +592,7 @@ impl Worker {
     ///
     /// The causes are: a handler returned [`Outcome::Fatal`], another process fenced the member, an
     /// event could be neither handled nor dead-lettered, transactions keep failing with an error
-    /// that is not retriable, or the runtime shut down.
+    /// that is not retriable, a queue was deleted, or the runtime shut down.
     pub async fn failed(&self) {
         let mut phases = self.control.phases();
         // The sender lives as long as `self`.
@@ -676,6 +676,9 @@ pub enum WorkerError {
     /// A topic cannot be read.
     #[error(transparent)]
     Consume(Box<ConsumeError>),
+    /// A queue cannot be consumed.
+    #[error(transparent)]
+    Queue(Box<QueueError>),
     /// A task of the worker died with its runtime or panicked. Unfinished events are redelivered.
     #[error(
         "the worker has stopped because its runtime shut down or one of its tasks panicked; start a new worker"
@@ -709,12 +712,19 @@ pub enum WorkerError {
     },
 }
 
+impl From<QueueError> for WorkerError {
+    fn from(error: QueueError) -> Self {
+        Self::Queue(Box::new(error))
+    }
+}
+
 impl WorkerError {
     /// Returns whether starting the worker again may succeed.
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::DeadLetterTopic { error, .. } => error.is_retriable(),
             Self::Consume(error) => error.is_retriable(),
+            Self::Queue(error) => error.is_retriable(),
             Self::Transaction(error) => error.is_retriable(),
             Self::Ended => true,
             Self::NotBuried { error, .. } => error.is_retriable(),

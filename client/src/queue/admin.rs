@@ -1,0 +1,275 @@
+//! The [`Admin`] calls that manage queues.
+
+use std::collections::BTreeMap;
+
+use highwater_proto::v1;
+use tonic::Code;
+
+use super::error::topic_deleted;
+use super::requests::{MessageFilter, MessageSelection, NewQueue};
+use super::types::{
+    Queue, QueueCounts, QueueDescription, QueueListing, QueuePartition, QueueProgress, QueueState,
+    QueueWorker, Redriven, UnfinishedMessage,
+};
+use crate::admin::{Admin, RetryMode};
+use crate::connections::queue_service;
+use crate::error::{AdminError, Refusal, reason};
+use crate::types::{Start, required};
+
+/// One page of [`Admin::unfinished_messages`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct MessagePage {
+    /// The messages, by partition and offset.
+    pub messages: Vec<UnfinishedMessage>,
+    /// The partitions whose leader did not respond.
+    pub missing_partitions: Vec<u32>,
+    /// The filter for the next page, or `None` if this is the last.
+    pub next: Option<MessageFilter>,
+}
+
+impl Admin {
+    /// Creates a queue and its dead-letter topic, and waits until every partition has stored where
+    /// the queue starts.
+    pub async fn create_queue(&self, NewQueue(request): NewQueue) -> Result<Queue, AdminError> {
+        let is_idempotent = request.if_not_exists || request.validate_only;
+        let mode = if is_idempotent { RetryMode::Always } else { RetryMode::IfNotApplied };
+        let call = async |channel, request| queue_service(channel).create(request).await;
+        definition(self.call(mode, request, call).await?.queue)
+    }
+
+    /// Returns the queue that [`Admin::create_queue`] would create, or its error.
+    pub async fn plan_queue(&self, mut queue: NewQueue) -> Result<Queue, AdminError> {
+        queue.0.validate_only = true;
+        self.create_queue(queue).await
+    }
+
+    /// Returns a queue's definition, without contacting its partitions' leaders.
+    pub async fn get_queue(&self, name: &str) -> Result<Queue, AdminError> {
+        let request = v1::QueueServiceGetRequest { definition_only: true, ..get_request(name) };
+        definition(self.request_queue(request).await?.queue)
+    }
+
+    /// Describes a queue, the state of each partition, and its workers.
+    pub async fn describe_queue(&self, name: &str) -> Result<QueueDescription, AdminError> {
+        let response = self.request_queue(get_request(name)).await?;
+        let worker = |v1::QueueWorker { name, in_flight }| QueueWorker { name, in_flight };
+        Ok(QueueDescription {
+            queue: definition(response.queue)?,
+            partitions: response.partitions.into_iter().map(QueuePartition::from_wire).collect(),
+            workers: response.workers.into_iter().map(worker).collect(),
+        })
+    }
+
+    /// Returns a queue, and the finished messages of each partition. Fails unless every leader
+    /// responds within the request timeout.
+    pub async fn queue_progress(
+        &self,
+        name: &str,
+    ) -> Result<(Queue, Vec<QueueProgress>), AdminError> {
+        let request = v1::QueueServiceGetRequest { with_progress: true, ..get_request(name) };
+        let is_complete = |response: &v1::QueueServiceGetResponse| {
+            response.partitions.iter().all(|partition| partition.progress.is_some())
+        };
+        let response =
+            self.retry_until_complete(|| self.request_queue(request.clone()), is_complete);
+        let response = response.await?;
+        let queue = definition(response.queue)?;
+        if queue.is_topic_deleted {
+            return Err(AdminError::Refused(topic_deleted(&queue.topic)));
+        }
+        let progress = |wire: v1::QueuePartition| {
+            let Some(v1::QueueProgress { end_offset, unfinished }) = wire.progress else {
+                let text = format!("the leader of partition {} did not respond", wire.partition);
+                return Err(Refusal::local(reason::NOT_LEADER, Code::Unavailable, text));
+            };
+            Ok(QueueProgress { start_offset: wire.start_offset, end_offset, unfinished })
+        };
+        let partitions: Result<_, _> = response.partitions.into_iter().map(progress).collect();
+        Ok((queue, partitions.map_err(AdminError::Refused)?))
+    }
+
+    async fn request_queue(
+        &self,
+        request: v1::QueueServiceGetRequest,
+    ) -> Result<v1::QueueServiceGetResponse, AdminError> {
+        let call = async |channel, request| queue_service(channel).get(request).await;
+        self.call(RetryMode::Always, request, call).await
+    }
+
+    /// Lists the queues that the caller may see, by name, with their counts. With a `topic`, lists
+    /// only its queues.
+    pub async fn list_queues(&self, topic: Option<&str>) -> Result<Vec<QueueListing>, AdminError> {
+        let topic = topic.unwrap_or_default().to_owned();
+        let first = v1::QueueServiceListRequest { topic, with_counts: true, ..Default::default() };
+        let call = async |channel, request| queue_service(channel).list(request).await;
+        all_pages(first, |request| self.call(RetryMode::Always, request, call)).await
+    }
+
+    /// Lists the definitions of the queues that the caller may see. It queries the metadata leader,
+    /// because a node that is lagging omits the newest queues.
+    pub async fn queue_definitions(&self) -> Result<Vec<Queue>, AdminError> {
+        let page = |request: v1::QueueServiceListRequest| {
+            self.read_at_metadata_leader(move |channel| {
+                let request = request.clone();
+                async { queue_service(channel).list(request).await }
+            })
+        };
+        let listed = all_pages(v1::QueueServiceListRequest::default(), page).await?;
+        Ok(listed.into_iter().map(|listing| listing.queue).collect())
+    }
+
+    /// Changes a queue's settings, and resets those in `unset` to their defaults.
+    pub async fn update_queue(
+        &self,
+        name: &str,
+        set: impl IntoIterator<Item = (String, String)>,
+        unset: impl IntoIterator<Item = String>,
+    ) -> Result<Queue, AdminError> {
+        self.request_update(update_request(name, set, unset)).await
+    }
+
+    /// Returns the queue as [`Admin::update_queue`] would leave it, or its error.
+    pub async fn plan_queue_update(
+        &self,
+        name: &str,
+        set: impl IntoIterator<Item = (String, String)>,
+        unset: impl IntoIterator<Item = String>,
+    ) -> Result<Queue, AdminError> {
+        let update = update_request(name, set, unset);
+        self.request_update(v1::QueueServiceUpdateRequest { validate_only: true, ..update }).await
+    }
+
+    async fn request_update(
+        &self,
+        request: v1::QueueServiceUpdateRequest,
+    ) -> Result<Queue, AdminError> {
+        let call = async |channel, request| queue_service(channel).update(request).await;
+        // Setting the same values again is idempotent.
+        definition(self.call(RetryMode::Always, request, call).await?.queue)
+    }
+
+    /// Deletes a queue and its state. Its topic and its dead-letter topic remain.
+    pub async fn delete_queue(&self, name: &str) -> Result<(), AdminError> {
+        let request = v1::QueueServiceDeleteRequest { name: name.to_owned(), queue_id: 0 };
+        let call = async |channel, request| queue_service(channel).delete(request).await;
+        self.call(RetryMode::IfNotApplied, request, call).await.map(drop)
+    }
+
+    /// Returns a page of the messages that were delivered but are not finished.
+    pub async fn unfinished_messages(
+        &self,
+        MessageFilter(request): MessageFilter,
+    ) -> Result<MessagePage, AdminError> {
+        let call = async |channel, request| queue_service(channel).list_stuck(request).await;
+        let response = self.call(RetryMode::Always, request.clone(), call).await?;
+        let next = response.messages.last().filter(|_| response.has_more).map(|last| {
+            let after = Some(v1::QueueOffset { partition: last.partition, offset: last.offset });
+            MessageFilter(v1::QueueServiceListStuckRequest { after, ..request })
+        });
+        let messages = response.messages.into_iter().map(UnfinishedMessage::from_wire).collect();
+        Ok(MessagePage { messages, missing_partitions: response.partitions_missing, next })
+    }
+
+    /// Moves a queue in one or all partitions: earlier messages count as acknowledged, and all
+    /// others are ready. Returns the new offsets by partition. After an error, some partitions may
+    /// have moved.
+    pub async fn seek_queue(
+        &self,
+        name: &str,
+        partition: Option<u32>,
+        to: Start,
+    ) -> Result<BTreeMap<u32, i64>, AdminError> {
+        let (queue, position) = (name.to_owned(), Some(to.into()));
+        let request = v1::QueueServiceSeekRequest { queue, partition, position };
+        let call = async |channel, request| queue_service(channel).seek(request).await;
+        // A second seek would redeliver what workers have finished since the first.
+        let response = self.call(RetryMode::IfNotApplied, request, call).await?;
+        Ok(response.floors.into_iter().map(|floor| (floor.partition, floor.offset)).collect())
+    }
+
+    /// Makes stuck, delayed or acknowledged messages ready, with a full set of deliveries. Returns
+    /// how many changed.
+    pub async fn retry_messages(
+        &self,
+        queue: &str,
+        MessageSelection(selection): MessageSelection,
+    ) -> Result<u64, AdminError> {
+        let (queue, selection) = (queue.to_owned(), Some(selection));
+        let request = v1::QueueServiceRetryRequest { queue, selection };
+        let call = async |channel, request| queue_service(channel).retry(request).await;
+        Ok(self.call(RetryMode::IfNotApplied, request, call).await?.count)
+    }
+
+    /// Acknowledges messages that no worker has finished. Returns how many changed.
+    pub async fn skip_messages(
+        &self,
+        queue: &str,
+        MessageSelection(selection): MessageSelection,
+    ) -> Result<u64, AdminError> {
+        let (queue, selection) = (queue.to_owned(), Some(selection));
+        let request = v1::QueueServiceSkipRequest { queue, selection };
+        let call = async |channel, request| queue_service(channel).skip(request).await;
+        Ok(self.call(RetryMode::IfNotApplied, request, call).await?.count)
+    }
+
+    /// Returns up to `count_max` dead letters (at most 10,000, which 0 also means) to their queue,
+    /// oldest first and each once. Other readers of the topic do not see them again.
+    ///
+    /// With `republish`, a dead letter whose original has been deleted is published to the topic,
+    /// where every reader sees it.
+    pub async fn redrive_queue(
+        &self,
+        name: &str,
+        count_max: u32,
+        republish: bool,
+    ) -> Result<Redriven, AdminError> {
+        let request =
+            v1::QueueServiceRedriveRequest { queue: name.to_owned(), count_max, republish };
+        let call = async |channel, request| queue_service(channel).redrive(request).await;
+        let v1::QueueServiceRedriveResponse { reopened, republished, missing, has_more } =
+            self.call(RetryMode::IfNotApplied, request, call).await?;
+        Ok(Redriven { reopened, republished, missing, has_more })
+    }
+}
+
+fn definition(wire: Option<v1::Queue>) -> Result<Queue, AdminError> {
+    required(wire, "queue").map(Queue::from_wire)
+}
+
+fn get_request(name: &str) -> v1::QueueServiceGetRequest {
+    v1::QueueServiceGetRequest { name: name.to_owned(), ..Default::default() }
+}
+
+fn update_request(
+    name: &str,
+    set: impl IntoIterator<Item = (String, String)>,
+    unset: impl IntoIterator<Item = String>,
+) -> v1::QueueServiceUpdateRequest {
+    let (set, unset) = (set.into_iter().collect(), unset.into_iter().collect());
+    v1::QueueServiceUpdateRequest { name: name.to_owned(), set, unset, validate_only: false }
+}
+
+/// Requests one page of queues after another.
+async fn all_pages<F>(
+    mut request: v1::QueueServiceListRequest,
+    page: impl Fn(v1::QueueServiceListRequest) -> F,
+) -> Result<Vec<QueueListing>, AdminError>
+where
+    F: Future<Output = Result<v1::QueueServiceListResponse, AdminError>>,
+{
+    let mut listed = Vec::new();
+    loop {
+        let response = page(request.clone()).await?;
+        for summary in response.queues {
+            let state = QueueState::from_wire(summary.state());
+            let counts = summary.counts.filter(|_| summary.partitions_missing == 0);
+            let (queue, counts) = (definition(summary.queue)?, counts.map(QueueCounts::from_wire));
+            listed.push(QueueListing { queue, state, counts });
+        }
+        match listed.last().filter(|last| response.has_more && last.queue.name > request.after) {
+            Some(last) => request.after.clone_from(&last.queue.name),
+            None => return Ok(listed),
+        }
+    }
+}

@@ -1,0 +1,353 @@
+//! The results of the calls that manage queues.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use bytes::Bytes;
+use highwater_proto::queue::{message_state_name, state_name};
+use highwater_proto::v1;
+
+/// A queue's definition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Queue {
+    /// The name.
+    pub name: String,
+    /// Distinguishes queues that had the same name. It is 0 in the plan of a new queue.
+    pub id: u64,
+    /// The topic's name.
+    pub topic: String,
+    /// The topic's ID.
+    pub topic_id: String,
+    /// Whether the topic was deleted. The queue never attaches to a new topic of that name.
+    pub is_topic_deleted: bool,
+    /// The topic's number of partitions; 0 if it was deleted.
+    pub partitions: u32,
+    /// Every setting, in canonical form.
+    pub settings: BTreeMap<String, String>,
+    /// The settings that were set explicitly.
+    pub overrides: BTreeMap<String, String>,
+}
+
+impl Queue {
+    /// Returns the topic that receives the queue's dead letters, unless it keeps or drops them.
+    pub fn dead_letter_topic(&self) -> Option<&str> {
+        let setting = |key| self.settings.get(key).map(String::as_str);
+        setting("dead_letter_topic").filter(|_| setting("on_failure") == Some("dead-letter"))
+    }
+
+    pub(super) fn from_wire(wire: v1::Queue) -> Self {
+        Self {
+            name: wire.name,
+            id: wire.id,
+            topic: wire.topic,
+            topic_id: wire.topic_id,
+            is_topic_deleted: wire.is_topic_deleted,
+            partitions: wire.partition_count,
+            settings: wire.settings,
+            overrides: wire.overrides,
+        }
+    }
+}
+
+/// Defines an enum that mirrors a protobuf enum, and whose names the function `$names` returns.
+macro_rules! state_enum {
+    (
+        $(#[$doc:meta])* $name:ident($wire:ty, $names:ident) {
+            $($(#[$variant_doc:meta])* $variant:ident,)*
+        }
+    ) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        #[non_exhaustive]
+        pub enum $name {
+            $($(#[$variant_doc])* $variant,)*
+            /// A state that this version of the client does not know.
+            Unknown,
+        }
+
+        impl $name {
+            /// Every state that this version knows.
+            pub const VALUES: &[Self] = &[$(Self::$variant),*];
+
+            /// The name that `Display` prints.
+            pub fn as_str(self) -> &'static str {
+                $names(self.to_wire())
+            }
+
+            pub(super) fn to_wire(self) -> $wire {
+                match self {
+                    $(Self::$variant => <$wire>::$variant,)*
+                    Self::Unknown => <$wire>::Unspecified,
+                }
+            }
+
+            pub(super) fn from_wire(wire: $wire) -> Self {
+                let mut values = Self::VALUES.iter().copied();
+                values.find(|state| state.to_wire() == wire).unwrap_or(Self::Unknown)
+            }
+        }
+
+        impl fmt::Display for $name {
+            fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+                formatter.write_str(self.as_str())
+            }
+        }
+    };
+}
+
+state_enum! {
+    /// Why a partition of a queue is or is not delivering.
+    QueueState(v1::QueuePartitionState, state_name) {
+        /// Messages are ready, and workers are connected.
+        Flowing,
+        /// No message is ready, in flight or delayed.
+        CaughtUp,
+        /// Messages are ready, but no worker is connected.
+        NoWorkers,
+        /// Workers hold every message that can be delivered.
+        AllInFlight,
+        /// The next delivery follows a backoff.
+        Delayed,
+        /// Every ready message waits for an earlier one with its key.
+        BlockedByKeys,
+        /// The partition has reached `unacked_max`.
+        TooManyUnacknowledged,
+        /// A new leader is waiting for workers to report their locks.
+        WorkersReconnecting,
+        /// The setting `paused` is true.
+        Paused,
+        /// No leader responded.
+        LeaderMissing,
+    }
+}
+
+state_enum! {
+    /// The state of a message that was delivered but is not finished.
+    MessageState(v1::QueueMessageState, message_state_name) {
+        /// It has failed before or was reopened, and waits for a worker.
+        Ready,
+        /// A worker holds it.
+        InFlight,
+        /// It waits for the end of a backoff.
+        Delayed,
+        /// It is being copied to the dead-letter topic.
+        DeadLettering,
+        /// It has failed, and is kept until an operator retries or skips it.
+        Stuck,
+    }
+}
+
+/// Numbers of messages. The first seven add up to the offsets between the queue's start and the
+/// high watermark.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueCounts {
+    /// Waiting for a worker.
+    pub ready: u64,
+    /// Locked by a worker.
+    pub in_flight: u64,
+    /// Waiting for the end of a backoff.
+    pub delayed: u64,
+    /// Being copied to the dead-letter topic.
+    pub dead_lettering: u64,
+    /// Failed, and kept until an operator retries or skips them.
+    pub stuck: u64,
+    /// Finished, including dead letters, dropped messages and offsets without an event.
+    pub acknowledged: u64,
+    /// Deleted by retention before they were finished.
+    pub expired: u64,
+    /// Copied to the dead-letter topic so far.
+    pub dead_lettered: u64,
+    /// Discarded by `on_failure=drop` so far.
+    pub dropped: u64,
+}
+
+impl QueueCounts {
+    /// Returns the number of messages that are neither acknowledged nor expired.
+    pub fn unfinished(&self) -> u64 {
+        self.ready + self.in_flight + self.delayed + self.dead_lettering + self.stuck
+    }
+
+    pub(super) fn from_wire(wire: v1::QueueCounts) -> Self {
+        Self {
+            ready: wire.ready,
+            in_flight: wire.in_flight,
+            delayed: wire.delayed,
+            dead_lettering: wire.dead_lettering,
+            stuck: wire.stuck,
+            acknowledged: wire.acknowledged,
+            expired: wire.expired,
+            dead_lettered: wire.dead_lettered,
+            dropped: wire.dropped,
+        }
+    }
+
+    fn plus(self, other: Self) -> Self {
+        Self {
+            ready: self.ready + other.ready,
+            in_flight: self.in_flight + other.in_flight,
+            delayed: self.delayed + other.delayed,
+            dead_lettering: self.dead_lettering + other.dead_lettering,
+            stuck: self.stuck + other.stuck,
+            acknowledged: self.acknowledged + other.acknowledged,
+            expired: self.expired + other.expired,
+            dead_lettered: self.dead_lettered + other.dead_lettered,
+            dropped: self.dropped + other.dropped,
+        }
+    }
+}
+
+/// A queue with the state of its partitions and workers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueDescription {
+    /// The definition.
+    pub queue: Queue,
+    /// Every partition, in order. Empty if the topic was deleted.
+    pub partitions: Vec<QueuePartition>,
+    /// Up to 1,000 workers that are connected or hold locks, by name.
+    pub workers: Vec<QueueWorker>,
+}
+
+impl QueueDescription {
+    /// Returns the sums over all partitions, or `None` if a leader did not respond.
+    pub fn counts(&self) -> Option<QueueCounts> {
+        let mut partitions = self.partitions.iter();
+        partitions.try_fold(QueueCounts::default(), |sum, it| Some(sum.plus(it.counts?)))
+    }
+}
+
+/// A queue's state in one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueuePartition {
+    /// The partition.
+    pub partition: u32,
+    /// Why it is or is not delivering.
+    pub state: QueueState,
+    /// Its messages, by state. `None` if no leader responded; the offsets are then 0.
+    pub counts: Option<QueueCounts>,
+    /// The leader's node ID.
+    pub leader: Option<u64>,
+    /// The offset at which the queue started.
+    pub start_offset: i64,
+    /// Every message below this offset is finished, unless an operator has reopened it.
+    pub ack_floor: i64,
+    /// The first offset that cannot be delivered yet.
+    pub high_watermark: i64,
+    /// The oldest unfinished message, if it holds back others.
+    pub blocking_offset: Option<i64>,
+    /// When the earliest backoff ends, in milliseconds since the Unix epoch.
+    pub delayed_until_ms: Option<i64>,
+    /// The timestamp of the oldest unfinished message, in milliseconds since the Unix epoch.
+    pub oldest_timestamp_ms: Option<i64>,
+}
+
+impl QueuePartition {
+    pub(super) fn from_wire(wire: v1::QueuePartition) -> Self {
+        let state = QueueState::from_wire(wire.state());
+        let counts = QueueCounts::from_wire(wire.counts.unwrap_or_default());
+        Self {
+            partition: wire.partition,
+            state,
+            counts: (state != QueueState::LeaderMissing).then_some(counts),
+            leader: Some(wire.leader_node_id).filter(|id| *id != 0),
+            start_offset: wire.start_offset,
+            ack_floor: wire.ack_floor,
+            high_watermark: wire.high_watermark,
+            blocking_offset: wire.blocking_offset,
+            delayed_until_ms: wire.delayed_until_ms,
+            oldest_timestamp_ms: wire.oldest_timestamp_ms,
+        }
+    }
+}
+
+/// A worker that is connected or holds locks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueWorker {
+    /// Its name.
+    pub name: String,
+    /// The number of messages that it holds.
+    pub in_flight: u64,
+}
+
+/// A queue in a list, with a summary of its partitions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueListing {
+    /// The definition.
+    pub queue: Queue,
+    /// The state of the partition that most needs attention.
+    pub state: QueueState,
+    /// The sums over all partitions, or `None` if a leader did not respond.
+    pub counts: Option<QueueCounts>,
+}
+
+/// The finished messages of one partition: those in `start_offset..end_offset` that are not listed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueProgress {
+    /// The offset at which the queue started.
+    pub start_offset: i64,
+    /// No message at or above this offset is finished.
+    pub end_offset: i64,
+    /// The messages below `end_offset` that are not finished, in ascending order.
+    pub unfinished: Vec<i64>,
+}
+
+/// A message that was delivered but is not finished.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UnfinishedMessage {
+    /// Its partition.
+    pub partition: u32,
+    /// Its offset.
+    pub offset: i64,
+    /// Its state.
+    pub state: MessageState,
+    /// The first 256 bytes of its key, if it has one and the caller may consume the topic.
+    pub key: Option<Bytes>,
+    /// The number of deliveries so far, including one in flight.
+    pub delivery_count: u32,
+    /// Why the last delivery failed, if one did and the caller may consume the topic.
+    pub reason: Option<String>,
+    /// The event's timestamp, in milliseconds since the Unix epoch.
+    pub timestamp_ms: Option<i64>,
+    /// The name of the worker that holds it.
+    pub worker: Option<String>,
+    /// When its lock or backoff ends, in milliseconds since the Unix epoch.
+    pub until_ms: Option<i64>,
+}
+
+impl UnfinishedMessage {
+    pub(super) fn from_wire(wire: v1::UnfinishedMessage) -> Self {
+        let present = |text: String| Some(text).filter(|text| !text.is_empty());
+        Self {
+            partition: wire.partition,
+            offset: wire.offset,
+            state: MessageState::from_wire(wire.state()),
+            key: wire.key,
+            delivery_count: wire.delivery_count,
+            reason: present(wire.reason),
+            timestamp_ms: wire.timestamp_ms,
+            worker: present(wire.worker),
+            until_ms: wire.until_ms,
+        }
+    }
+}
+
+/// The outcome of [`Admin::redrive_queue`](crate::Admin::redrive_queue).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Redriven {
+    /// The number of original messages that are ready again.
+    pub reopened: u64,
+    /// The number of dead letters that were published to the topic again.
+    pub republished: u64,
+    /// The number of dead letters that were not returned, because the original has been deleted.
+    pub missing: u64,
+    /// Whether a limit ended the call before the last dead letter.
+    pub has_more: bool,
+}

@@ -6,6 +6,7 @@ mod access;
 mod acl;
 mod backup;
 mod cluster;
+mod queue;
 mod condition;
 mod schedule;
 mod transaction;
@@ -25,6 +26,7 @@ pub(crate) use access::{Auth, ClientArgs, ClientQuota, Key, Quota, RightArgs, Us
 pub(crate) use acl::Acl;
 pub(crate) use backup::{Backup, Prune, Restore, RunChoice};
 pub(crate) use cluster::Cluster;
+pub(crate) use queue::{ConsumeQueue, MessageArgs, Queue};
 pub(crate) use schedule::{Schedule, ScheduleArgs};
 pub(crate) use transaction::{Transaction, TransactionFilterArgs};
 
@@ -120,11 +122,14 @@ pub(crate) enum Command {
     Topic(Topic),
     /// Publish one record for each line of standard input.
     Produce(Produce),
-    /// Print records.
+    /// Print the records of a topic, or take the messages of a queue.
     Consume(Consume),
     /// Inspect consumer groups, and reset or delete their committed offsets.
     #[command(subcommand)]
     Group(Group),
+    /// Create and inspect work queues, and retry, skip or redrive their messages.
+    #[command(subcommand)]
+    Queue(Queue),
     /// Inspect transactions, and abort an open one.
     #[command(subcommand)]
     Transaction(Transaction),
@@ -149,11 +154,11 @@ pub(crate) enum Command {
     /// List, watch and call registered services.
     #[command(subcommand)]
     Service(Service),
-    /// Create or update the topics, users, rules and quotas that files declare.
+    /// Create or update the topics, queues, users, rules and quotas that files declare.
     Apply(Apply),
-    /// Print the topics, users, rules, quotas and authorization state as a file for `apply`.
+    /// Print the topics, queues, users, rules, quotas and authorization state for `apply`.
     Export,
-    /// Back up and restore topics and committed offsets.
+    /// Back up and restore topics, queues and committed offsets.
     #[command(subcommand)]
     Backup(Backup),
     /// Manage named connection profiles.
@@ -449,7 +454,10 @@ impl std::str::FromStr for PositionOrFormat {
 #[derive(Debug, Args)]
 pub(crate) struct Consume {
     /// Topic name.
-    pub(crate) topic: String,
+    #[arg(required_unless_present = "queue")]
+    pub(crate) topic: Option<String>,
+    #[command(flatten)]
+    pub(crate) queue: ConsumeQueue,
     /// Join this consumer group: start at its committed offsets (or at -o if it has none), wait for
     /// new records, and commit after printing.
     #[arg(short = 'g', long, conflicts_with = "partitions")]

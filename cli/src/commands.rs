@@ -14,6 +14,7 @@ mod missing;
 mod nodes;
 mod produce;
 pub(crate) mod profile;
+mod queue;
 mod quota;
 mod recover;
 mod schedule;
@@ -27,6 +28,7 @@ use std::time::Duration;
 use highwater_client::{
     Admin, AdminError, Client, ClientBuilder, ConnectError, RetryPolicy, SERVERS_VARIABLE, reason,
 };
+use serde::Serialize;
 
 use crate::args::{Cluster, Command, Global, OutputArgs, clean_value, env_var};
 use crate::env;
@@ -184,6 +186,22 @@ impl Session {
     }
 }
 
+/// Prints `result` as JSON or YAML on standard output, or `summary` on standard error.
+fn report(
+    session: &Session,
+    out: OutputArgs,
+    result: &impl Serialize,
+    summary: &str,
+) -> Result<(), Failure> {
+    match session.format(out) {
+        Format::Table => {
+            summary.split('\n').for_each(output::notice);
+            Ok(())
+        }
+        format => output::show(format, result, |_| String::new()),
+    }
+}
+
 /// Runs a subcommand that needs a cluster.
 pub(crate) async fn run(session: Session, command: Command) -> Result<(), Failure> {
     match command {
@@ -192,6 +210,7 @@ pub(crate) async fn run(session: Session, command: Command) -> Result<(), Failur
         Command::Consume(consume) => consume::run(&session, consume).await,
         Command::Cluster(subcommand) => run_cluster(&session, subcommand).await,
         Command::Group(subcommand) => group::run(&session, subcommand).await,
+        Command::Queue(subcommand) => queue::run(&session, subcommand).await,
         Command::Schedule(subcommand) => schedule::run(&session, subcommand).await,
         Command::Transaction(subcommand) => transaction::run(&session, subcommand).await,
         Command::Auth(subcommand) => access::run_auth(&session, subcommand).await,

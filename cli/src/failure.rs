@@ -5,6 +5,7 @@
 use std::io;
 
 use highwater_client::ask::AskError;
+use highwater_client::queue::QueueError;
 use highwater_client::{
     AdminError, ConnectError, ConsumeError, Refusal, SendError, TransactionError, reason,
 };
@@ -130,6 +131,13 @@ fn exit_and_hint(reason_code: &str) -> (Exit, Option<&'static str>) {
             (Exit::NotFound, Some("'broker-cli topic describe TOPIC' shows the partitions"))
         }
         reason::UNKNOWN_GROUP => (Exit::NotFound, Some("'broker-cli group list' shows the groups")),
+        reason::UNKNOWN_QUEUE => (Exit::NotFound, Some("'broker-cli queue list' shows the queues")),
+        reason::QUEUE_TOPIC_DELETED => {
+            (Exit::NotFound, Some("delete the queue, and create it again on an existing topic"))
+        }
+        reason::QUEUE_EXISTS => {
+            (Exit::Error, Some("choose another name, or change the queue with 'queue alter'"))
+        }
         reason::UNKNOWN_TRANSACTION => {
             (Exit::NotFound, Some("'broker-cli transaction list' shows the names in use"))
         }
@@ -219,6 +227,12 @@ impl From<ConsumeError> for Failure {
             _ => None,
         };
         Self::from_broker_error(error.reason(), error.to_string(), refusal)
+    }
+}
+
+impl From<QueueError> for Failure {
+    fn from(error: QueueError) -> Self {
+        Self::from_broker_error(error.reason(), error.to_string(), Some(error.refusal()))
     }
 }
 

@@ -17,6 +17,7 @@ mod plan;
 mod position;
 mod profile;
 mod shell;
+mod signals;
 mod template;
 mod views;
 

@@ -1,5 +1,5 @@
-//! Parses and merges the files for `apply`, which declare topics, users, rules, quotas and the
-//! authorization state. [`crate::plan`] compares the result with a cluster.
+//! Parses and merges the files for `apply`, which declare topics, queues, users, rules, quotas and
+//! the authorization state. [`crate::plan`] compares the result with a cluster.
 
 mod limits;
 
@@ -33,6 +33,8 @@ pub(crate) struct Manifest {
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "entries")]
     pub(crate) topics: BTreeMap<String, TopicEntry>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "entries")]
+    pub(crate) queues: BTreeMap<String, QueueEntry>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "entries")]
     pub(crate) users: BTreeMap<String, UserEntry>,
     /// The quotas that all users share, by client ID.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "entries")]
@@ -54,6 +56,14 @@ pub(crate) struct TopicEntry {
     pub(crate) partitions: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) replication_factor: Option<u32>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) config: BTreeMap<String, Setting>,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
+pub(crate) struct QueueEntry {
+    pub(crate) topic: String,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) config: BTreeMap<String, Setting>,
 }
@@ -135,6 +145,7 @@ impl fmt::Display for AuthSetting {
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Prune {
     pub(crate) topics: Vec<String>,
+    pub(crate) queues: Vec<String>,
     pub(crate) users: Vec<String>,
     /// The users whose rules the files declare completely, including deny rules.
     pub(crate) acls: Vec<String>,
@@ -224,6 +235,7 @@ impl Manifest {
             let text = input::text(raw).map_err(|error| invalid(error.to_string()))?;
             let read = Self::parse(&text).map_err(invalid)?;
             let names = read.topics.keys().map(|name| format!("topic '{name}'"));
+            let names = names.chain(read.queues.keys().map(|name| format!("queue '{name}'")));
             let names = names.chain(read.auth.map(|_| "'auth'".to_owned()));
             let names =
                 names.chain(read.client_quotas.keys().map(|id| format!("client ID '{id}'")));
@@ -235,7 +247,11 @@ impl Manifest {
                     )));
                 }
             }
+            if let Some((name, _)) = read.queues.iter().find(|(_, queue)| queue.topic.is_empty()) {
+                return Err(invalid(format!("queue '{name}' needs a 'topic'")));
+            }
             merged.topics.extend(read.topics);
+            merged.queues.extend(read.queues);
             for (name, mut user) in read.users {
                 // Resolve the password file relative to the manifest.
                 let dir = path.parent().unwrap_or(Path::new(""));
@@ -246,6 +262,7 @@ impl Manifest {
             merged.acls.extend(read.acls);
             merged.auth = merged.auth.or(read.auth);
             merged.prune.acls.extend(read.prune.acls);
+            merged.prune.queues.extend(read.prune.queues);
             merged.prune.topics.extend(read.prune.topics);
             merged.prune.users.extend(read.prune.users);
         }

@@ -3,10 +3,12 @@
 //! This module does no I/O: `commands::apply` reads the cluster's state and executes the steps.
 
 mod access;
+mod queues;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use highwater_client::queue::NewQueue;
 use highwater_client::{Acl, Deletion, NewTopic, Quota, Right, TopicListing, escape};
 use serde::Serialize;
 
@@ -55,6 +57,13 @@ pub(crate) enum Action {
         factor: u32,
     },
     DeleteTopic(String),
+    CreateQueue(NewQueue),
+    AlterQueue {
+        name: String,
+        set: BTreeMap<String, String>,
+        unset: Vec<String>,
+    },
+    DeleteQueue(String),
     AddUser {
         name: String,
         password_file: Option<PathBuf>,
@@ -182,11 +191,11 @@ impl Step {
         )
     }
 
-    /// Returns the step that deletes a topic, noting its record count and the groups that read it.
-    pub(crate) fn delete_topic(name: String, records: i64, groups: &[String]) -> Self {
+    /// Returns the step that deletes a topic, noting its record count and its readers.
+    pub(crate) fn delete_topic(name: String, records: i64, readers: &[String]) -> Self {
         let mut how = format!("{records} records");
-        if !groups.is_empty() {
-            how += &format!(", read by {}", groups.join(", "));
+        if !readers.is_empty() {
+            how += &format!(", read by {}", readers.join(", "));
         }
         let loss = Some(Loss {
             records_deleted: u64::try_from(records).ok(),

@@ -6,6 +6,7 @@
 mod access;
 mod blocking;
 mod group;
+mod queue;
 mod schedule;
 mod service;
 mod transaction;
@@ -26,6 +27,10 @@ pub(crate) use access::{
 };
 pub(crate) use blocking::BlockingView;
 pub(crate) use group::{GroupListView, GroupView, LagView, OffsetChangeView, ResetView};
+pub(crate) use queue::{
+    CountsView, MessageView, QueueDescriptionView, QueueListView, QueuePartitionView, QueueView,
+    RedriveView, SeekView, SelectionView, StuckView,
+};
 pub(crate) use schedule::ScheduleView;
 pub(crate) use service::{ChangeView, InstanceView, ResponseView, ServiceView};
 pub(crate) use transaction::{AbortView, TransactionListView, TransactionView};

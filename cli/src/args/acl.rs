@@ -72,6 +72,9 @@ pub(crate) struct Resource {
     /// A consumer group or a service.
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
+    /// A work queue.
+    #[arg(long, value_name = "NAME")]
+    queue: Option<String>,
     /// The cluster.
     #[arg(
         long,
@@ -98,6 +101,7 @@ impl Resource {
         let options = [
             (AclResourceType::Topic, &self.topic),
             (AclResourceType::Group, &self.group),
+            (AclResourceType::Queue, &self.queue),
             (AclResourceType::Cluster, &self.cluster),
             (AclResourceType::TransactionalId, &self.transactional_id),
             (AclResourceType::DelegationToken, &self.delegation_token),

@@ -11,7 +11,7 @@ use crate::output::parse_duration;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Backup {
-    /// Save topics and committed offsets as a new run; only new data is written.
+    /// Save topics, queues and committed offsets as a new run; only new data is written.
     Create {
         /// Backup directory.
         #[arg(value_name = "DIRECTORY")]
@@ -41,7 +41,7 @@ pub(crate) enum Backup {
         #[command(flatten)]
         out: OutputArgs,
     },
-    /// Create topics from a backup and restore committed offsets; repeat it to resume.
+    /// Create topics and queues from a backup and restore committed offsets; repeat it to resume.
     Restore(Restore),
     /// Delete old runs and the files that no other run uses.
     Prune(Prune),
@@ -69,6 +69,9 @@ pub(crate) struct Restore {
     /// be repeated.
     #[arg(long, value_name = "NAME")]
     pub(crate) skip_groups: Vec<String>,
+    /// Do not restore this queue, or queues with this prefix ('*' for all); may be repeated.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) skip_queues: Vec<String>,
     /// Restore the intact topics even if others are damaged; still exits with 1.
     #[arg(long)]
     pub(crate) skip_damaged: bool,

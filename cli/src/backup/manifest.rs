@@ -35,6 +35,8 @@ pub(crate) struct Run {
     pub(crate) missing: Vec<String>,
     pub(crate) topics: BTreeMap<String, TopicCopy>,
     pub(crate) groups: BTreeMap<String, Vec<SavedOffset>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) queues: BTreeMap<String, SavedQueue>,
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -83,6 +85,25 @@ pub(crate) struct SavedOffset {
     pub(crate) offset: i64,
     #[serde(default)]
     pub(crate) metadata: String,
+}
+
+/// A queue of one of the run's topics.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(crate) struct SavedQueue {
+    pub(crate) topic: String,
+    /// The settings that were set explicitly.
+    pub(crate) config: BTreeMap<String, String>,
+    /// By partition number. A partition that was added during the run has no entry.
+    pub(crate) partitions: Vec<SavedProgress>,
+}
+
+/// The finished messages of a queue's partition: those in `start_offset..end_offset` that are not
+/// listed.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub(crate) struct SavedProgress {
+    pub(crate) start_offset: i64,
+    pub(crate) end_offset: i64,
+    pub(crate) unfinished: Vec<i64>,
 }
 
 /// The contents of `runs/N.json`.

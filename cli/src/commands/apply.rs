@@ -3,12 +3,16 @@
 //! This module compares the files with the cluster and orders the changes. The broker validates
 //! each planned topic change.
 
+mod queues;
+
 use std::collections::BTreeMap;
 
+use highwater_client::queue::Queue;
 use highwater_client::{Acl, Admin, NewTopic, TopicListing};
 
 use super::Session;
 use super::acl::list_if_supported;
+use super::queue::definitions_if_supported;
 use super::quota::{self, all_quotas, set_limit};
 use crate::acl;
 use crate::args::Apply;
@@ -118,13 +122,13 @@ fn confirm_losses(yes: bool, steps: &[Step]) -> Result<(), Failure> {
     confirm(yes, &losses.join(", and "))
 }
 
-/// Returns all steps in order. Topic removals need every partition and coordinator to be
-/// available, so they are planned only on request.
+/// Returns all steps in order. Removals of topics and queues need every partition and coordinator
+/// to be available, so they are planned only on request.
 async fn plan(
     session: &Session,
     admin: &Admin,
     manifest: &Manifest,
-    with_topic_removals: bool,
+    with_removals: bool,
 ) -> Result<Vec<Step>, Failure> {
     let listed = session.with_timeout("listing topics", admin.list_topics(false)).await?;
     let existing: BTreeMap<&str, &TopicListing> =
@@ -144,6 +148,14 @@ async fn plan(
             steps.push(Step::set_replication_factor(current, factor));
         }
     }
+    let needs_queues = !manifest.queues.is_empty()
+        || with_removals && !(manifest.prune.queues.is_empty() && manifest.prune.topics.is_empty());
+    let queues = match needs_queues {
+        true => definitions_if_supported(session, admin).await?,
+        false => Vec::new(),
+    };
+    let planned = queues::plan(session, admin, manifest, &queues, with_removals).await?;
+    steps.extend(planned.steps);
     let mentions_users = !manifest.users.is_empty() || !manifest.prune.users.is_empty();
     if mentions_users || !manifest.acls.is_empty() || !manifest.prune.acls.is_empty() {
         steps.extend(Step::access(manifest, &access_state(session, admin).await?)?);
@@ -166,8 +178,9 @@ async fn plan(
         }
     }
     for name in existing.keys().filter(|name| !manifest.topics.contains_key(**name)) {
-        if with_topic_removals && matches_any(&manifest.prune.topics, name) {
-            steps.push(plan_removal(session, admin, name).await?);
+        let is_in_use = planned.topics.contains(*name);
+        if with_removals && matches_any(&manifest.prune.topics, name) && !is_in_use {
+            steps.push(plan_removal(session, admin, name, &queues).await?);
         }
     }
     steps.sort_by_key(Step::phase);
@@ -212,8 +225,14 @@ async fn plan_topic(
     Ok(Step::alter_topic(current, &planned.topic, planned.deletion.as_ref()))
 }
 
-/// Plans the deletion of a topic, reporting its record count and the groups that read it.
-async fn plan_removal(session: &Session, admin: &Admin, name: &str) -> Result<Step, Failure> {
+/// Plans the deletion of a topic, reporting its record count and the groups and queues that read
+/// it.
+async fn plan_removal(
+    session: &Session,
+    admin: &Admin,
+    name: &str,
+    queues: &[Queue],
+) -> Result<Step, Failure> {
     let context = format!("counting the records of '{name}'");
     let topic = session.with_timeout(&context, admin.get_complete_topic(name)).await?;
     let records = topic.records().expect("a complete topic has the offsets of every partition");
@@ -225,6 +244,8 @@ async fn plan_removal(session: &Session, admin: &Admin, name: &str) -> Result<St
             readers.push(format!("group '{}'", group.group));
         }
     }
+    let queues = queues.iter().filter(|queue| queue.topic_id == topic.id);
+    readers.extend(queues.map(|queue| format!("queue '{}'", queue.name)));
     Ok(Step::delete_topic(name.to_owned(), records, &readers))
 }
 
@@ -259,6 +280,15 @@ async fn execute(session: &Session, admin: &Admin, batch: &[Step]) -> Result<(),
         Action::DeleteTopic(name) => {
             session.with_timeout(&context, admin.delete_topic(name)).await.map(drop)
         }
+        Action::CreateQueue(new) => {
+            let create = async |admin: Admin| admin.create_queue(new.clone()).await;
+            session.change_with_retry(&context, create).await.map(drop)
+        }
+        Action::AlterQueue { name, set, unset } => {
+            let changed = admin.update_queue(name, set.clone(), unset.clone());
+            session.with_timeout(&context, changed).await.map(drop)
+        }
+        Action::DeleteQueue(name) => session.with_timeout(&context, admin.delete_queue(name)).await,
         Action::AddUser { name, password_file, may } => {
             let password = password_file.as_ref().map(|file| read_secret(file)).transpose()?;
             session.with_timeout(&context, admin.add_user(name, password.as_deref(), may)).await

@@ -7,13 +7,12 @@ mod restore;
 mod schedules;
 
 use highwater_client::{Admin, Auth, Code, Right};
-use serde::Serialize;
 
-use super::Session;
-use crate::args::{Backup, OutputArgs};
+use super::{Session, report};
+use crate::args::Backup;
 use crate::failure::{Exit, Failure};
 use crate::manifest::matches_any;
-use crate::output::{self, Format};
+use crate::output;
 
 /// The size of one fetch or restore request, unless a single batch is larger.
 const REQUEST_BYTES: u32 = 3 << 20;
@@ -77,22 +76,6 @@ async fn lacks_permission(
 ) -> Result<bool, Failure> {
     let Ok(right) = permission.parse::<Right>() else { return Ok(false) };
     Ok(!session.with_timeout("checking permissions", admin.explain(None, &right)).await?.is_allowed)
-}
-
-/// Prints `result` as JSON or YAML on standard output, or `summary` on standard error.
-fn report(
-    session: &Session,
-    out: OutputArgs,
-    result: &impl Serialize,
-    summary: &str,
-) -> Result<(), Failure> {
-    match session.format(out) {
-        Format::Table => {
-            summary.split('\n').for_each(output::notice);
-            Ok(())
-        }
-        format => output::show(format, result, |_| String::new()),
-    }
 }
 
 fn warn(text: impl std::fmt::Display) {

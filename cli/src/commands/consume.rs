@@ -1,7 +1,9 @@
-//! `consume`: prints records up to the current end of a topic, or follows it.
+//! `consume`: prints records up to the current end of a topic, or follows it. `queue` takes the
+//! messages of a queue instead.
 //!
 //! Reconnecting is left to the client library.
 
+mod queue;
 mod range;
 
 use std::collections::BTreeMap;
@@ -10,6 +12,7 @@ use std::task::Poll;
 
 use futures::{FutureExt, StreamExt};
 use highwater_client::{ConsumeError, Event, Events, Isolation, escape, reason};
+use serde::Serialize;
 
 use self::range::{ReadRange, Source};
 use super::{Session, diagnosis};
@@ -35,13 +38,13 @@ pub(crate) async fn run(session: &Session, consume: Consume) -> Result<(), Failu
         return Err(Failure::usage("--from-beginning conflicts with the position in -o"));
     }
     let style = style(format.or(session.output()), consume.format.as_deref())?;
+    let Some(name) = &consume.topic else { return queue::run(session, &consume, &style).await };
     if let Some(group) = &consume.group {
-        return consume_in_group(session, &consume, group, position, &style).await;
+        return consume_in_group(session, &consume, name, group, position, &style).await;
     }
     let client = session.connect().await?;
     let admin = client.admin();
-    let topic =
-        session.with_timeout("looking up the topic", admin.get_topic(&consume.topic)).await?;
+    let topic = session.with_timeout("looking up the topic", admin.get_topic(name)).await?;
     let mut partitions = consume.partitions.clone();
     if partitions.is_empty() {
         partitions = topic.partitions.iter().map(|partition| partition.partition).collect();
@@ -51,10 +54,10 @@ pub(crate) async fn run(session: &Session, consume: Consume) -> Result<(), Failu
         .find(|number| !topic.partitions.iter().any(|partition| partition.partition == **number))
     {
         let count = topic.partitions.len();
-        let message = format!("'{}' has no partition {missing}: it has {count}", consume.topic);
+        let message = format!("'{name}' has no partition {missing}: it has {count}");
         return Err(Failure::new(Exit::NotFound, message));
     }
-    let source = Source { admin: &admin, topic: &consume.topic, isolation: isolation(&consume) };
+    let source = Source { admin: &admin, topic: name, isolation: isolation(&consume) };
     let resolved = source.resolve_range(&partitions, position, consume.follow);
     let resolved = session.with_timeout("reading the partitions' offsets", resolved).await;
     let ReadRange { starts, ends } = match resolved {
@@ -70,7 +73,7 @@ pub(crate) async fn run(session: &Session, consume: Consume) -> Result<(), Failu
     if stop.is_reached() {
         return Ok(());
     }
-    let mut builder = client.consumer(&consume.topic).stall_timeout(session.timeout);
+    let mut builder = client.consumer(name).stall_timeout(session.timeout);
     builder = builder.rack(&consume.rack).isolation(source.isolation);
     builder = match position {
         Position::BeforeEnd(_) => starts
@@ -99,12 +102,13 @@ fn isolation(consume: &Consume) -> Isolation {
 async fn consume_in_group(
     session: &Session,
     consume: &Consume,
+    topic: &str,
     group: &str,
     position: Position,
     style: &Style,
 ) -> Result<(), Failure> {
     let client = session.connect().await?;
-    let builder = client.consumer(&consume.topic).stall_timeout(session.timeout).group(group);
+    let builder = client.consumer(topic).stall_timeout(session.timeout).group(group);
     let builder = builder.isolation(isolation(consume));
     let subscribing = builder.start(position.start()?).rack(&consume.rack).subscribe();
     let mut events = session.with_timeout("joining the group", subscribing).await?;
@@ -265,18 +269,28 @@ async fn print(
 }
 
 fn write_event(event: &Event, style: &Style, out: &mut impl Write) -> io::Result<()> {
+    write_with_view(event, || RecordView::from(event), style, out)
+}
+
+/// Writes an event. `view` returns its form in JSON and YAML.
+fn write_with_view<V: Serialize>(
+    event: &Event,
+    view: impl FnOnce() -> V,
+    style: &Style,
+    out: &mut impl Write,
+) -> io::Result<()> {
     let text = |bytes: Option<&[u8]>| {
         escape::line(&String::from_utf8_lossy(bytes.unwrap_or(b"-"))).into_owned()
     };
     match style {
         Style::Template(template) => template.write(event, out),
         Style::Json => {
-            let json = serde_json::to_string(&RecordView::from(event))?;
+            let json = serde_json::to_string(&view())?;
             writeln!(out, "{}", escape::line(&json))
         }
         Style::Yaml => {
             out.write_all(b"---\n")?;
-            serde_yaml_ng::to_writer(out, &RecordView::from(event)).map_err(io::Error::other)
+            serde_yaml_ng::to_writer(out, &view()).map_err(io::Error::other)
         }
         Style::Table => writeln!(
             out,

@@ -1,4 +1,5 @@
-//! `export`: prints topics, users, rules, quotas and the authorization state as a file for `apply`.
+//! `export`: prints topics, queues, users, rules, quotas and the authorization state as a file for
+//! `apply`.
 
 use std::collections::BTreeSet;
 
@@ -6,10 +7,11 @@ use highwater_client::{Admin, Auth, Quota, Right};
 
 use super::Session;
 use super::apply::access_state;
+use super::queue::definitions_if_supported;
 use super::quota::all_quotas;
 use crate::acl::{self, AclEntry};
 use crate::failure::Failure;
-use crate::manifest::{Manifest, RightText, Setting, TopicEntry, UserEntry};
+use crate::manifest::{Manifest, QueueEntry, RightText, Setting, TopicEntry, UserEntry};
 use crate::output::{self, notice};
 use crate::plan::AccessState;
 use crate::shell::printable;
@@ -28,14 +30,22 @@ pub(crate) async fn run(session: &Session) -> Result<(), Failure> {
 async fn read(session: &Session, admin: &Admin) -> Result<Manifest, Failure> {
     let mut manifest = Manifest::default();
     let access = access_state(session, admin).await?;
+    let setting = |(key, value)| (key, Setting(Some(value)));
     for topic in session.with_timeout("listing topics", admin.list_topics(false)).await? {
-        let setting = |(key, value)| (key, Setting(Some(value)));
         let entry = TopicEntry {
             partitions: Some(topic.partitions),
             replication_factor: Some(topic.replication_factor),
             config: topic.config.into_iter().map(setting).collect(),
         };
         manifest.topics.insert(topic.name, entry);
+    }
+    for queue in definitions_if_supported(session, admin).await? {
+        if queue.is_topic_deleted {
+            notice(&format!("warning: queue '{}' is omitted: its topic was deleted", queue.name));
+            continue;
+        }
+        let config = queue.overrides.into_iter().map(setting).collect();
+        manifest.queues.insert(queue.name, QueueEntry { topic: queue.topic, config });
     }
     add_users_and_rules(&mut manifest, &access)?;
     for quota in all_quotas(session, admin).await? {

@@ -1,4 +1,5 @@
-//! `backup create`: saves committed offsets and schedules, then partition bounds, then records.
+//! `backup create`: saves committed offsets, schedules and queues, then partition bounds, then
+//! records.
 //!
 //! In that order, no saved offset points past the saved records, and the bounds cover everything
 //! that was committed when the command began, up to the first open transaction of each partition.
@@ -6,6 +7,7 @@
 
 mod held_back;
 mod partition;
+mod queues;
 mod source;
 
 use std::collections::BTreeMap;
@@ -26,6 +28,7 @@ use super::{check_patterns, enforces_permissions, is_selected, lacks_permission,
 use crate::args::OutputArgs;
 use crate::backup::directory::{Access, BackupDir};
 use crate::backup::manifest::{Run, SavedOffset, TopicCopy};
+use crate::commands::queue::has_queues;
 use crate::env;
 use crate::failure::{Exit, Failure};
 
@@ -65,6 +68,7 @@ pub(super) async fn run(
     run.number = staging.run();
     let previous = previous_copies(&backup_dir, &topics);
     let groups = committed_offsets(session, &admin).await?;
+    let queues = queues::read(session, &admin, &topics).await?;
     let mut saved_schedules = match cluster.broker.feature_level >= SCHEDULES_LEVEL {
         true => schedules::save(session, &admin, &staging, &topics).await?,
         false => BTreeMap::new(),
@@ -111,6 +115,7 @@ pub(super) async fn run(
             .insert(name, TopicCopy { id, replication_factor, config, partitions, schedules });
     }
     add_offsets(&mut run, groups);
+    queues::add(&mut run, queues);
     backup_dir.commit(staging, &run)?;
 
     for partition in &held_back {
@@ -140,8 +145,8 @@ async fn list_topics(
     Ok(topics)
 }
 
-/// Warns or fails if the caller's permissions may hide topics or groups. Brokers omit those from
-/// lists without any error.
+/// Warns or fails if the caller's permissions may hide topics, groups or queues. Brokers omit those
+/// from lists without any error.
 async fn check_visibility(
     session: &Session,
     admin: &Admin,
@@ -150,6 +155,7 @@ async fn check_visibility(
 ) -> Result<(), Failure> {
     const ALL_TOPICS: &str = "see topic *";
     const ALL_GROUPS: &str = "consume group *";
+    const ALL_QUEUES: &str = "see queue *";
     let lacks = async |permission: &str| lacks_permission(session, admin, permission).await;
     if !enforces_permissions(session, admin).await? {
         return Ok(());
@@ -163,6 +169,9 @@ async fn check_visibility(
     }
     if lacks(ALL_GROUPS).await? {
         warn(format!("without permission '{ALL_GROUPS}', this run may lack committed offsets"));
+    }
+    if has_queues(session, admin).await? && lacks(ALL_QUEUES).await? {
+        warn(format!("without permission '{ALL_QUEUES}', this run may lack queues"));
     }
     Ok(())
 }

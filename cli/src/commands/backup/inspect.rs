@@ -23,6 +23,7 @@ pub(super) struct RunSummary {
     selection: Vec<String>,
     topics: Vec<String>,
     groups: usize,
+    queues: Vec<String>,
     records: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     schedules: Option<NonZeroU64>,
@@ -39,6 +40,7 @@ impl RunSummary {
             selection: run.selection.clone(),
             topics: run.topics.keys().cloned().collect(),
             groups: run.groups.len(),
+            queues: run.queues.keys().cloned().collect(),
             records: run.records(),
             schedules: NonZeroU64::new(
                 run.topics.values().map(TopicCopy::schedule_count).fold(0, u64::saturating_add),
@@ -50,9 +52,13 @@ impl RunSummary {
 
     pub(super) fn contents(&self) -> String {
         let (records, topics) = (count(self.records, "record"), count(self.topics.len(), "topic"));
+        let queues = match self.queues.len() {
+            0 => String::new(),
+            queues => format!(" {},", count(queues, "queue")),
+        };
         let schedules = self.schedules.map(|it| format!(" and {}", count(it, "schedule")));
         let (schedules, groups) = (schedules.unwrap_or_default(), count(self.groups, "group"));
-        format!("{records}{schedules} of {topics}, and the offsets of {groups}")
+        format!("{records}{schedules} of {topics},{queues} and the offsets of {groups}")
     }
 
     fn row(&self) -> [String; 8] {

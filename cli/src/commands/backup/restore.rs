@@ -1,9 +1,10 @@
 //! `backup restore`: checks everything, then creates topics, fills them, commits offsets, creates
-//! schedules, and applies the topics' own settings. Until that last step completes, repeating the
-//! command resumes the restore.
+//! queues and schedules, and applies the topics' own settings. Until that last step completes,
+//! repeating the command resumes the restore.
 
 mod partition;
 mod plan;
+mod queues;
 mod select;
 mod settings;
 
@@ -36,6 +37,7 @@ struct RestoreReport<'a> {
     dry_run: bool,
     topics: Vec<RestoredTopic<'a>>,
     groups: Vec<&'a str>,
+    queues: Vec<&'a str>,
     damaged_topics: &'a [String],
 }
 
@@ -129,6 +131,7 @@ impl Restorer<'_> {
             .try_collect::<()>()
             .await?;
         self.commit_offsets(plan).await?;
+        self.restore_queues(plan).await?;
         self.create_schedules(plan).await?;
         for job in plan.unfinished() {
             let (set, unset): (Vec<_>, Vec<_>) = settings::SUSPENDED
@@ -192,10 +195,12 @@ fn show(session: &Session, arguments: &Restore, plan: &Plan) -> Result<(), Failu
         resumed: job.progress != Progress::New,
         held_back: &job.held_back,
     });
+    let queues = plan.jobs.iter().flat_map(|job| &job.topic.queues);
     let restored = RestoreReport {
         dry_run: arguments.dry_run,
         topics: topics.collect(),
         groups: plan::groups(plan.jobs.iter()).into_iter().collect(),
+        queues: queues.map(|queue| queue.name.as_str()).collect(),
         damaged_topics: &plan.damaged_topics,
     };
     let verb = if arguments.dry_run { "would restore" } else { "restored" };
@@ -210,6 +215,9 @@ fn show(session: &Session, arguments: &Restore, plan: &Plan) -> Result<(), Failu
             ));
         }
     }
+    lines.extend(
+        restored.queues.iter().map(|name| format!("{verb} queue '{}'", name.escape_debug())),
+    );
     lines.push(format!("{verb} the offsets of {}", count(restored.groups.len(), "group")));
     report(session, arguments.out, &restored, &lines.join("\n"))?;
     match plan.damaged_topics.join("', '").as_str() {

@@ -182,6 +182,7 @@ fn grant_command(check: &AclCheck) -> Option<String> {
         (AclOperation::Write, AclResourceType::TransactionalId) => Some("publish transaction"),
         (AclOperation::Read, AclResourceType::Topic) => Some("consume topic"),
         (AclOperation::Read, AclResourceType::Group) => Some("consume group"),
+        (AclOperation::Read, AclResourceType::Queue) => Some("consume queue"),
         _ => None,
     };
     // `user may` treats a trailing `*` as a prefix match.

@@ -151,6 +151,7 @@ impl Record {
         let (resource_type, name) = match self.on.as_str() {
             "the cluster" => (AclResourceType::Cluster, Acl::CLUSTER_NAME),
             on if on.starts_with("topic") => (AclResourceType::Topic, name("topic '")?),
+            on if on.starts_with("queue") => (AclResourceType::Queue, name("queue '")?),
             on if on.starts_with("transaction") => {
                 (AclResourceType::TransactionalId, name("transaction '")?)
             }

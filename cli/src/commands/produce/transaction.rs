@@ -10,6 +10,7 @@ use crate::args::Produce;
 use crate::commands::Session;
 use crate::failure::Failure;
 use crate::output::notice;
+use crate::signals::interrupted;
 
 /// How long to wait for a signal after the end of the input. Ctrl-C also kills the program that
 /// writes to the pipe, and the end of its output can arrive before the signal.
@@ -86,38 +87,4 @@ fn aborted(failure: Failure) -> Failure {
             "another producer has used the name, or the transaction exceeded --transaction-timeout",
         )
         .and_hint(NOTHING_PUBLISHED)
-}
-
-/// Completes on Ctrl-C, SIGTERM or SIGHUP.
-#[cfg(unix)]
-async fn interrupted() -> std::io::Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
-
-    let mut terminate = signal(SignalKind::terminate())?;
-    let hangup = async {
-        signal(SignalKind::hangup())?.recv().await;
-        Ok(())
-    };
-    tokio::select! {
-        interrupt = tokio::signal::ctrl_c() => interrupt,
-        _ = terminate.recv() => Ok(()),
-        hangup = hangup, if is_hangup_fatal() => hangup,
-    }
-}
-
-/// Whether SIGHUP would end the process. `nohup` has it ignored, which a handler would undo. False
-/// on systems other than Linux, where that cannot be read without unsafe code.
-#[cfg(unix)]
-fn is_hangup_fatal() -> bool {
-    const SIGHUP_BIT: u128 = 1;
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored = ignored.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
-    ignored.is_some_and(|mask| mask & SIGHUP_BIT == 0)
-}
-
-/// Completes on Ctrl-C.
-#[cfg(not(unix))]
-async fn interrupted() -> std::io::Result<()> {
-    tokio::signal::ctrl_c().await
 }

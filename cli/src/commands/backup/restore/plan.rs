@@ -109,6 +109,7 @@ impl Restorer<'_> {
         self.check_existing_topics(&mut plan).await?;
         self.check_settings(&mut plan).await?;
         self.check_groups(&plan).await?;
+        self.check_queues(&plan).await?;
         Ok(plan)
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::args::Restore;
 use crate::backup::directory::BackupDir;
-use crate::backup::manifest::{Run, SavedOffset, TopicCopy};
+use crate::backup::manifest::{Run, SavedOffset, SavedQueue, TopicCopy};
 use crate::commands::backup::{check_patterns, is_selected, warn};
 use crate::failure::Failure;
 use crate::manifest::matches_any;
@@ -21,6 +21,14 @@ pub(super) struct SelectedTopic {
     pub(super) copy: TopicCopy,
     /// Committed offsets, each with its group.
     pub(super) offsets: Vec<(String, SavedOffset)>,
+    pub(super) queues: Vec<SelectedQueue>,
+}
+
+/// A saved queue to restore.
+pub(super) struct SelectedQueue {
+    /// The queue's name in the cluster.
+    pub(super) name: String,
+    pub(super) saved: SavedQueue,
 }
 
 /// Collects the newest copy of each topic. Runs must be added newest first.
@@ -123,11 +131,37 @@ impl Selection<'_> {
                 }
             }
             let offsets = offsets.remove(&source).unwrap_or_default();
-            self.topics.push(SelectedTopic { source, name, run: run.number, copy, offsets });
+            let queues = run.queues.iter().filter(|(queue, saved)| {
+                saved.topic == source && !matches_any(&self.arguments.skip_queues, queue)
+            });
+            let queues = queues.map(|(queue, saved)| SelectedQueue {
+                name: queue_name(queue, &source, &name),
+                saved: saved.clone(),
+            });
+            let queues = queues.collect();
+            self.topics.push(SelectedTopic {
+                source,
+                name,
+                run: run.number,
+                copy,
+                offsets,
+                queues,
+            });
         }
         if self.topics.len() > selected_before && !run.missing.is_empty() {
             warn(format!("run {} is incomplete; it lacks {}", run.number, run.missing.join("; ")));
         }
+    }
+}
+
+/// Returns the name of a queue whose topic `source` is restored as `topic`. The original queue may
+/// still exist, so a renamed topic's queues are renamed too.
+fn queue_name(queue: &str, source: &str, topic: &str) -> String {
+    match queue.rsplit_once(':') {
+        // A share group finds its queue by the name `GROUP:TOPIC`.
+        Some((group, _)) => format!("{group}:{topic}"),
+        None if topic == source => queue.to_owned(),
+        None => format!("{topic}.{queue}"),
     }
 }
 

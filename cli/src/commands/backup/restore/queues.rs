@@ -1,0 +1,115 @@
+//! Restores the queues of the restored topics. Every step can be repeated.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_client::queue::{MessageSelection, NewQueue, Queue};
+use highwater_client::{Admin, Start, reason};
+
+use super::Restorer;
+use super::plan::{Job, Plan};
+use super::select::SelectedQueue;
+use crate::commands::queue::{definitions_if_supported, has_queues};
+use crate::failure::Failure;
+
+const PAUSED: &str = "paused";
+const SKIP_HINT: &str = "leave a queue out with --skip-queues NAME";
+
+fn queues(plan: &Plan) -> impl Iterator<Item = (&Job, &SelectedQueue)> {
+    plan.unfinished().flat_map(|job| job.topic.queues.iter().map(move |queue| (job, queue)))
+}
+
+fn new_queue(job: &Job, queue: &SelectedQueue) -> NewQueue {
+    NewQueue::new(&queue.name, &job.topic.name).settings(queue.saved.config.clone())
+}
+
+impl Restorer<'_> {
+    /// Checks that each queue's name is free, and asks the cluster to validate the queue.
+    pub(super) async fn check_queues(&self, plan: &Plan) -> Result<(), Failure> {
+        let Self { session, admin, .. } = self;
+        if queues(plan).next().is_none() {
+            return Ok(());
+        }
+        if !has_queues(session, admin).await? {
+            return Err(Failure::error("the cluster's feature level does not include queues")
+                .hint("upgrade all nodes, or add --skip-queues '*'"));
+        }
+        let existing = self.existing_queues().await?;
+        let mut names = BTreeSet::new();
+        for (job, queue) in queues(plan) {
+            let name = queue.name.escape_debug();
+            if !names.insert(&queue.name) {
+                return Err(Failure::error(format!("two saved queues are named '{name}'"))
+                    .hint("restore their topics separately, with --topics and --as"));
+            }
+            match existing.get(&queue.name) {
+                // The first is what remains of the queue, and the second an earlier attempt's.
+                Some(found) if found.is_topic_deleted || found.topic_id == job.topic_id => continue,
+                Some(_) => {
+                    let message = format!("queue '{name}' already exists");
+                    return Err(Failure::error(message).hint(format!("delete it, or {SKIP_HINT}")));
+                }
+                None => {}
+            }
+            let planned = admin.plan_queue(new_queue(job, queue));
+            match session.with_timeout(&format!("checking queue '{name}'"), planned).await {
+                Err(failure) if !failure.has_reason(reason::UNKNOWN_TOPIC) => {
+                    return Err(failure.and_hint(SKIP_HINT));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn existing_queues(&self) -> Result<BTreeMap<String, Queue>, Failure> {
+        let queues = definitions_if_supported(self.session, &self.admin).await?;
+        Ok(queues.into_iter().map(|queue| (queue.name.clone(), queue)).collect())
+    }
+
+    pub(super) async fn restore_queues(&self, plan: &Plan) -> Result<(), Failure> {
+        if queues(plan).next().is_none() {
+            return Ok(());
+        }
+        let existing = self.existing_queues().await?;
+        for (job, queue) in queues(plan) {
+            let context = format!("restoring queue '{}'", queue.name.escape_debug());
+            if existing.get(&queue.name).is_some_and(|found| found.is_topic_deleted) {
+                self.session.with_timeout(&context, self.admin.delete_queue(&queue.name)).await?;
+            }
+            self.restore_queue(&context, job, queue).await?;
+        }
+        Ok(())
+    }
+
+    /// Creates a queue paused, so that no worker receives a finished message before it has moved.
+    async fn restore_queue(
+        &self,
+        context: &str,
+        job: &Job,
+        queue: &SelectedQueue,
+    ) -> Result<(), Failure> {
+        let Self { session, admin, .. } = self;
+        let (name, saved) = (&queue.name, &queue.saved);
+        let partitions = || (0..).zip(&saved.partitions);
+        let new = new_queue(job, queue).setting(PAUSED, "true").if_not_exists();
+        let new = partitions().fold(new, |new, (number, it)| new.start_at(number, it.start_offset));
+        let create = async |admin: Admin| admin.create_queue(new.clone()).await;
+        let created = session.change_with_retry(context, create).await?;
+        if created.settings.get(PAUSED).is_some_and(|paused| paused != "true") {
+            // An earlier attempt has completed the queue, and workers may have used it since.
+            return Ok(());
+        }
+        for (number, progress) in partitions().filter(|(_, it)| it.end_offset > it.start_offset) {
+            let seek = admin.seek_queue(name, Some(number), Start::Offset(progress.end_offset));
+            session.with_timeout(context, seek).await?;
+            for offsets in progress.unfinished.chunks(MessageSelection::OFFSETS_MAX) {
+                let selection =
+                    MessageSelection::offsets(offsets.iter().copied()).partition(number);
+                session.with_timeout(context, admin.retry_messages(name, selection)).await?;
+            }
+        }
+        let set = saved.config.get(PAUSED).map(|paused| (PAUSED.to_owned(), paused.clone()));
+        let unset = set.is_none().then(|| PAUSED.to_owned());
+        session.with_timeout(context, admin.update_queue(name, set, unset)).await.map(drop)
+    }
+}

@@ -1,0 +1,169 @@
+//! `consume --queue`: prints each message of a queue, flushes it, and only then settles it.
+
+use std::pin::{Pin, pin};
+use std::time::Duration;
+
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use highwater_client::queue::{QueueError, QueueMessage, QueueMessages, QueueState, Settlement};
+use highwater_client::{Admin, reason};
+use tokio::io::AsyncWriteExt;
+
+use super::{Style, write_heading, write_with_view};
+use crate::args::{Consume, PositionOrFormat};
+use crate::commands::{Session, diagnosis};
+use crate::env;
+use crate::failure::{Exit, Failure};
+use crate::output::{notice, quiet_on_broken_pipe};
+use crate::signals::interrupted;
+use crate::views::MessageView;
+
+/// The most messages that are locked and not yet printed.
+const IN_FLIGHT_MAX: usize = 64;
+/// The interval between attempts while a new leader withholds messages.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The state of one command, which may use several consumers in turn.
+struct Printer<'a> {
+    consume: &'a Consume,
+    style: &'a Style,
+    /// The number of messages left to print.
+    remaining: u64,
+    /// The messages that are being printed. They outlive the consumer, so that closing it releases
+    /// them without counting a failure.
+    batch: Vec<QueueMessage>,
+    settlements: FuturesUnordered<Settlement>,
+}
+
+pub(super) async fn run(
+    session: &Session,
+    consume: &Consume,
+    style: &Style,
+) -> Result<(), Failure> {
+    let is_position = |value| matches!(value, &PositionOrFormat::Position(_));
+    if consume.position_or_format.iter().any(is_position) {
+        return Err(Failure::usage("a queue has one position for all of its workers")
+            .hint("move it with 'broker-cli queue seek'"));
+    }
+    let name = consume.queue.name.as_deref().unwrap_or_default();
+    let client = session.connect().await?;
+    let remaining = consume.number.unwrap_or(u64::MAX);
+    let (batch, settlements) = Default::default();
+    let mut printer = Printer { consume, style, remaining, batch, settlements };
+    let mut signal = pin!(interrupted());
+    // Install the signal handlers before any message is locked.
+    if let Some(outcome) = signal.as_mut().now_or_never() {
+        return Ok(outcome?);
+    }
+    let mut deadline = None;
+    loop {
+        let consumer = client.queue(name).in_flight_max(IN_FLIGHT_MAX).limit(printer.remaining);
+        let consumer = consumer.stall_timeout(session.timeout);
+        let consumer = if consume.follow { consumer } else { consumer.until_empty() };
+        let messages = consumer.subscribe().await?;
+        if deadline.is_none() {
+            write_heading(style, &mut std::io::stdout())?;
+        }
+        let is_interrupted = match printer.print_and_close(messages, signal.as_mut()).await {
+            Err(failure) if failure.has_reason(reason::CONNECTION) => {
+                return Err(diagnosis::diagnose(&client, failure).await);
+            }
+            outcome => outcome?,
+        };
+        if is_interrupted
+            || printer.remaining == 0
+            || !is_withholding(session, &client.admin(), name).await?
+        {
+            return Ok(());
+        }
+        if env::now() >= *deadline.get_or_insert(env::now() + session.timeout) {
+            let message = format!("a leader of queue '{name}' is not delivering yet");
+            return Err(Failure::new(Exit::TimedOut, message).hint("try a longer --timeout"));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns whether a partition only appears empty, as it does for 2 s after its leader has crashed.
+async fn is_withholding(session: &Session, admin: &Admin, queue: &str) -> Result<bool, Failure> {
+    let described =
+        session.with_timeout("describing the queue", admin.describe_queue(queue)).await?;
+    let states = [QueueState::WorkersReconnecting, QueueState::LeaderMissing];
+    Ok(described.partitions.iter().any(|partition| states.contains(&partition.state)))
+}
+
+impl Printer<'_> {
+    /// Prints messages until they end or `signal` completes, and returns whether it did.
+    async fn print_and_close(
+        &mut self,
+        mut messages: QueueMessages,
+        signal: Pin<&mut impl Future<Output = std::io::Result<()>>>,
+    ) -> Result<bool, Failure> {
+        let printed = tokio::select! {
+            printed = self.print(&mut messages) => printed.map(|()| false),
+            signal = signal => signal.map(|()| true).map_err(Failure::from),
+        };
+        let closed = messages.close().await;
+        let is_interrupted = printed?;
+        closed?;
+        while let Some(outcome) = self.settlements.next().await {
+            self.check(outcome)?;
+        }
+        Ok(is_interrupted)
+    }
+
+    async fn print(&mut self, messages: &mut QueueMessages) -> Result<(), Failure> {
+        let mut stdout = tokio::io::stdout();
+        let mut chunks = messages.ready_chunks(IN_FLIGHT_MAX);
+        loop {
+            let chunk = tokio::select! {
+                biased;
+                Some(outcome) = self.settlements.next() => {
+                    self.check(outcome)?;
+                    continue;
+                }
+                chunk = chunks.next() => chunk,
+            };
+            let Some(chunk) = chunk else { return Ok(()) };
+            let mut errors = Vec::new();
+            self.batch
+                .extend(chunk.into_iter().filter_map(|it| it.map_err(|e| errors.push(e)).ok()));
+            let mut text = Vec::new();
+            for message in &self.batch {
+                write_with_view(message, || MessageView::from(message), self.style, &mut text)?;
+            }
+            quiet_on_broken_pipe(stdout.write_all(&text).await)?;
+            quiet_on_broken_pipe(stdout.flush().await)?;
+            self.settle_batch();
+            for error in errors {
+                match self.consume.follow && error.is_retriable() {
+                    true => notice(&error.to_string()),
+                    false => return Err(error.into()),
+                }
+            }
+        }
+    }
+
+    fn settle_batch(&mut self) {
+        let options = &self.consume.queue;
+        for message in self.batch.drain(..) {
+            self.remaining -= 1;
+            self.settlements.push(match options.retry_after {
+                Some(delay) => message.retry_after(delay, "retried by broker-cli consume"),
+                None if options.reject => message.reject("rejected by broker-cli consume"),
+                None => message.ack(),
+            });
+        }
+    }
+
+    /// Reports a settlement that failed. Its message is delivered again.
+    fn check(&self, outcome: Result<(), QueueError>) -> Result<(), Failure> {
+        match outcome {
+            Err(error) if self.consume.follow || error.reason() == reason::STALE_RECEIPT => {
+                notice(&format!("warning: {error}"));
+                Ok(())
+            }
+            outcome => Ok(outcome?),
+        }
+    }
+}

@@ -1,0 +1,255 @@
+//! The `queue` subcommands. `tables` formats their results.
+
+mod tables;
+
+use std::collections::BTreeSet;
+use std::num::{NonZeroU64, NonZeroUsize};
+
+use highwater_client::queue::{MessageFilter, MessageSelection, NewQueue, Queue};
+use highwater_client::{Admin, Code, reason};
+
+use super::{Session, report};
+use crate::args::{self, MessageArgs, OutputArgs};
+use crate::env;
+use crate::failure::{Exit, Failure};
+use crate::output::{self, Format, confirm, notice};
+use crate::position::Position;
+use crate::views::{
+    QueueDescriptionView, QueueListView, QueueView, RedriveView, SeekView, SelectionView, StuckView,
+};
+
+/// The feature level from which a cluster has queues.
+const FEATURE_LEVEL: u32 = 6;
+/// The most messages that brokers list in one page, and redrive in one call.
+const PAGE_MESSAGES_MAX: u32 = 1_000;
+const REDRIVE_MESSAGES_MAX: u32 = 10_000;
+
+pub(crate) async fn run(session: &Session, subcommand: args::Queue) -> Result<(), Failure> {
+    use args::Queue as Command;
+    match subcommand {
+        Command::Create { name, topic, from, if_not_exists, settings, out } => {
+            let new = NewQueue::new(&name, topic).settings(settings.into_pairs()?);
+            let new = new.start(from.start()?);
+            let new = if if_not_exists { new.if_not_exists() } else { new };
+            let create = async |admin: Admin| admin.create_queue(new.clone()).await;
+            let queue = session.change_with_retry(&format!("creating '{name}'"), create).await?;
+            let summary = match if_not_exists {
+                true => format!("queue {name} exists"),
+                false => format!("created queue {name}"),
+            };
+            report(session, out, &QueueView::from(queue), &summary)
+        }
+        Command::List { topic, out } => {
+            let admin = session.connect().await?.admin();
+            let listed =
+                session.with_timeout("listing queues", admin.list_queues(topic.as_deref()));
+            let views: Vec<_> = listed.await?.into_iter().map(QueueListView::from).collect();
+            output::show(session.format(out), &views, |views| tables::list(views))
+        }
+        Command::Describe { name, out } => {
+            let admin = session.connect().await?.admin();
+            let context = format!("describing '{name}'");
+            let described = session.with_timeout(&context, admin.describe_queue(&name)).await?;
+            let view = QueueDescriptionView::from(described);
+            output::show(session.format(out), &view, tables::description)
+        }
+        Command::Alter { name, settings, unset, out } => {
+            let set = settings.into_pairs()?;
+            if set.is_empty() && unset.is_empty() {
+                return Err(Failure::usage("no setting was given")
+                    .hint("'broker-cli queue alter --help' lists them"));
+            }
+            let admin = session.connect().await?.admin();
+            let changed = admin.update_queue(&name, set, unset);
+            let queue = session.with_timeout(&format!("changing '{name}'"), changed).await?;
+            report(session, out, &QueueView::from(queue), &format!("changed queue {name}"))
+        }
+        Command::Stuck { name, partition, states, count, out } => {
+            let filter = MessageFilter::new(name).states(&states);
+            let filter = partition.into_iter().fold(filter, MessageFilter::partition);
+            stuck(session, filter, count.map_or(usize::MAX, NonZeroUsize::get), out).await
+        }
+        Command::Seek { name, to, partition, out } => {
+            seek(session, &name, to, partition, out).await
+        }
+        Command::Retry(messages) => {
+            let admin = session.connect().await?.admin();
+            let retried = admin.retry_messages(&messages.name, selection(&messages));
+            let count = session.with_timeout("retrying messages", retried).await?;
+            let summary = format!("{count} message(s) are ready again");
+            report(session, messages.out, &SelectionView { count }, &summary)
+        }
+        Command::Skip(messages) => {
+            if messages.all {
+                let loss = format!("discards the stuck messages of queue '{}'", messages.name);
+                confirm(session.yes, &loss)?;
+            }
+            let admin = session.connect().await?.admin();
+            let skipped = admin.skip_messages(&messages.name, selection(&messages));
+            let count = session.with_timeout("skipping messages", skipped).await?;
+            let summary = format!("skipped {count} message(s)");
+            report(session, messages.out, &SelectionView { count }, &summary)
+        }
+        Command::Redrive { name, count, republish, out } => {
+            redrive(session, &name, count.map_or(u64::MAX, NonZeroU64::get), republish, out).await
+        }
+        Command::Delete { name } => delete(session, &name).await,
+    }
+}
+
+/// Returns whether the cluster's feature level includes queues.
+pub(super) async fn has_queues(session: &Session, admin: &Admin) -> Result<bool, Failure> {
+    let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
+    Ok(cluster.broker.feature_level >= FEATURE_LEVEL)
+}
+
+/// Returns the queues that the caller may see; none if the cluster is too old to have any.
+pub(super) async fn definitions_if_supported(
+    session: &Session,
+    admin: &Admin,
+) -> Result<Vec<Queue>, Failure> {
+    if !has_queues(session, admin).await? {
+        return Ok(Vec::new());
+    }
+    let listing = async {
+        match admin.queue_definitions().await {
+            Err(error) if error.code() == Code::Unimplemented => Ok(Vec::new()),
+            listed => listed,
+        }
+    };
+    session.with_timeout("listing queues", listing).await
+}
+
+fn selection(messages: &MessageArgs) -> MessageSelection {
+    let selection = match messages.all {
+        true => MessageSelection::all_stuck(),
+        false => MessageSelection::offsets(messages.offsets.iter().copied()),
+    };
+    messages.partition.into_iter().fold(selection, MessageSelection::partition)
+}
+
+/// Lists the first `count` matches. The timeout applies to each page.
+async fn stuck(
+    session: &Session,
+    filter: MessageFilter,
+    count: usize,
+    out: OutputArgs,
+) -> Result<(), Failure> {
+    let admin = session.connect().await?.admin();
+    let page_size = u32::try_from(count).unwrap_or(u32::MAX).min(PAGE_MESSAGES_MAX);
+    let (mut listed, mut missing) = (Vec::new(), BTreeSet::new());
+    let mut next = Some(filter.page_size(page_size));
+    while let Some(filter) = next.filter(|_| listed.len() < count) {
+        let page = session.with_timeout("listing messages", admin.unfinished_messages(filter));
+        let (page, now_ms) = (page.await?, env::wall_ms());
+        listed.extend(page.messages.into_iter().map(|message| StuckView::new(message, now_ms)));
+        missing.extend(page.missing_partitions);
+        next = page.next;
+    }
+    listed.truncate(count);
+    let format = session.format(out);
+    // A script must not take part of the list for all of it.
+    if missing.is_empty() || format == Format::Table {
+        output::show(format, &listed, |listed| tables::stuck(listed))?;
+    }
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let missing = output::list(&Vec::from_iter(missing));
+    Err(Failure::new(Exit::TimedOut, format!("no leader responded for partition(s) {missing}"))
+        .hint("check 'broker-cli cluster health', or select another partition with -p"))
+}
+
+async fn seek(
+    session: &Session,
+    name: &str,
+    to: Position,
+    partition: Option<u32>,
+    out: OutputArgs,
+) -> Result<(), Failure> {
+    let to = to.start()?;
+    let loss = format!("moves queue '{name}', which skips or repeats messages");
+    confirm(session.yes, &loss)?;
+    let admin = session.connect().await?.admin();
+    let moved =
+        session.with_timeout("moving the queue", admin.seek_queue(name, partition, to)).await;
+    let hint = "'broker-cli topic describe TOPIC' shows each partition's offsets";
+    let moved = moved.map_err(|failure| failure.hint_if(reason::OFFSET_OUT_OF_RANGE, hint))?;
+    let views: Vec<_> =
+        moved.into_iter().map(|(partition, offset)| SeekView { partition, offset }).collect();
+    output::show(session.format(out), &views, |views| {
+        let row = |view: &SeekView| [view.partition.to_string(), view.offset.to_string()];
+        output::table(&["partition", "next offset"], views.iter().map(row))
+    })
+}
+
+/// Returns up to `count` dead letters. The timeout applies to each call.
+async fn redrive(
+    session: &Session,
+    name: &str,
+    count: u64,
+    republish: bool,
+    out: OutputArgs,
+) -> Result<(), Failure> {
+    let admin = session.connect().await?.admin();
+    let mut total = RedriveView::default();
+    let has_more = loop {
+        let remaining = count.saturating_sub(total.reopened + total.republished);
+        if remaining == 0 {
+            break false;
+        }
+        let step = u32::try_from(remaining).unwrap_or(u32::MAX).min(REDRIVE_MESSAGES_MAX);
+        let returned = total.reopened + total.republished;
+        let context = match returned {
+            0 => "redriving".to_owned(),
+            _ => format!("redriving, after {returned} dead letter(s) were returned"),
+        };
+        let step =
+            session.with_timeout(&context, admin.redrive_queue(name, step, republish)).await?;
+        total.reopened += step.reopened;
+        total.republished += step.republished;
+        // Each call counts the letters without an original again.
+        total.missing = step.missing;
+        if !step.has_more || step.reopened + step.republished == 0 {
+            break step.has_more;
+        }
+    };
+    let RedriveView { reopened, republished, missing } = total;
+    let summary = match republished {
+        0 => format!("returned {reopened} dead letter(s) to queue {name}"),
+        _ => format!(
+            "returned {reopened} dead letter(s) to queue {name}, and republished {republished}"
+        ),
+    };
+    report(session, out, &total, &summary)?;
+    if missing > 0 {
+        notice(&format!(
+            "warning: the originals of {missing} dead letter(s) were deleted; --republish publishes those again"
+        ));
+    }
+    match has_more {
+        true => Err(Failure::error("more dead letters remain")
+            .hint("repeat the command when workers have finished the returned messages")),
+        false => Ok(()),
+    }
+}
+
+async fn delete(session: &Session, name: &str) -> Result<(), Failure> {
+    let mut loss = format!("deletes queue '{name}'");
+    if !output::is_interactive() {
+        confirm(session.yes, &loss)?;
+    }
+    let admin = session.connect().await?.admin();
+    let context = format!("deleting '{name}'");
+    if !session.yes {
+        if let Some(counts) =
+            session.with_timeout(&context, admin.describe_queue(name)).await?.counts()
+        {
+            loss += &format!(", which has {} unfinished message(s)", counts.unfinished());
+        }
+        confirm(false, &loss)?;
+    }
+    session.with_timeout(&context, admin.delete_queue(name)).await?;
+    notice(&format!("deleted queue {name}"));
+    Ok(())
+}

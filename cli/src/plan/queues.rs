@@ -1,0 +1,43 @@
+//! The steps that create, change and delete queues.
+
+use std::collections::BTreeMap;
+
+use highwater_client::queue::{NewQueue, Queue};
+
+use super::{Action, Change, Step};
+
+impl Step {
+    pub(crate) fn create_queue(name: &str, topic: &str, set: BTreeMap<String, String>) -> Self {
+        let settings = set.iter().map(|(key, value)| format!(", {key}: {value}"));
+        let how = format!("topic {topic}{}", settings.collect::<String>());
+        let action = Action::CreateQueue(NewQueue::new(name, topic).settings(set));
+        Self::new(Change::Add, format!("queue {name}"), how, action)
+    }
+
+    /// Returns the step that changes a queue from `current` to `planned`, or `None` if their
+    /// settings have the same values.
+    pub(crate) fn alter_queue(current: &Queue, planned: &Queue) -> Option<Self> {
+        let (mut set, mut unset, mut how) = (BTreeMap::new(), Vec::new(), Vec::new());
+        for (key, value) in &planned.settings {
+            let Some(before) = current.settings.get(key).filter(|it| *it != value) else {
+                continue;
+            };
+            how.push(format!("{key}: {before} -> {value}"));
+            match planned.overrides.contains_key(key) {
+                true => _ = set.insert(key.clone(), value.clone()),
+                false => unset.push(key.clone()),
+            }
+        }
+        let name = current.name.clone();
+        let (what, action) = (format!("queue {name}"), Action::AlterQueue { name, set, unset });
+        (!how.is_empty()).then(|| Self::new(Change::Alter, what, how.join(", "), action))
+    }
+
+    /// Returns the step that deletes a queue. `unfinished` is `None` if a leader did not respond.
+    pub(crate) fn delete_queue(queue: &Queue, unfinished: Option<u64>) -> Self {
+        let count = unfinished.map_or("an unknown number of".to_owned(), |count| count.to_string());
+        let how = format!("topic {}, {count} unfinished messages", queue.topic);
+        let action = Action::DeleteQueue(queue.name.clone());
+        Self::new(Change::Remove, format!("queue {}", queue.name), how, action)
+    }
+}

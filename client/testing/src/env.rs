@@ -14,6 +14,8 @@ use tokio::time::Instant;
 
 /// Timeout of every wait, after which the test fails. Generous, because test machines are busy.
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The interval between two checks of a condition.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Awaits `future` with a timeout. `what` describes it in the panic message.
 ///
@@ -35,7 +37,7 @@ pub async fn soon<F: Future>(what: impl Display, future: F) -> F::Output {
 pub async fn until<F: Future<Output = bool>>(what: impl Display, mut condition: impl FnMut() -> F) {
     soon(what, async {
         while !condition().await {
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     })
     .await;

@@ -26,7 +26,7 @@
 //! - the errors that brokers return: [`Cluster::inject_error`];
 //! - transactions: [`Cluster::fail_commits`], [`Cluster::abort_transactions`],
 //!   [`Cluster::fence_transactions`];
-//! - duplicate events: [`Cluster::publish_again`];
+//! - duplicate events: [`Cluster::publish_again`], [`Cluster::deliver_again`];
 //! - the brokers' clocks: [`Cluster::advance`].
 //!
 //! All methods wait with a generous timeout, and panic with a description instead of returning an
@@ -40,6 +40,7 @@ mod faults;
 mod injected_errors;
 mod node;
 mod ports;
+mod queues;
 mod transactions;
 
 pub use cluster::{Broker, Cluster, ClusterBuilder};

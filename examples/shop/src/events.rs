@@ -42,7 +42,7 @@ pub struct OrderCancelled {
 pub enum PaymentState {
     /// The customer was charged.
     Charged,
-    /// The customer's bank declined the charge.
+    /// The customer's bank declined the charge, or the order was cancelled before it.
     Declined,
     /// The charge was refunded.
     Refunded,
@@ -56,6 +56,14 @@ pub struct PaymentChanged {
     pub order_id: String,
     /// The new state.
     pub to: PaymentState,
+}
+
+/// The time for paying an order has run out. The order service schedules it. Topic `payments`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Event)]
+#[event(name = "payment.due", key = "order_id")]
+pub struct PaymentDue {
+    /// The ID of the order.
+    pub order_id: String,
 }
 
 /// The state of an order's stock reservation.

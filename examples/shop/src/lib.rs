@@ -13,6 +13,15 @@
 //!                                                           └─▶ inventory: release the stock
 //! ```
 //!
+//! # A queue and a schedule
+//!
+//! The payment service takes its events from the queue `charges`, ordered by key, so a charge that
+//! keeps failing holds back only its own order. After three deliveries it becomes a dead letter,
+//! which `broker-cli queue redrive charges` returns.
+//!
+//! With each order, the order service schedules the event `payment.due`. If the order is still
+//! unpaid when that arrives, it is cancelled, and a charge that is redriven later is declined.
+//!
 //! # Avoiding duplicate and lost work
 //!
 //! A service handles an event in one store transaction, which adds the event's ID to an inbox and
@@ -38,5 +47,5 @@ pub mod run;
 pub mod store;
 pub mod verify;
 
-/// One topic for each service that publishes. Every record is keyed by order ID.
+/// The topics. Every record is keyed by order ID.
 pub const TOPICS: [&str; 3] = ["orders", "payments", "stock"];

@@ -12,14 +12,14 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use highwater_client::event::{Attributes, Event};
 use highwater_client::worker::{Context, EventId, Worker, WorkerError};
-use highwater_client::{Client, Producer, Record};
+use highwater_client::{Client, NewSchedule, Producer, Record};
 use redb::TableDefinition;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::events::{
-    OrderCancelled, OrderConfirmed, OrderPlaced, PaymentChanged, PaymentState, StockChanged,
-    StockState,
+    OrderCancelled, OrderConfirmed, OrderPlaced, PaymentChanged, PaymentDue, PaymentState,
+    StockChanged, StockState,
 };
 use crate::store::{Rows, Store, Transaction};
 
@@ -30,6 +30,8 @@ const OUTBOX: Rows = TableDefinition::new("outbox");
 /// The next sequence number of the outbox.
 const NUMBERS: Rows = TableDefinition::new("numbers");
 
+/// The most events that the outbox publishes at once.
+const BATCH_MAX: usize = 1_000;
 /// The delay before retrying after the outbox fails to publish.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -40,7 +42,7 @@ pub enum Status {
     Open,
     /// The payment and the reservation both succeeded.
     Confirmed,
-    /// The payment or the reservation failed.
+    /// The payment or the reservation failed, or the payment did not arrive in time.
     Cancelled,
 }
 
@@ -53,7 +55,10 @@ pub struct Order {
     pub paid: Option<PaymentState>,
     /// The first result from the inventory service.
     pub stocked: Option<StockState>,
-    /// The status derived from the two results.
+    /// Whether the order was unpaid at its deadline.
+    #[serde(default)]
+    pub is_overdue: bool,
+    /// The status derived from the above.
     pub status: Status,
 }
 
@@ -74,6 +79,8 @@ enum OutboxEvent {
     Placed(OrderPlaced),
     Confirmed(OrderConfirmed),
     Cancelled(OrderCancelled),
+    /// Scheduled instead of published.
+    Due(PaymentDue),
 }
 
 /// The order service: state shared by its HTTP routes and event handlers.
@@ -81,21 +88,27 @@ enum OutboxEvent {
 pub struct Orders {
     store: Store,
     events: Producer,
+    deadlines: Producer,
+    /// How long an order may stay unpaid.
+    payment_timeout: Duration,
     /// Notified when an event is added to the outbox.
     waiting: Arc<Notify>,
 }
 
 impl Orders {
-    /// Creates the service with the given store.
-    pub fn new(client: &Client, store: Store) -> Self {
+    /// Creates the service with the given store. It cancels orders that are unpaid for
+    /// `payment_timeout`.
+    pub fn new(client: &Client, store: Store, payment_timeout: Duration) -> Self {
         let events = client.producer("orders").build();
-        Self { store, events, waiting: Arc::new(Notify::new()) }
+        // In the topic of the payments, a deadline stays behind a payment that was made in time.
+        let deadlines = client.producer("payments").build();
+        Self { store, events, deadlines, payment_timeout, waiting: Arc::new(Notify::new()) }
     }
 
     /// Starts consuming payment and stock events.
     pub async fn start(&self, client: &Client) -> Result<Worker, WorkerError> {
         let builder = client.worker("orders", self.clone()).topic("payments").topic("stock");
-        builder.on(payment_changed).on(stock_changed).start().await
+        builder.on(payment_changed).on(payment_due).on(stock_changed).start().await
     }
 
     /// Places an order. Placing the same order again has no effect.
@@ -106,7 +119,9 @@ impl Orders {
             }
             let (order_id, status) = (placed.order_id.clone(), Status::Open);
             enqueue(store, &OutboxEvent::Placed(placed.clone()))?;
-            store.put(ORDERS, &order_id, &Order { placed, paid: None, stocked: None, status })
+            enqueue(store, &OutboxEvent::Due(PaymentDue { order_id: order_id.clone() }))?;
+            let order = Order { placed, paid: None, stocked: None, is_overdue: false, status };
+            store.put(ORDERS, &order_id, &order)
         });
         place.await?;
         self.waiting.notify_one();
@@ -140,19 +155,29 @@ impl Orders {
     }
 
     async fn publish_pending(&self) -> Result<()> {
-        let mut sent = Vec::new();
-        for (number, waiting) in self.store.rows::<OutboxEvent>(OUTBOX)? {
-            let record = match &waiting {
-                OutboxEvent::Placed(event) => record(event, &event.order_id),
-                OutboxEvent::Confirmed(event) => record(event, &event.order_id),
-                OutboxEvent::Cancelled(event) => record(event, &event.order_id),
-            };
-            sent.push((number, self.events.send(record?).await?));
-        }
-        let mut published = Vec::new();
-        for (number, ticket) in sent {
-            ticket.await?;
+        let (mut published, mut tickets, mut deadlines) = (Vec::new(), Vec::new(), Vec::new());
+        for (number, waiting) in self.store.rows::<OutboxEvent>(OUTBOX)?.into_iter().take(BATCH_MAX)
+        {
             published.push(number);
+            let record = match &waiting {
+                OutboxEvent::Placed(event) => record(event, &event.order_id)?,
+                OutboxEvent::Confirmed(event) => record(event, &event.order_id)?,
+                OutboxEvent::Cancelled(event) => record(event, &event.order_id)?,
+                OutboxEvent::Due(event) => {
+                    let due =
+                        NewSchedule::new(self.payment_timeout, record(event, &event.order_id)?);
+                    deadlines.push(due.id(format!("payment-due-{}", event.order_id)));
+                    continue;
+                }
+            };
+            tickets.push(self.events.send(record).await?);
+        }
+        self.deadlines.schedule_all(deadlines).await?;
+        for ticket in tickets {
+            ticket.await?;
+        }
+        if published.len() == BATCH_MAX {
+            self.waiting.notify_one();
         }
         // After a crash at this point, the events are published again with the same IDs.
         let remove = self.store.change(move |store| {
@@ -192,6 +217,10 @@ async fn payment_changed(event: PaymentChanged, context: Context<Orders>) -> Res
     record_result(event.order_id, &context, update).await
 }
 
+async fn payment_due(event: PaymentDue, context: Context<Orders>) -> Result<()> {
+    record_result(event.order_id, &context, |order| order.is_overdue = order.paid.is_none()).await
+}
+
 async fn stock_changed(event: StockChanged, context: Context<Orders>) -> Result<()> {
     let update = move |order: &mut Order| {
         order.stocked.get_or_insert(event.to);
@@ -199,8 +228,8 @@ async fn stock_changed(event: StockChanged, context: Context<Orders>) -> Result<
     record_result(event.order_id, &context, update).await
 }
 
-/// Records a payment or stock result, and confirms or cancels the order if its outcome is now
-/// known.
+/// Records a payment result, a stock result or the deadline, and confirms or cancels the order if
+/// its outcome is now known.
 async fn record_result(
     order_id: String,
     context: &Context<Orders>,
@@ -220,6 +249,7 @@ async fn record_result(
                 OutboxEvent::Cancelled(OrderCancelled { order_id: order_id.clone(), why })
             };
             let decided = match (order.paid, order.stocked) {
+                _ if order.is_overdue => Some(cancel("not paid in time")),
                 (Some(PaymentState::Declined), _) => Some(cancel("payment declined")),
                 (_, Some(StockState::Rejected)) => Some(cancel("out of stock")),
                 (Some(_), Some(_)) => {

@@ -1,7 +1,8 @@
 //! The payment service: charges for orders and refunds those that are cancelled.
 
-use anyhow::Result;
-use highwater_client::worker::{Context, EventId, Worker, WorkerError};
+use anyhow::{Result, ensure};
+use highwater_client::queue::NewQueue;
+use highwater_client::worker::{Context, EventId, Worker};
 use highwater_client::{Client, Producer};
 use redb::TableDefinition;
 
@@ -13,6 +14,15 @@ use crate::store::{Rows, Store};
 pub const PAYMENTS: Rows = TableDefinition::new("payments");
 /// Every charge made, in order, like a card statement.
 pub const CHARGES: Rows = TableDefinition::new("charges");
+/// The orders that were cancelled before they were charged.
+const CANCELLED: Rows = TableDefinition::new("cancelled");
+/// The number of calls to the simulated bank that have timed out, by order ID.
+const BANK_TIMEOUTS: Rows = TableDefinition::new("bank-timeouts");
+
+/// The queue of the topic `orders` that the service consumes.
+pub const QUEUE: &str = "charges";
+/// The number of deliveries after which an event becomes a dead letter.
+const DELIVERIES_MAX: u32 = 3;
 
 /// State shared by the handlers.
 pub struct Payments {
@@ -20,18 +30,28 @@ pub struct Payments {
     events: Producer,
 }
 
-/// Starts the service.
-pub async fn start(client: &Client, store: Store) -> Result<Worker, WorkerError> {
+/// Creates the queue if necessary, and starts the service.
+pub async fn start(client: &Client, store: Store) -> Result<Worker> {
+    let queue = NewQueue::new(QUEUE, "orders")
+        .setting("order", "key")
+        .setting("max_deliveries", DELIVERIES_MAX.to_string())
+        .setting("backoff", "200ms");
+    client.admin().create_queue(queue.if_not_exists()).await?;
     let state = Payments { store, events: client.producer("payments").build() };
-    client.worker("payments", state).topic("orders").on(charge).on(refund).start().await
+    Ok(client.worker("payments", state).queue(QUEUE).on(charge).on(refund).start().await?)
 }
 
 async fn charge(order: OrderPlaced, context: Context<Payments>) -> Result<()> {
+    call_bank(&context.state.store, &order).await?;
     let (event, order_id) = (EventId::of(&context.event), order.order_id.clone());
     let decide = context.state.store.change(move |store| {
         if store.add_to_inbox(event.as_ref())? {
-            let to =
-                if is_declined(&order) { PaymentState::Declined } else { PaymentState::Charged };
+            // A dead letter no longer holds back its key, so the cancellation may have come first.
+            let is_cancelled = store.get::<()>(CANCELLED, &order.order_id)?.is_some();
+            let to = match is_cancelled || is_declined(&order) {
+                true => PaymentState::Declined,
+                false => PaymentState::Charged,
+            };
             if to == PaymentState::Charged {
                 let number = format!("{:08}", store.count(CHARGES)?);
                 store.put(CHARGES, &number, &order.order_id)?;
@@ -49,6 +69,21 @@ async fn charge(order: OrderPlaced, context: Context<Payments>) -> Result<()> {
     publish(&context.state, &order_id, to).await
 }
 
+/// Simulates a bank whose outage, for some orders, outlasts all deliveries of their event.
+async fn call_bank(store: &Store, order: &OrderPlaced) -> Result<()> {
+    if order.amount_cents % 100 != 13 {
+        return Ok(());
+    }
+    let order_id = order.order_id.clone();
+    let call = store.change(move |store| {
+        let timeouts = store.get::<u32>(BANK_TIMEOUTS, &order_id)?.unwrap_or(0);
+        store.put(BANK_TIMEOUTS, &order_id, &(timeouts + 1).min(DELIVERIES_MAX))?;
+        Ok(timeouts == DELIVERIES_MAX)
+    });
+    ensure!(call.await?, "the bank did not respond");
+    Ok(())
+}
+
 /// Simulates a bank that declines some charges.
 fn is_declined(order: &OrderPlaced) -> bool {
     order.amount_cents % 10 == 7
@@ -58,8 +93,12 @@ async fn refund(cancelled: OrderCancelled, context: Context<Payments>) -> Result
     let order_id = cancelled.order_id.clone();
     let decide = context.state.store.change(move |store| {
         let paid = store.get::<PaymentState>(PAYMENTS, &cancelled.order_id)?;
-        if paid == Some(PaymentState::Charged) {
-            store.put(PAYMENTS, &cancelled.order_id, &PaymentState::Refunded)?;
+        match paid {
+            None => store.put(CANCELLED, &cancelled.order_id, &())?,
+            Some(PaymentState::Charged) => {
+                store.put(PAYMENTS, &cancelled.order_id, &PaymentState::Refunded)?;
+            }
+            Some(PaymentState::Declined | PaymentState::Refunded) => {}
         }
         Ok(matches!(paid, Some(PaymentState::Charged | PaymentState::Refunded)))
     });

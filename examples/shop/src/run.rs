@@ -27,6 +27,9 @@ pub struct Arguments {
     /// The HTTP listen address. Only the order service uses it.
     #[arg(long, env = "SHOP_LISTEN", default_value = "127.0.0.1:8080")]
     pub listen: String,
+    /// The seconds after which an unpaid order is cancelled. Only the order service uses it.
+    #[arg(long, env = "SHOP_PAYMENT_TIMEOUT_S", default_value_t = 900)]
+    pub payment_timeout_s: u64,
 }
 
 impl Arguments {

@@ -3,15 +3,19 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use highwater_client::worker::Worker;
-use highwater_shop::events::{OrderPlaced, PaymentChanged, PaymentState};
+use highwater_client::worker::{DEAD_LETTER_REASON, Worker};
+use highwater_shop::events::{OrderCancelled, OrderPlaced, PaymentChanged, PaymentState};
 use highwater_shop::orders::Orders;
-use highwater_shop::verify::Stores;
+use highwater_shop::verify::{Report, Stores};
 use highwater_shop::{inventory, notifications, payments, run};
 use highwater_testing::{Broker, soon, until};
 use tempfile::TempDir;
 
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
+/// A payment timeout that outlasts any test.
+const NO_DEADLINE: Duration = Duration::from_secs(3_600);
+/// The order whose charge becomes a dead letter.
+const BANK_OUTAGE: u32 = 13;
 
 fn placed(number: u32) -> OrderPlaced {
     OrderPlaced {
@@ -30,13 +34,13 @@ struct Shop {
 }
 
 impl Shop {
-    async fn open() -> Result<Self> {
+    async fn open(payment_timeout: Duration) -> Result<Self> {
         let broker = Broker::start().await;
         let client = broker.client().await;
         run::ensure_topics(&client).await?;
         let dir = tempfile::tempdir()?;
         let stores = Stores::open(dir.path())?;
-        let orders = Orders::new(&client, stores.orders.clone());
+        let orders = Orders::new(&client, stores.orders.clone(), payment_timeout);
         Ok(Self { broker, orders, stores, _dir: dir })
     }
 
@@ -50,12 +54,26 @@ impl Shop {
             notifications::start(&client, notifications.clone()).await?,
         ])
     }
+
+    /// Returns the dead letters, as an operator would. Returns how many there were.
+    async fn redrive(&self) -> u64 {
+        let admin = self.broker.client().await.admin();
+        admin.redrive_queue(payments::QUEUE, 0, false).await.map_or(0, |it| it.reopened)
+    }
+
+    async fn until_complete(&self, orders: usize) {
+        until("the services agreeing", async || {
+            self.redrive().await;
+            self.stores.is_complete(orders).is_ok_and(|is_complete| is_complete)
+        })
+        .await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_order_is_paid_and_reserved_or_neither_despite_failures() -> Result<()> {
     const ORDERS: u32 = 60;
-    let shop = Shop::open().await?;
+    let shop = Shop::open(NO_DEADLINE).await?;
     let outbox = shop.orders.clone().publish_outbox();
     let scenario = async {
         let workers = shop.start().await?;
@@ -76,6 +94,7 @@ async fn every_order_is_paid_and_reserved_or_neither_despite_failures() -> Resul
         }
         shop.broker.restart().await;
         until("every order being decided", async || {
+            shop.redrive().await;
             shop.orders.summary().is_ok_and(|summary| {
                 summary.open == 0 && summary.confirmed + summary.cancelled == 60
             })
@@ -85,10 +104,7 @@ async fn every_order_is_paid_and_reserved_or_neither_despite_failures() -> Resul
         for topic in highwater_shop::TOPICS {
             shop.broker.publish_again(topic).await;
         }
-        until("the services agreeing", async || {
-            shop.stores.is_complete(ORDERS as usize).is_ok_and(|is_complete| is_complete)
-        })
-        .await;
+        shop.until_complete(ORDERS as usize).await;
         for worker in workers {
             soon("ending", worker.shutdown(DRAIN_TIMEOUT)).await?;
         }
@@ -109,12 +125,55 @@ async fn every_order_is_paid_and_reserved_or_neither_despite_failures() -> Resul
 
 #[tokio::test]
 async fn declined_payment_is_published() -> Result<()> {
-    let shop = Shop::open().await?;
+    let shop = Shop::open(NO_DEADLINE).await?;
     let client = shop.broker.client().await;
     let _worker = payments::start(&client, shop.stores.payments.clone()).await?;
     client.producer("orders").build().publish(&placed(7)).await?.await?;
     let changed: PaymentChanged = shop.broker.expect_published().await;
     assert_eq!(changed, PaymentChanged { order_id: "o-7".into(), to: PaymentState::Declined });
+    Ok(())
+}
+
+/// Places the order whose charge fails, and runs `scenario` once that is a dead letter.
+async fn with_dead_letter(shop: &Shop, scenario: impl Future<Output = ()>) -> Result<Report> {
+    let _workers = shop.start().await?;
+    shop.orders.place(placed(BANK_OUTAGE)).await?;
+    let scenario = async {
+        shop.broker.expect_queue(payments::QUEUE, |counts| counts.dead_lettered == 1).await;
+        scenario.await;
+    };
+    tokio::select! {
+        () = scenario => {}
+        () = shop.orders.clone().publish_outbox() => {}
+    }
+    let letters = shop.broker.dead_letters(payments::QUEUE).await;
+    assert_eq!(letters[0].header_str(DEAD_LETTER_REASON), Some("the bank did not respond"));
+    shop.stores.verify(1)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn redriven_charge_confirms_its_order() -> Result<()> {
+    let shop = Shop::open(NO_DEADLINE).await?;
+    let report = with_dead_letter(&shop, shop.until_complete(1)).await?;
+    assert_eq!(report, Report { confirmed: 1, ..Report::default() });
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unpaid_order_is_cancelled_and_its_redriven_charge_declined() -> Result<()> {
+    let shop = Shop::open(Duration::from_secs(1)).await?;
+    let scenario = async {
+        let cancelled: OrderCancelled = shop.broker.expect_published().await;
+        assert_eq!(cancelled.why, "not paid in time");
+        // The dead letter and the cancellation.
+        shop.broker.expect_queue(payments::QUEUE, |counts| counts.acknowledged == 2).await;
+        until("the redrive", async || shop.redrive().await == 1).await;
+        let changed: PaymentChanged = shop.broker.expect_published().await;
+        assert_eq!(changed.to, PaymentState::Declined);
+        shop.until_complete(1).await;
+    };
+    let report = with_dead_letter(&shop, scenario).await?;
+    assert_eq!((report.cancelled, report.refunded), (1, 0));
     Ok(())
 }
 

@@ -6,8 +6,8 @@ mod access;
 mod acl;
 mod backup;
 mod cluster;
-mod queue;
 mod condition;
+mod queue;
 mod schedule;
 mod transaction;
 

@@ -4,6 +4,7 @@ mod damage;
 mod interrupted;
 mod model;
 mod permissions;
+mod queues;
 mod restore;
 mod runs;
 

@@ -20,6 +20,7 @@ mod online;
 mod positions;
 mod produce;
 mod produce_transaction;
+mod queues;
 mod secured;
 mod transaction_admin;
 mod unavailable;

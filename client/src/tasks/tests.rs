@@ -17,7 +17,7 @@ use crate::worker::{Context, Worker, WorkerError};
 use crate::{Client, NewInstance, Producer, SendError};
 
 const TOPIC: &str = "orders";
-const ALL: [Task; 15] = [
+const ALL: [Task; 17] = [
     Task::Connection,
     Task::MetadataRefresh,
     Task::Producer,
@@ -25,6 +25,8 @@ const ALL: [Task; 15] = [
     Task::Consumer,
     Task::SubscribeStream,
     Task::Member,
+    Task::QueueConsumer,
+    Task::WorkStream,
     Task::Instances,
     Task::Registration,
     Task::Responder,
@@ -130,6 +132,21 @@ impl Case {
         soon("leaving", events.close()).await;
     }
 
+    async fn kill_queue_consumer(&self, task: Task) {
+        self.broker.create_queue("charges", TOPIC).await;
+        let consumer = self.client.queue("charges").in_flight_max(1);
+        let mut messages = soon("subscribing", consumer.subscribe()).await.unwrap();
+        let message = soon("a message", messages.next()).await.unwrap().unwrap();
+        self.kill(task).await;
+        if task == Task::WorkStream {
+            return soon("the settlement", message.ack()).await.unwrap();
+        }
+        let error = soon("the error", messages.next()).await.unwrap().unwrap_err();
+        assert_eq!(error.reason(), reason::STOPPED);
+        assert!(soon("the end", messages.next()).await.is_none());
+        assert!(soon("the settlement", message.ack()).await.is_err());
+    }
+
     async fn kill_instances(&self) {
         let mut pricing = self.client.registry().watch("pricing").await.unwrap();
         self.kill(Task::Instances).await;
@@ -214,6 +231,7 @@ async fn dead_task_is_reported_or_replaced() {
             Task::ProduceStream | Task::SubscribeStream => case.kill_streams(task).await,
             Task::Consumer => case.kill_consumer().await,
             Task::Member => case.kill_member().await,
+            Task::QueueConsumer | Task::WorkStream => case.kill_queue_consumer(task).await,
             Task::Instances => case.kill_instances().await,
             Task::Registration => case.kill_registration().await,
             Task::Responder | Task::RequestHandler => case.kill_responder(task).await,

@@ -1,6 +1,7 @@
 //! Compile-time check that the client's futures are `Send`, so that applications can spawn them.
 
 use highwater_client::ask::{Payload, ServiceError};
+use highwater_client::queue::{MessageFilter, MessageSelection, NewQueue};
 use highwater_client::{Client, FetchOptions, NewInstance, NewTopic, Start, TransactionError};
 
 fn can_be_spawned<T: Send + 'static>(_: impl Future<Output = T> + Send + 'static) {}
@@ -51,6 +52,23 @@ fn every_call(client: &Client) {
         admin.users().await?;
         admin.quotas().await?;
         admin.delete_topic("orders").await
+    });
+    let handle = client.clone();
+    can_be_spawned(async move {
+        let admin = handle.admin();
+        admin.plan_queue(NewQueue::new("charges", "orders")).await?;
+        admin.describe_queue("charges").await?;
+        admin.queue_progress("charges").await?;
+        admin.list_queues(None).await?;
+        admin.queue_definitions().await?;
+        admin.update_queue("charges", [], []).await?;
+        admin.unfinished_messages(MessageFilter::new("charges")).await?;
+        admin.seek_queue("charges", None, Start::Latest).await?;
+        admin.retry_messages("charges", MessageSelection::all_stuck()).await?;
+        admin.redrive_queue("charges", 0, false).await?;
+        handle.queue("charges").subscribe().await.unwrap().close().await.unwrap();
+        handle.worker("payments", ()).queue("charges").start().await.unwrap();
+        admin.delete_queue("charges").await
     });
     let handle = client.clone();
     can_be_spawned(async move {

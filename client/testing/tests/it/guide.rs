@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use highwater_client::ask::ServiceError;
 use highwater_client::event::Event;
+use highwater_client::queue::NewQueue;
 use highwater_client::worker::{Context, MemoryInbox, Worker};
 use highwater_client::{Client, Delivery, NewInstance, Producer, SendError, TransactionError};
 use highwater_testing::{Broker, soon};
@@ -118,6 +119,39 @@ async fn group_member_reads_without_a_worker() -> TestResult {
     }
     events.close().await;                        // commits, and leaves
     assert_eq!(handled, 2);
+    Ok(())
+}
+
+#[rustfmt::skip]
+#[tokio::test]
+async fn worker_handles_the_messages_of_a_queue() -> TestResult {
+    let (broker, client) = broker_with_order().await;
+    let (sender, mut charges) = mpsc::channel(1);
+    let shop = Shop(sender);
+    let queue = NewQueue::new("charges", "orders").setting("order", "key").if_not_exists();
+    client.admin().create_queue(queue).await?;
+    let worker = client.worker("payments", shop).queue("charges").on(charge).start().await?;
+    assert_eq!(soon("the charge", charges.recv()).await, Some(1250));
+    broker.expect_queue_finished("charges").await;
+    Ok(worker.shutdown(Duration::ZERO).await?)
+}
+
+#[rustfmt::skip]
+#[tokio::test]
+async fn queue_is_consumed_without_a_worker() -> TestResult {
+    let (broker, client) = broker_with_order().await;
+    broker.create_queue("charges", "orders").await;
+    let send_receipt = async |event: &highwater_client::Event| event.decode::<OrderPlaced>();
+    let mut messages = client.queue("charges").in_flight_max(1).until_empty().subscribe().await?;
+    while let Some(message) = messages.next().await {
+        let message = message?;
+        match send_receipt(&message).await {
+            Ok(_) => message.ack().await?,
+            Err(error) => message.retry(error.to_string()).await?,
+        }
+    }
+    messages.close().await?;                     // releases the unsettled messages
+    broker.expect_queue_finished("charges").await;
     Ok(())
 }
 

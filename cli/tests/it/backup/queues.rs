@@ -1,0 +1,43 @@
+//! Queues in backups.
+
+use serde_json::json;
+
+use super::{assert_exit, backup_path};
+use crate::cluster::Cluster;
+use crate::queues::{consume, start, wait_for_dead_letters};
+
+#[test]
+fn restored_queue_delivers_exactly_the_unfinished_messages() {
+    let cluster = start(&["--order", "key", "--lock", "1m"], "a:0\nb:1\nb:2\nc:3\nd:4\ne:5\n");
+    let path = &backup_path(&cluster);
+    consume(&cluster, "jobs", &["-n", "1", "--reject"]);
+    consume(&cluster, "jobs", &["-n", "1", "--retry-after", "1h"]);
+    assert_eq!(consume(&cluster, "jobs", &["-n", "2"]), "3\n4\n");
+    wait_for_dead_letters(&cluster, 1);
+    assert_eq!(cluster.json(&["backup", "create", path, "-o", "json"])["queues"], json!(["jobs"]));
+    let rest = |cluster, queue| {
+        let mut values: Vec<_> = consume(cluster, queue, &[]).lines().map(str::to_owned).collect();
+        values.sort();
+        assert_eq!(values, ["1", "2", "5"], "{queue}");
+    };
+
+    let target = Cluster::start();
+    target.run_ok(&["topic", "create", "other"]);
+    target.run_ok(&["queue", "create", "jobs", "--topic", "other", "--on-failure", "drop"]);
+    assert_exit(&target.cli(&["backup", "restore", path]), 1, "queue 'jobs' already exists");
+    let skipping = ["backup", "restore", path, "--skip-queues", "j*", "--dry-run", "-o", "json"];
+    assert_eq!(target.json(&skipping)["queues"], json!([]));
+    target.run_ok(&["queue", "delete", "jobs", "--yes"]);
+    target.run_ok(&["backup", "restore", path]);
+    assert_eq!(target.run_ok(&["export"]).matches("lock: 1m\n      order: key\n").count(), 1);
+    rest(&target, "jobs");
+    target.run_ok(&["queue", "redrive", "jobs"]);
+    assert_eq!(consume(&target, "jobs", &[]), "0\n");
+
+    cluster.run_ok(&["backup", "restore", path, "--topics", "orders", "--as", "copy"]);
+    rest(&cluster, "copy.jobs");
+    // The queue outlives its topic, and the restore replaces it.
+    cluster.run_ok(&["topic", "delete", "orders", "--yes"]);
+    cluster.run_ok(&["backup", "restore", path, "--topics", "orders"]);
+    rest(&cluster, "jobs");
+}

@@ -5,10 +5,10 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use highwater_proto::batch::{BatchBuilder, BatchError, Compression, RecordView};
 
+use super::Dependencies;
 use super::leader::Leader;
 use super::machine::{Definition, Intent, Letter, Queue, RelayResult, RelayStep};
 use super::reader::Reader;
-use super::{Dependencies, machine};
 use crate::cluster::topic_config::TopicConfig;
 use crate::cluster::{GroupId, TopicView};
 use crate::error::BrokerError;
@@ -150,8 +150,7 @@ pub(super) fn perform<'a>(
 ) -> impl Future<Output = RelayResult> + use<'a> {
     let (definition, route) = (queue.definition().clone(), queue.relay_route());
     async move {
-        let mut reader = leader.new_reader();
-        reader.set_visibility(machine::visibility(&definition.settings));
+        let reader = leader.new_reader();
         let result = match step {
             RelayStep::Prepare(offsets) => {
                 prepare(leader, &definition, reader, route, offsets).await

@@ -7,6 +7,7 @@
 //! ready. So a failure is stored before the redelivery, and a key's next message waits until the
 //! acknowledgement is durable. One entry is written at a time.
 
+mod advance;
 mod changes;
 mod dead_letters;
 mod deliver;

@@ -13,6 +13,8 @@ mod machine;
 mod partition;
 mod reader;
 mod redrive;
+#[cfg(test)]
+mod simulation;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

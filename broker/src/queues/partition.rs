@@ -10,7 +10,6 @@ use highwater_proto::v1;
 
 use super::leader::{Called, Leader};
 use super::machine::{Action, Outcome, Queue, Selection, Settlement, Worker};
-use super::reader::Reader;
 use crate::cluster::{QueueId, QueueView};
 use crate::error::BrokerError;
 
@@ -106,13 +105,6 @@ impl QueuePartition {
         self.call(read).await
     }
 
-    /// Returns a reader that does not delay deliveries.
-    pub(super) async fn separate_reader(&self) -> Result<Reader, BrokerError> {
-        let mut reader = self.leader.new_reader();
-        reader.set_visibility(self.call(|queue| queue.visibility()).await?);
-        Ok(reader)
-    }
-
     /// Describes the queue, and the workers that hold locks. `with_details` adds the timestamp of
     /// the oldest unfinished message.
     pub(crate) async fn describe(
@@ -125,7 +117,7 @@ impl QueuePartition {
         described.partition = self.leader.partition;
         if with_details {
             let oldest = described.first_unfinished_offset.cast_unsigned();
-            let record = self.separate_reader().await?.record(oldest).await?;
+            let record = self.leader.new_reader().record(oldest).await?;
             described.oldest_timestamp_ms = record.map(|record| record.timestamp_ms);
         }
         Ok((described, workers))
@@ -146,7 +138,7 @@ impl QueuePartition {
     ) -> Result<Vec<v1::UnfinishedMessage>, BrokerError> {
         let from = after.map_or(0, |after| after.saturating_add(1));
         let mut messages = self.report(|queue| queue.unfinished(states, from, count_max)).await?;
-        let mut reader = self.separate_reader().await?;
+        let mut reader = self.leader.new_reader();
         for message in &mut messages {
             message.partition = self.leader.partition;
             if let Some(record) = reader.record(message.offset.cast_unsigned()).await? {

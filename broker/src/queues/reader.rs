@@ -63,12 +63,13 @@ pub(super) fn offset_of(record: &RecordView) -> u64 {
 }
 
 impl Reader {
+    /// Creates a reader that sees all records, as is right for messages that were delivered.
     pub(super) fn new(handle: PartitionHandle, topic: String, tasks: Tasks) -> Self {
         Self {
             handle,
             topic,
             tasks,
-            visibility: Visibility::Committed,
+            visibility: Visibility::Uncommitted,
             cache: BTreeMap::new(),
             cache_bytes: 0,
             idle_since: None,

@@ -77,7 +77,7 @@ impl QueuePartition {
         let deleted = std::iter::once(0..offsets.start);
         let mut redrive = Redrive {
             source: self,
-            originals: self.separate_reader().await?,
+            originals: leader.new_reader(),
             group,
             processed: OffsetSet::decode(&redriven.offsets).chain(deleted).collect(),
             republishes: republish,

@@ -93,6 +93,8 @@ pub use engine::{
     Engine, EngineConfig, NewReplica, Outbox, PartitionSettings, PeerSender, Pull, ReplicaError,
     SegmentTransfer,
 };
+#[cfg(test)]
+pub(crate) use envelope::EntryKind;
 pub(crate) use epochs::EpochEnd;
 pub(crate) use fences::CONDITIONS_LEVEL;
 pub use handle::{AppendTicket, PartitionHandle, PartitionStatus, Source};

@@ -1,4 +1,4 @@
-//! One queue in one partition: its leader memory, and how that follows the committed state.
+//! One queue in one partition: its leader memory, and which of its messages are ready.
 //!
 //! The leader looks only at the messages below its *frontier*, which it advances when a worker
 //! wants more. The backlog above the frontier takes no memory. At most `unacked_max` offsets below
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_proto::internal::{
-    FailedMessage, FailedMessageState, QueueChange, QueueHandOff, QueueRetentionMode,
+    FailedMessage, FailedMessageState, QueueHandOff, QueueRetentionMode,
 };
 
 use super::changes::Changes;
@@ -18,15 +18,13 @@ use super::dead_letters::DeadLetters;
 use super::keys::Keys;
 use super::messages::Worker;
 use super::stamp::{Scope, Stamp};
-use super::{Context, Definition, GRACE_PERIOD, GRACE_TICK, visibility};
+use super::{Context, Definition, GRACE_PERIOD, visibility};
 use crate::cluster::{QueueId, QueueOrder, QueueRetention};
 use crate::replica::queue_limits::UNACKED_GUARANTEED;
 use crate::replica::{OffsetSet, QueueState, Visibility};
 
 /// After this many lost workers, a message is delivered alone.
 pub(super) const LOST_WORKERS_MAX: u32 = 2;
-/// The shortest interval between two passes over the locks and backoffs.
-const TIMER_RESOLUTION: Duration = Duration::from_millis(10);
 
 /// A worker's hold on a message.
 #[derive(Clone, Debug)]
@@ -306,7 +304,7 @@ impl Queue {
         }
     }
 
-    fn offer_all(&mut self) {
+    pub(super) fn offer_all(&mut self) {
         self.unclaimed(0..self.frontier).ranges().flatten().for_each(|offset| self.offer(offset));
     }
 
@@ -378,7 +376,7 @@ impl Queue {
         self.locks.remove(&offset).is_some()
     }
 
-    fn set_timer(&mut self, at: Duration) {
+    pub(super) fn set_timer(&mut self, at: Duration) {
         self.next_timer = Some(self.next_timer.map_or(at, |next| next.min(at)));
     }
 
@@ -387,126 +385,6 @@ impl Queue {
             offsets.ranges().for_each(|range| self.grace.offsets.insert(range));
             self.grace.until = self.context.running + GRACE_PERIOD;
         }
-    }
-
-    /// Forgets everything about single messages.
-    pub(super) fn clear(&mut self) {
-        (self.ready, self.ready_alone, self.locks, self.locked_alone) = Default::default();
-        (self.backoffs, self.keys, self.unscanned, self.long_reasons) = Default::default();
-        self.dead_letters.waiting.clear();
-    }
-
-    /// Derives the leader memory from the committed state.
-    fn rebuild(&mut self) {
-        self.clear();
-        self.frontier = self.state.end_offset();
-        if self.order() == QueueOrder::Key {
-            self.unscanned = self.state.unfinished(0..self.frontier);
-        }
-        let now_ms = self.context.now.wall_ms;
-        let waited =
-            |it: &FailedMessage| now_ms.saturating_sub(it.stored_at_ms).max(0).unsigned_abs();
-        let failed: Vec<_> =
-            self.state.failed().values().map(|it| (it.offset, waited(it))).collect();
-        for (offset, waited_ms) in failed {
-            self.follow_failure(offset, waited_ms);
-        }
-        self.offer_all();
-    }
-
-    /// Starts the backoff of a failed message, or passes it to the relay.
-    fn follow_failure(&mut self, offset: u64, waited_ms: u64) {
-        let Some(failed) = self.failure(offset).filter(|_| !self.is_changing(offset)) else {
-            return;
-        };
-        let delay = Duration::from_millis(u64::from(failed.delay_ms).saturating_sub(waited_ms));
-        match failed.state() {
-            FailedMessageState::Delayed if !delay.is_zero() => {
-                self.backoffs.insert(offset, self.now() + delay);
-                self.set_timer(self.now() + delay);
-            }
-            FailedMessageState::DeadLettering => _ = self.dead_letters.waiting.insert(offset),
-            FailedMessageState::Delayed | FailedMessageState::Stuck => {}
-        }
-    }
-
-    pub(super) fn take_change(&mut self) -> QueueChange {
-        self.writing = std::mem::take(&mut self.pending);
-        self.writing.to_proto()
-    }
-
-    pub(super) fn committed(&mut self, change: &QueueChange, append_time_ms: i64) {
-        let changes = std::mem::take(&mut self.writing);
-        let failed = changes.failed.keys().copied();
-        let reopened: Vec<u64> = failed.clone().filter(|it| self.state.is_finished(*it)).collect();
-        self.state.apply(change, append_time_ms);
-        if self.is_moving() {
-            return;
-        }
-        if changes.moves_queue() {
-            return self.rebuild();
-        }
-        for offset in reopened {
-            match self.order() {
-                QueueOrder::None => {}
-                QueueOrder::Key => self.unscanned.insert(offset..offset + 1),
-                QueueOrder::Partition => self.hold_back(offset..u64::MAX),
-            }
-        }
-        for offset in failed.clone() {
-            self.follow_failure(offset, 0);
-        }
-        failed.for_each(|offset| self.offer(self.first_like(offset)));
-        for range in changes.acknowledged.ranges().chain(changes.expired.ranges()) {
-            self.unscanned.remove(range.clone());
-            self.grace.offsets.remove(range.clone());
-            self.long_reasons.extract_if(range.clone(), |_, _| true).for_each(drop);
-            self.keys.remove(range).into_iter().for_each(|next| self.offer(next));
-        }
-        if self.order() == QueueOrder::Partition {
-            self.offer(self.state.first_unfinished());
-        }
-    }
-
-    /// Finishes the messages that retention has deleted, except those that are in flight.
-    pub(in crate::queues) fn expire_deleted(&mut self) {
-        if !self.is_moving() && self.state.first_unfinished() < self.log_start() {
-            let deleted = self.abandon(0..self.log_start());
-            deleted.ranges().for_each(|range| self.pending.expired.insert(range));
-        }
-    }
-
-    pub(super) fn tick(&mut self) {
-        if self.is_moving() {
-            return;
-        }
-        let (now, running) = (self.now(), self.context.running);
-        self.expire_deleted();
-        if !self.grace.offsets.is_empty() && running >= self.grace.until {
-            self.grace = Grace::default();
-            self.offer_all();
-        }
-        if self.next_timer.is_some_and(|at| at <= now)
-            || self.next_orphan.is_some_and(|at| at <= running)
-        {
-            self.expire_locks();
-            let due: Vec<_> = self.backoffs.extract_if(.., |_, at| *at <= now).collect();
-            due.into_iter().for_each(|(offset, _)| self.offer(offset));
-            let expiries = self.locks.values().map(|lock| lock.expires_at);
-            let next = expiries.chain(self.backoffs.values().copied()).min();
-            self.next_timer = next.map(|at| at.max(now + TIMER_RESOLUTION));
-            self.next_orphan = self.locks.values().filter_map(|lock| lock.orphaned_until).min();
-        }
-    }
-
-    /// Returns the monotonic time by which the queue needs a tick.
-    pub(in crate::queues) fn next_deadline(&self) -> Option<Duration> {
-        if self.is_moving() {
-            return None;
-        }
-        let is_in_grace = !self.grace.offsets.is_empty() || self.next_orphan.is_some();
-        let grace = is_in_grace.then(|| self.now() + GRACE_TICK);
-        [self.next_timer, grace, self.next_relay_step_at()].into_iter().flatten().min()
     }
 }
 

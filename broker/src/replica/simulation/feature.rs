@@ -177,6 +177,11 @@ impl Cluster<'_> {
         self.0.trim(group);
     }
 
+    /// Starts a transfer of `node`'s leadership of `group` to the most caught-up replica.
+    pub(crate) fn transfer_leadership(&mut self, node: u64, group: u64) {
+        self.0.machine(node).transfers.insert(group, None);
+    }
+
     /// Marks a boundary between two steps of a protocol on `node`, at which a fault may be injected.
     /// `label` names the boundary and counts its faults. Returns whether the process still runs.
     pub(crate) fn boundary(&mut self, node: u64, label: &'static str) -> bool {

@@ -1,0 +1,84 @@
+//! Simulation tests of queues, and the injected bugs that each invariant must detect.
+
+use super::oracle::Invariant;
+use super::{Bug, Simulation};
+use crate::replica::simulation::{Runs, Workload};
+
+/// The fewest events per simulated hour, several times below the usual rates. An event with a
+/// minimum of 1 must occur at all.
+const EXPECTED: &[(&str, u64)] = &[
+    ("messages delivered", 5_000),
+    ("acknowledgements confirmed", 3_000),
+    ("messages expired", 1),
+    ("messages retried", 1),
+    ("stuck messages skipped", 1),
+    ("dead letters appended", 200),
+    ("dead letters repeated", 1),
+    ("locks lost", 1),
+    ("streams broken", 100),
+    ("workers crashed", 1),
+    ("workers stalled", 1),
+    ("leaders loaded with a hand-off", 1),
+    ("leaders loaded without a hand-off", 100),
+    ("faults: while changes are replicated", 1),
+    ("faults: before changes are confirmed", 1),
+    ("faults: while dead letters are sent", 1),
+];
+
+const QUEUES: Runs = Runs {
+    group: "queues",
+    workload: || Workload::Feature(Box::<Simulation>::default()),
+    expected: EXPECTED,
+};
+
+#[test]
+fn the_same_seed_gives_the_same_trace() {
+    QUEUES.check_traces(5);
+}
+
+#[test]
+fn queues_keep_their_invariants_under_any_fault() {
+    QUEUES.check_seeds();
+}
+
+/// Checks that `invariant` alone detects `bug`.
+fn assert_detects(invariant: Invariant, bug: Bug) {
+    let workload = || Workload::Feature(Box::new(Simulation::with_bug(bug, invariant)));
+    let violation = format!("{invariant:?} is violated");
+    Runs::assert_fails(&format!("{bug:?}"), &violation, 20, workload);
+}
+
+#[test]
+fn q1_detects_a_confirmation_that_precedes_the_commit() {
+    assert_detects(Invariant::Q1, Bug::EarlyConfirmation);
+}
+
+#[test]
+fn q2_detects_locks_that_never_expire() {
+    assert_detects(Invariant::Q2, Bug::NoTimers);
+}
+
+#[test]
+fn q3_detects_a_missing_grace_period() {
+    assert_detects(Invariant::Q3, Bug::NoGracePeriod);
+}
+
+#[test]
+fn q4_detects_keys_that_a_new_leader_forgets() {
+    assert_detects(Invariant::Q4, Bug::KeysNotRestored);
+}
+
+#[test]
+fn q5_detects_a_count_that_a_new_leader_forgets() {
+    assert_detects(Invariant::Q5, Bug::ExpiredNotRestored);
+}
+
+#[test]
+fn q6_detects_an_intent_that_is_repeated_with_a_new_producer() {
+    assert_detects(Invariant::Q6, Bug::NewRelayProducer);
+}
+
+#[test]
+fn q7_detects_a_queue_that_starts_again() {
+    assert_detects(Invariant::Q7, Bug::QueuesNotRestored);
+}

@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use highwater_proto::conditions::check_name;
 use highwater_proto::v1;
@@ -39,6 +40,8 @@ pub(super) struct ConditionalWriter {
     admission: tokio::sync::Mutex<Admission>,
     /// The epoch of each claim.
     claims: Mutex<HashMap<ClaimKey, u64>>,
+    /// The number of calls that have started.
+    calls: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -54,6 +57,29 @@ struct LastBatch {
     end_offset: i64,
     is_keyed: bool,
     completion: Arc<Completion>,
+    /// [`Call::overlaps_until`] of the call that sent it.
+    overlaps_until: Arc<AtomicU64>,
+}
+
+/// One call to `write`, from its first poll until it returns or is dropped.
+struct Call<'a> {
+    number: u64,
+    calls: &'a AtomicU64,
+    /// Calls with a lower number started before this one's outcome was reported.
+    overlaps_until: Arc<AtomicU64>,
+}
+
+impl<'a> Call<'a> {
+    fn start(calls: &'a AtomicU64) -> Self {
+        let number = calls.fetch_add(1, Ordering::AcqRel);
+        Self { number, calls, overlaps_until: Arc::new(AtomicU64::new(u64::MAX)) }
+    }
+}
+
+impl Drop for Call<'_> {
+    fn drop(&mut self) {
+        self.overlaps_until.store(self.calls.load(Ordering::Acquire), Ordering::Release);
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -82,6 +108,7 @@ impl ConditionalWriter {
             incarnations: Incarnations::new(plain.client().clone(), settings),
             admission: tokio::sync::Mutex::default(),
             claims: Mutex::default(),
+            calls: AtomicU64::new(0),
         }
     }
 
@@ -92,15 +119,17 @@ impl ConditionalWriter {
         mut records: Vec<Record>,
         conditions: Conditions,
     ) -> Result<Vec<Ack>, SendError> {
+        let call = Call::start(&self.calls);
         let topic = &self.incarnations.settings().topic;
         let spans: Vec<_> = records.iter_mut().map(|it| PublishSpan::begin(topic, it)).collect();
-        let Admitted { completion, claim } = match self.admit(plain, records, conditions).await {
-            Ok(admitted) => admitted,
-            Err(error) => {
-                spans.into_iter().for_each(|span| span.end(Err(&error)));
-                return Err(error);
-            }
-        };
+        let Admitted { completion, claim } =
+            match self.admit(&call, plain, records, conditions).await {
+                Ok(admitted) => admitted,
+                Err(error) => {
+                    spans.into_iter().for_each(|span| span.end(Err(&error)));
+                    return Err(error);
+                }
+            };
         let mut tickets = Vec::with_capacity(spans.len());
         for (span, index) in spans.into_iter().zip(0..) {
             let ticket = Ticket::new(Arc::clone(&completion), index);
@@ -118,13 +147,13 @@ impl ConditionalWriter {
 
     async fn admit(
         &self,
+        call: &Call<'_>,
         plain: &Incarnations,
         records: Vec<Record>,
         conditions: Conditions,
     ) -> Result<Admitted, SendError> {
         validate(&conditions)?;
         let failures = &self.incarnations.failures;
-        let failures_at_call = failures.count();
         let mut admission = self.lock_admission().await?;
         // Only the order matters here. Their tickets and `flush` report these events' failures.
         _ = plain.flush().await;
@@ -149,10 +178,10 @@ impl ConditionalWriter {
             }
             None => None,
         };
-        // A call that began after the last batch had failed is a retry, not a continuation.
+        // A call that began after the previous one had returned is a retry, not a continuation.
         let is_pipelined = |last: &&LastBatch| {
             Some(last.end_offset) == expected_offset
-                && (!last.completion.is_complete() || failures.count() > failures_at_call)
+                && call.number < last.overlaps_until.load(Ordering::Acquire)
         };
         let predecessor = admission.last_batches.get(&partition).filter(is_pipelined);
         let is_keyed = idempotency_key.is_some();
@@ -169,7 +198,9 @@ impl ConditionalWriter {
         match expected_offset {
             Some(offset) => {
                 let end_offset = offset.saturating_add(record_count.into());
-                let last = LastBatch { end_offset, is_keyed, completion: Arc::clone(&completion) };
+                let (completion, overlaps_until) =
+                    (Arc::clone(&completion), Arc::clone(&call.overlaps_until));
+                let last = LastBatch { end_offset, is_keyed, completion, overlaps_until };
                 admission.last_batches.insert(partition, last)
             }
             None => admission.last_batches.remove(&partition),

@@ -12,6 +12,8 @@
 //! creates and recovers a replica.
 
 mod conditions;
+#[cfg(test)]
+mod conditions_tests;
 mod discard;
 #[cfg(test)]
 mod forged_message_tests;

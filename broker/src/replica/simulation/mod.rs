@@ -8,6 +8,7 @@
 //! byte. Time advances in slices of 10 ms.
 
 mod clients;
+mod conditions;
 mod end_offsets;
 mod faults;
 mod feature;

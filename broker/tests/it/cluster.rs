@@ -5,6 +5,7 @@ mod bad_disk;
 mod behind_retention;
 mod bootstrap;
 mod compaction;
+mod conditions;
 mod console;
 mod dedup;
 mod directories;

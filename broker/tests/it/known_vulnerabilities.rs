@@ -27,6 +27,8 @@ const ALLOWED_METHODS: [(&str, &[&str]); 9] = [
         "publish topic *",
         &[
             "BacklogService/Measure",
+            "ConditionalProducerService/ClaimFence",
+            "ConditionalProducerService/Produce",
             "EpochService/FindEpoch",
             "ProducerService/Produce",
             "TopicService/Get",

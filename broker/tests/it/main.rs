@@ -8,6 +8,7 @@ mod bad_input;
 mod certs;
 mod cluster;
 mod committed_reads;
+mod conditions;
 mod consume;
 mod data_access;
 mod endpoints;

@@ -3,6 +3,7 @@
 mod admin;
 mod batches;
 mod compressed;
+mod conditions;
 pub(crate) mod console;
 mod filters;
 mod origins;

@@ -19,6 +19,7 @@ mod offline;
 mod online;
 mod positions;
 mod produce;
+mod produce_conditional;
 mod produce_transaction;
 mod secured;
 mod transaction_admin;

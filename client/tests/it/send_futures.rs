@@ -25,6 +25,14 @@ fn every_call(client: &Client) {
             .close()
             .await
     });
+    let producer = client.producer("orders").build();
+    can_be_spawned(async move {
+        producer.claim_fence("writer", 0).await?;
+        producer.fence("writer").send("one").await?;
+        let events = vec![highwater_client::Record::new("two")];
+        producer.expected_offset(1).send_together(&events).await?;
+        producer.send_together(&events).await
+    });
     let handle = client.clone();
     can_be_spawned(async move {
         let registry = handle.registry();

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use highwater_client::Client;
 use highwater_proto::v1;
 
 use super::nodes::*;
@@ -220,5 +221,27 @@ async fn compact_and_delete_policy_bounds_the_size_and_survives_a_restart() {
         nodes.stop_all().await;
         nodes.run_all().await;
     }
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fences_and_idempotency_keys_outlive_compacted_entries() {
+    let mut nodes = start().await;
+    let client = Client::connect(&nodes.broker(0).client_addr().to_string()).await.unwrap();
+    let (old, new) = (client.producer(TOPIC).build(), client.producer(TOPIC).build());
+    let keyed = || old.fence("writer").idempotency_key("first").send(("key-0", "superseded"));
+    keyed().await.unwrap();
+    new.claim_fence("writer", 0).await.unwrap();
+    let mut live = Live::new();
+    publish_keys(&nodes, &mut live, 2, 0..60).await;
+    until("the removal of the keyed batch", || async {
+        nodes.fetch_all(0, TOPIC).await[0].offset > 0
+    })
+    .await;
+    let repeated = keyed().await.unwrap();
+    assert_eq!((repeated.offset, repeated.duplicate), (0, true));
+    let error = old.fence("writer").send(("key-0", "zombie")).await.unwrap_err();
+    assert_eq!(error.reason(), "WRITER_FENCED");
+    assert_live_records(&nodes, 0, &live, 60).await;
     nodes.stop_all().await;
 }

@@ -121,8 +121,10 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
         self.input.consume(length);
         let encoding = match self.encoding {
             Some(encoding) => encoding,
-            // Three bytes are enough to distinguish all byte order marks.
-            None if self.raw.len() < UTF8_BOM.len() && !is_end => return Ok(true),
+            // Three bytes distinguish all byte order marks, and none contains a line feed.
+            None if self.raw.len() < UTF8_BOM.len() && !self.raw.contains(&b'\n') && !is_end => {
+                return Ok(true);
+            }
             None => *self.encoding.insert(encoding(&mut self.raw)),
         };
         let decoded = match encoding {
@@ -189,7 +191,8 @@ fn decode(
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::BufReader;
+    use futures::FutureExt;
+    use tokio::io::{AsyncReadExt, BufReader};
 
     use super::*;
 
@@ -229,6 +232,16 @@ mod tests {
         assert_eq!(lines(b"", 8).await.unwrap(), [""; 0]);
         assert_eq!(lines(b"a", 8).await.unwrap(), ["a"]);
         assert_eq!(lines(b"\n", 8).await.unwrap(), [""]);
+    }
+
+    #[tokio::test]
+    async fn short_first_line_does_not_wait_for_more_input() {
+        for (input, line) in [(&b"x\n"[..], &b"x"[..]), (b"\n", b""), (b"\r\n", b"")] {
+            let (_open, silent) = tokio::io::duplex(1);
+            let mut lines = Lines::new(BufReader::new(input.chain(silent)));
+            let first = lines.next().now_or_never().expect("the line is complete");
+            assert_eq!(first.unwrap().unwrap(), line);
+        }
     }
 
     #[tokio::test]

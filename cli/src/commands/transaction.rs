@@ -107,6 +107,10 @@ fn why_not_aborted(name: &str, state: TransactionState) -> String {
     let outcome = match state {
         TransactionState::PrepareCommit => "commits",
         TransactionState::PrepareAbort => "aborts",
+        TransactionState::CompleteCommit => return format!("transaction '{name}' has committed"),
+        TransactionState::CompleteAbort => {
+            return format!("transaction '{name}' was aborted earlier");
+        }
         _ => return format!("transaction '{name}' has already ended, or has not begun"),
     };
     format!(

@@ -129,8 +129,8 @@ pub enum BrokerError {
         /// The partition's epoch.
         current: u64,
     },
-    /// Another node coordinates the consumer group, or none does at the moment.
-    #[error("this node does not coordinate the group; coordinator: {}", .leader.map_or("none known".to_owned(), |id| format!("node {id}")))]
+    /// Another node coordinates the consumer group or transaction, or none does at the moment.
+    #[error("this node is not the coordinator; coordinator: {}", .leader.map_or("none known".to_owned(), |id| format!("node {id}")))]
     NotCoordinator {
         /// The coordinator as far as this node knows.
         leader: Option<NodeId>,

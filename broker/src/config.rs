@@ -7,6 +7,7 @@ mod addresses;
 mod credentials;
 mod groups;
 mod keys;
+mod schedules;
 mod sources;
 #[cfg(test)]
 mod tests;
@@ -30,6 +31,7 @@ use crate::error::read_advice;
 
 use addresses::{check_reachable, is_unspecified};
 pub(crate) use addresses::{is_loopback, split_address};
+pub use schedules::SchedulesSection;
 pub use sources::{Command, ConfigCommand, Flags, Invocation};
 pub use transactions::TransactionsSection;
 pub(crate) use web::{ANY_ORIGIN, WEB_LISTENER};
@@ -406,6 +408,8 @@ pub struct Config {
     pub groups: GroupsSection,
     /// Transactions.
     pub transactions: TransactionsSection,
+    /// Scheduled publishing.
+    pub schedules: SchedulesSection,
     /// Limits.
     pub limits: LimitsSection,
     /// `storage.*`: reserved disk space, scrubbing and compaction memory.

@@ -14,8 +14,9 @@ use litemap::LiteMap;
 use super::{
     AuthSection, ClusterSection, Config, GroupsSection, InternalTlsSection, KAFKA_ADDRESS,
     KafkaSection, LimitsSection, ListenSection, LogFormat, LogSection, MetricsSection,
-    NamedListener, NodeSection, OidcOptions, OidcSection, RaftSection, StorageSection, TlsSection,
-    TopicsSection, TracesSection, TransactionsSection, WebOptions, WebSection, traces, web,
+    NamedListener, NodeSection, OidcOptions, OidcSection, RaftSection, SchedulesSection,
+    StorageSection, TlsSection, TopicsSection, TracesSection, TransactionsSection, WebOptions,
+    WebSection, traces, web,
 };
 use crate::cluster::ConfirmationPolicy;
 use crate::metrics::SERIES_MAX;
@@ -347,6 +348,7 @@ pub(super) const KEYS: &[Key] = &[
     number!("groups.progress_timeout_ms", groups.progress_timeout_ms, 1_000..=86_400_000),
     number!("groups.groups", groups.groups, 1..=1_000_000),
     number!("groups.members", groups.members, 1..=10_000),
+    number!("schedules.partitions", schedules.partitions, 1..=1_000),
     number!("transactions.partitions", transactions.partitions, 1..=1_000),
     number!("transactions.timeout_ms_max", transactions.timeout_ms_max, 1_000..=2_147_483_647),
     number!(
@@ -495,6 +497,7 @@ pub(super) fn defaults() -> Config {
             members: 1_000,
         },
         transactions: TransactionsSection::default(),
+        schedules: SchedulesSection::default(),
         storage: StorageSection {
             reserve_bytes: 16 << 20,
             scrub_bytes_per_s: 4 << 20,

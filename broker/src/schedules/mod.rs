@@ -44,7 +44,6 @@ use crate::relay::RelaySender;
 
 /// The internal topic that stores schedules.
 const SCHEDULES_TOPIC: &str = "__scheduled";
-const PARTITIONS: u32 = 16;
 /// The feature level from which every node keeps relays in its producer tables.
 const SCHEDULES_LEVEL: u32 = 6;
 /// The interval at which a node compares its clocks, even if it has no coordinator yet.
@@ -65,7 +64,13 @@ impl Context {
     /// Returns the time, and whether schedules are suspended because the wall clock has jumped.
     fn read_clock(&self) -> (Now, bool) {
         let mut guard = self.clock_guard.lock();
-        let now = Now { monotonic: self.clock.monotonic(), wall_ms: self.clock.wall_ms() };
+        let now = loop {
+            let now = Now { monotonic: self.clock.monotonic(), wall_ms: self.clock.wall_ms() };
+            // A stall between the two readings would look like a jump.
+            if self.clock.monotonic() - now.monotonic < CLOCK_CHECK_INTERVAL {
+                break now;
+            }
+        };
         if let Some(jump_ms) = guard.observe(now) {
             tracing::warn!(
                 jump_ms,
@@ -103,6 +108,7 @@ impl Schedules {
         clock: Arc<dyn Clock>,
         tasks: Tasks,
         metrics: Arc<Metrics>,
+        partitions: u32,
         replication_factor: u32,
     ) -> Self {
         let context = Arc::new(Context {
@@ -115,8 +121,7 @@ impl Schedules {
             clock_guard: Mutex::default(),
         });
         tasks.spawn(Arc::clone(&context).watch_clock());
-        let topic =
-            InternalTopic { name: SCHEDULES_TOPIC, partitions: PARTITIONS, replication_factor };
+        let topic = InternalTopic { name: SCHEDULES_TOPIC, partitions, replication_factor };
         let shard_context = Arc::clone(&context);
         let new_shard = move |startup| Shard::new(Arc::clone(&shard_context), startup);
         let coordinators = Coordinators::start(topic, node, clock, tasks, new_shard);

@@ -256,6 +256,7 @@ impl Service {
             Arc::clone(&clock),
             tasks.clone(),
             Arc::clone(&metrics),
+            config.schedules.partitions,
             config.groups.offsets_replication_factor,
         );
         let passwords = Passwords::new(tasks.threads());

@@ -54,6 +54,10 @@ impl Service {
         reject_internal_topic(&request.topic)?;
         self.schedules.check_usable()?;
         self.check_fault(FaultPoint::Publish, &request.topic)?;
+        if !self.node.shared_view().topics.contains_key(&request.topic) {
+            // The client may just have created it through another node.
+            self.node.confirm_metadata().await?;
+        }
         let topic = self.topic(&request.topic, "", true).await?;
         check_request(&request, &topic, self.clock.wall_ms())
             .map_err(|(index, error)| PublishError { index, error: error.into() })?;

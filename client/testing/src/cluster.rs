@@ -79,9 +79,10 @@ impl ClusterBuilder {
             let mut config = Config::in_process(dir.path());
             config.node.shutdown_ms_max = 2_000;
             config.raft.tick_ms = TICK_SINGLE_NODE_MS;
-            // One coordinator is enough for a test's groups and transactions, and is quick to find.
+            // One coordinator is enough for a test, and is quick to find.
             config.groups.offsets_partitions = 1;
             config.transactions.partitions = 1;
+            config.schedules.partitions = 1;
             if let Some(seed) = seeds.get(index) {
                 config.raft.tick_ms = TICK_CLUSTER_MS;
                 config.listen.internal = seed.clone();
@@ -124,7 +125,7 @@ impl ClusterBuilder {
 #[derive(Debug)]
 pub struct Cluster {
     nodes: Vec<Node>,
-    clock: Arc<TestClock>,
+    pub(crate) clock: Arc<TestClock>,
     pub(crate) injected_errors: Arc<InjectedErrors>,
     /// Number of events that `expect_published` has returned, by event type.
     returned_counts: Mutex<BTreeMap<String, usize>>,

@@ -1,0 +1,15 @@
+//! The settings of scheduled publishing.
+
+/// `schedules.*`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SchedulesSection {
+    /// The number of partitions with which the internal topic is created.
+    pub partitions: u32,
+}
+
+impl Default for SchedulesSection {
+    fn default() -> Self {
+        Self { partitions: 16 }
+    }
+}

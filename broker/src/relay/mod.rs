@@ -10,6 +10,8 @@ mod sender;
 
 pub(crate) use machine::{INTENT_BYTES_MAX, INTENT_RECORDS_MAX, Outcome, Progress, Relay, Route};
 pub(crate) use sender::RelaySender;
+#[cfg(test)]
+pub(crate) use sender::expected_sequence;
 
 use crate::cluster::Node;
 use crate::error::BrokerError;

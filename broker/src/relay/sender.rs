@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchHeader, BatchView};
+use highwater_proto::batch::BatchView;
 use highwater_proto::internal::{AppendRelayedRequest, AppendRelayedResponse};
 use highwater_proto::v1::Acks;
 
@@ -76,7 +76,7 @@ impl RelaySender {
         let (topic, partition, _) =
             view.topics.locate(raft_group).ok_or(BrokerError::NotLeader { leader: None })?;
         let (topic, handle) = self.node.route(&topic.name, &topic.id, partition)?;
-        let header: BatchHeader = *BatchView::parse(batch.clone())?.header();
+        let header = *BatchView::parse(batch.clone())?.header();
         let (bytes, leader_epoch) = (batch.len() as u64, handle.leader_epoch());
         let conditions = Conditions {
             leader_epoch: Some(leader_epoch),
@@ -94,9 +94,7 @@ impl RelaySender {
                 }
                 return Ok(AppendRelayedResponse { expected_sequence: None });
             }
-            Err(BrokerError::OutOfOrderSequence { expected, .. }) => expected,
-            Err(BrokerError::UnknownProducer { .. }) => 0,
-            Err(error) => return Err(error),
+            Err(error) => expected_sequence(&error).ok_or(error)?,
         };
         // A deposed leader lacks the relay's latest batches, and would make it reuse their numbers.
         handle.read_index().await?;
@@ -104,5 +102,14 @@ impl RelaySender {
             true => Ok(AppendRelayedResponse { expected_sequence: Some(expected) }),
             false => Err(BrokerError::NotLeader { leader: None }),
         }
+    }
+}
+
+/// Returns the sequence number that a partition expects, if that is why it rejected a batch.
+pub(crate) fn expected_sequence(error: &BrokerError) -> Option<i32> {
+    match error {
+        BrokerError::OutOfOrderSequence { expected, .. } => Some(*expected),
+        BrokerError::UnknownProducer { .. } => Some(0),
+        _ => None,
     }
 }

@@ -1,0 +1,152 @@
+//! A client that creates, replaces and cancels schedules, one request at a time.
+
+use std::time::Duration;
+
+use highwater_proto::internal::CreateSchedules;
+use highwater_proto::internal::call_schedule_coordinator_request::Request;
+use highwater_proto::v1;
+use highwater_proto::v1::new_schedule::Time;
+use rand::Rng;
+use rand::seq::IndexedRandom;
+
+use super::oracle::Promise;
+use super::{Context, Message, RETRY_MAX, TOPIC};
+use crate::replica::simulation::{Address, Cluster, Phase};
+
+/// The time after which a request is sent again, in milliseconds.
+const RETRY_MS: std::ops::Range<u64> = 300..600;
+/// The number of recent IDs that a client may change again.
+const RECENT_MAX: usize = 8;
+/// The most requests for one ID, all of which the coordinator remembers.
+const REQUESTS_PER_ID_MAX: u32 = 4;
+
+/// A schedule ID that only this client uses.
+#[derive(Clone, Debug)]
+struct OwnId {
+    id: String,
+    source: u64,
+    /// The request that created its current schedule, which is also the record's value.
+    event: Option<u64>,
+    requests: u32,
+}
+
+#[derive(Debug)]
+struct InFlight {
+    id: u64,
+    own: OwnId,
+    request: Request,
+    expires_at: Duration,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Client {
+    index: usize,
+    recent: Vec<OwnId>,
+    in_flight: Option<InFlight>,
+    next_at: Duration,
+    is_served_after_healing: bool,
+}
+
+impl Client {
+    pub(super) fn new(index: usize) -> Self {
+        Self { index, ..Self::default() }
+    }
+
+    pub(super) fn is_finished(&self, phase: Phase) -> bool {
+        self.is_served_after_healing && (phase != Phase::Draining || self.in_flight.is_none())
+    }
+
+    pub(super) fn step(&mut self, cluster: &mut Cluster<'_>, context: &mut Context) {
+        if cluster.now() < self.next_at {
+            return;
+        }
+        if let Some(InFlight { own, .. }) =
+            self.in_flight.take_if(|it| it.expires_at < cluster.now())
+        {
+            context.oracle.weaken(own.event);
+            cluster.count("requests abandoned");
+        }
+        if self.in_flight.is_none() && cluster.phase() != Phase::Draining {
+            self.in_flight = Some(self.new_request(cluster, context));
+        }
+        if let Some(InFlight { id, own, request, expires_at }) = &self.in_flight {
+            let (id, source, expires_at) = (*id, own.source, *expires_at);
+            let call = Message::Call { id, source, request: request.clone(), expires_at };
+            context.send_to_leader(cluster, Address::Client(self.index), source, call);
+            self.next_at = cluster.after(RETRY_MS);
+        }
+    }
+
+    fn new_request(&mut self, cluster: &mut Cluster<'_>, context: &mut Context) -> InFlight {
+        let (id, expires_at) = (context.next_id(), cluster.now() + RETRY_MAX);
+        let random = cluster.random();
+        let mut own = match self.recent.len() {
+            count @ 1.. if random.random_ratio(1, 3) => {
+                self.recent.remove(random.random_range(0..count))
+            }
+            _ => {
+                let source = *context.sources.choose(random).expect("there are sources");
+                OwnId { id: format!("s{id}"), source, event: None, requests: 0 }
+            }
+        };
+        own.requests += 1;
+        let (topic, request_id) = (TOPIC.to_owned(), id);
+        let request = if own.event.is_some() && random.random_ratio(2, 3) {
+            Request::Cancel(v1::ScheduleServiceCancelRequest {
+                id: own.id.clone(),
+                topic,
+                request_id,
+            })
+        } else {
+            // The previous schedule is replaced, unless it has been published.
+            context.oracle.weaken(own.event);
+            let value = Some(id.to_be_bytes().to_vec().into());
+            let new = v1::NewSchedule {
+                id: own.id.clone(),
+                time: Some(Time::DelayMs(random.random_range(0..2_000))),
+                partition: None,
+                record: Some(v1::Record { value, ..v1::Record::default() }),
+            };
+            let request =
+                v1::ScheduleServiceCreateRequest { topic, schedules: vec![new], request_id };
+            let topic_id = TOPIC.to_owned();
+            Request::Create(CreateSchedules { request: Some(request), topic_id, metadata_index: 1 })
+        };
+        InFlight { id, own, request, expires_at }
+    }
+
+    pub(super) fn receive(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        context: &mut Context,
+        message: Message,
+    ) {
+        let Message::Response { id, result } = message else { panic!("received {message:?}") };
+        let Some(InFlight { mut own, request, .. }) = self.in_flight.take_if(|it| it.id == id)
+        else {
+            return;
+        };
+        self.is_served_after_healing |= cluster.phase() != Phase::Faulty;
+        self.next_at = cluster.after(0..200);
+        match (request, result, own.event) {
+            (Request::Create(_), Ok(()), _) => {
+                cluster.count("schedules created");
+                context.oracle.promise(id, Promise::Once);
+                own.event = Some(id);
+            }
+            (Request::Cancel(_), Ok(()), Some(event)) => {
+                cluster.count("schedules cancelled");
+                context.oracle.promise(event, Promise::Never);
+                own.event = None;
+            }
+            // A late copy of a rejected request may still succeed, so the ID is not used again.
+            (_, Err("TOO_LATE"), _) => return cluster.count("requests rejected: too late"),
+            (Request::Cancel(_), Err("UNKNOWN_SCHEDULE"), _) => return,
+            unexpected => panic!("unexpected response: {unexpected:?}"),
+        }
+        if own.requests < REQUESTS_PER_ID_MAX {
+            self.recent.push(own);
+            self.recent.drain(..self.recent.len().saturating_sub(RECENT_MAX));
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Checks the invariants of schedules against the committed logs and the clients' responses.
+
+use std::collections::BTreeMap;
+use std::fmt::Arguments;
+
+use bytes::Bytes;
+
+use crate::coordinator::StoredRecord;
+use crate::coordinator::simulation::decode_records;
+use crate::replica::simulation::Cluster;
+use crate::schedules::index::Index;
+use crate::schedules::store::Decoded;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Invariant {
+    /// An acknowledged schedule that is not cancelled is published exactly once, and not before its
+    /// time by its leader's clock.
+    S1,
+    /// A successfully cancelled schedule is never published.
+    S2,
+    /// An index rebuilt from the log equals the one in memory.
+    S3,
+}
+
+/// How often the responses say that an event is published.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Promise {
+    #[default]
+    AtMostOnce,
+    Once,
+    Never,
+}
+
+#[derive(Debug, Default)]
+struct Event {
+    promise: Promise,
+    /// Its time in the committed log.
+    at_ms: Option<i64>,
+    is_published: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Oracle {
+    /// If set, violations of other invariants are ignored.
+    only: Option<Invariant>,
+    /// By the value of their records.
+    events: BTreeMap<u64, Event>,
+    /// The index of each source's committed log, and the offset at which that ends.
+    indexes: BTreeMap<u64, (Index, u64)>,
+}
+
+impl Oracle {
+    pub(super) fn reporting_only(invariant: Invariant) -> Self {
+        Self { only: Some(invariant), ..Self::default() }
+    }
+
+    #[track_caller]
+    fn require(&self, invariant: Invariant, holds: bool, violation: Arguments<'_>) {
+        let is_checked = self.only.is_none_or(|only| only == invariant);
+        assert!(holds || !is_checked, "{invariant:?} is violated: {violation}");
+    }
+
+    pub(super) fn promise(&mut self, event: u64, promise: Promise) {
+        self.events.entry(event).or_default().promise = promise;
+        self.check_not_cancelled(event);
+    }
+
+    /// Records that an event may have been replaced or cancelled.
+    pub(super) fn weaken(&mut self, event: Option<u64>) {
+        event.into_iter().for_each(|event| self.promise(event, Promise::AtMostOnce));
+    }
+
+    fn check_not_cancelled(&self, event: u64) {
+        let Event { promise, is_published, .. } = self.events[&event];
+        let holds = !(is_published && promise == Promise::Never);
+        self.require(Invariant::S2, holds, format_args!("{event} is cancelled and published"));
+    }
+
+    pub(super) fn follow_commits(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        sources: &[u64],
+        targets: &[u64],
+    ) {
+        sources.iter().for_each(|source| self.follow_source(cluster, *source));
+        for target in targets {
+            for record in take_records(cluster, *target) {
+                cluster.count("schedules published");
+                let event = event_of(record.value);
+                let state = self.events.entry(event).or_default();
+                let is_new = !std::mem::replace(&mut state.is_published, true);
+                self.require(Invariant::S1, is_new, format_args!("{event} is published twice"));
+                self.check_not_cancelled(event);
+            }
+        }
+    }
+
+    fn follow_source(&mut self, cluster: &mut Cluster<'_>, source: u64) {
+        let (index, end_offset) = self.indexes.entry(source).or_default();
+        for record in take_records(cluster, source) {
+            let offset = record.offset;
+            *end_offset = offset + 1;
+            match Decoded::new(record).expect("a stored record is valid") {
+                Decoded::Schedule(id, Some(record)) => {
+                    index.insert(&id, offset, &record);
+                    let schedule = record.schedule.expect("a stored record is valid");
+                    if let Some(record) = schedule.record {
+                        let event = self.events.entry(event_of(record.value)).or_default();
+                        event.at_ms = Some(schedule.at_ms);
+                    }
+                }
+                Decoded::Schedule(id, None) => {
+                    cluster.count("schedules expired");
+                    index.remove(&id);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Checks a batch that a leader sends when its clock shows `now_ms`.
+    pub(super) fn check_due(&self, batch: Bytes, now_ms: i64) {
+        for record in decode_records(batch) {
+            let event = event_of(record.value);
+            let at_ms = self.events.get(&event).and_then(|it| it.at_ms);
+            let violation = format_args!("{event}, stored for {at_ms:?}, is sent at {now_ms}");
+            self.require(Invariant::S1, at_ms.is_some_and(|at_ms| at_ms <= now_ms), violation);
+        }
+    }
+
+    /// Checks a leader's index of the log up to `end_offset`, unless a later leader has written.
+    pub(super) fn check_index(
+        &self,
+        cluster: &mut Cluster<'_>,
+        source: u64,
+        index: &Index,
+        end_offset: u64,
+    ) {
+        if let Some((rebuilt, _)) = self.indexes.get(&source).filter(|it| it.1 == end_offset) {
+            cluster.count("indexes compared");
+            let violation = format_args!("group {source} at offset {end_offset}");
+            self.require(Invariant::S3, index == rebuilt, violation);
+        }
+    }
+
+    pub(super) fn has_pending(&self) -> bool {
+        self.indexes.values().any(|(index, _)| index.pending.len() > 0)
+    }
+
+    pub(super) fn check_final_state(&self) {
+        for (event, Event { promise, is_published, .. }) in &self.events {
+            let holds = *is_published || *promise != Promise::Once;
+            self.require(Invariant::S1, holds, format_args!("{event} is never published"));
+        }
+    }
+}
+
+/// Returns the records that `group` has committed since the last call.
+fn take_records(cluster: &mut Cluster<'_>, group: u64) -> Vec<StoredRecord> {
+    let batches = cluster.take_committed(group).into_iter().filter(|it| it.meta.offset_span > 0);
+    let records = batches.flat_map(|batch| {
+        let records = decode_records(batch.payload).into_iter().zip(batch.base_offset..);
+        records.map(|(record, offset)| StoredRecord { offset, ..record })
+    });
+    records.collect()
+}
+
+fn event_of(value: Option<Bytes>) -> u64 {
+    u64::from_be_bytes(*value.as_ref().and_then(|it| it.first_chunk()).expect("an event's number"))
+}

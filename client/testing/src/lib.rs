@@ -27,6 +27,7 @@
 //! - transactions: [`Cluster::fail_commits`], [`Cluster::abort_transactions`],
 //!   [`Cluster::fence_transactions`];
 //! - duplicate events: [`Cluster::publish_again`];
+//! - scheduled events: [`Cluster::schedules`], [`Cluster::publish_schedules`];
 //! - the brokers' clocks: [`Cluster::advance`].
 //!
 //! All methods wait with a generous timeout, and panic with a description instead of returning an
@@ -40,6 +41,7 @@ mod faults;
 mod injected_errors;
 mod node;
 mod ports;
+mod schedules;
 mod transactions;
 
 pub use cluster::{Broker, Cluster, ClusterBuilder};

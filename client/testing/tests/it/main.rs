@@ -6,6 +6,7 @@ mod ask;
 mod derive;
 mod guide;
 mod readme;
+mod schedules;
 mod testing;
 mod traces;
 mod tutorial;

@@ -22,6 +22,7 @@ mod oidc;
 mod passwords;
 mod produce;
 mod quotas;
+mod schedules;
 mod tls;
 mod topic_acls;
 mod topics;

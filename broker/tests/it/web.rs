@@ -8,6 +8,7 @@ pub(crate) mod console;
 mod filters;
 mod origins;
 mod partitions;
+mod schedules;
 mod traces;
 
 use std::net::SocketAddr;
@@ -461,7 +462,7 @@ async fn openapi_document_matches_the_api() {
     let document = site.page_of("/v1/openapi.json").await;
     for (path, calls) in document["paths"].as_object().unwrap() {
         let path = path.replace("{topic}", "orders").replace("{service}", "pricing");
-        let path = path.replace("{group}", "billing");
+        let path = path.replace("{group}", "billing").replace("{id}", "order-7");
         let methods: Vec<&String> =
             calls.as_object().unwrap().keys().filter(|key| *key != "parameters").collect();
         let refused = site.send_request("PUT", &path, "", "").await;

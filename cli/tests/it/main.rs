@@ -21,6 +21,7 @@ mod positions;
 mod produce;
 mod produce_conditional;
 mod produce_transaction;
+mod schedules;
 mod secured;
 mod transaction_admin;
 mod unavailable;

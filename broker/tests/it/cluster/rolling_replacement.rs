@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use highwater_client::{Client, NewTopic};
+use highwater_proto::v1;
+use highwater_proto::v1::schedule_service_client::ScheduleServiceClient;
 use highwater_testing::free_address;
 
 use super::kafka_transactions::{assert_transactions_are_rejected, assert_transactions_work};
@@ -42,7 +44,7 @@ impl Member {
         self.process.run();
     }
 
-    /// Asserts that this node rejects transactions, as the leader of their partition too.
+    /// Asserts that this node rejects schedules and transactions, as the partition's leader too.
     async fn assert_rejects_transactions(&self, client: &Client) {
         until("the node leading", || async {
             let admin = client.admin();
@@ -54,6 +56,12 @@ impl Member {
         let clients = Clients::connect(self.process.client_address.parse().unwrap());
         assert_transactions_are_rejected(&mut KafkaConnection::connect(self.kafka).await, &clients)
             .await;
+        let create = v1::ScheduleServiceCreateRequest {
+            topic: TRANSACTIONAL_TOPIC.into(),
+            ..Default::default()
+        };
+        let rejection = ScheduleServiceClient::new(clients.channel()).create(create).await;
+        assert_eq!(reason(&rejection.unwrap_err()), "NOT_READY");
     }
 }
 

@@ -1,0 +1,70 @@
+//! Scheduled publishing through the HTTP API.
+
+use super::*;
+
+const BATCH: &str = "/v1/topics/orders/batch";
+
+async fn start() -> WebBroker {
+    let site = WebBroker::start_with(|config| config.schedules.partitions = 2).await;
+    site.broker.clients().create_topic("orders", 1).await;
+    site
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_are_scheduled_listed_and_cancelled() {
+    let site = start().await;
+    let path = format!("{EVENTS}?delay=1h&id=order%2F7&partition=0");
+    let created = site.send_request("POST", &path, "", "later").await;
+    assert_eq!(created.code, 202, "{created:?}");
+    let mut schedule = json!({
+        "id": "order/7", "topic": "orders", "partition": 0, "state": "scheduled", "error": null,
+        "at_ms": created.json()["at_ms"].as_i64().unwrap(),
+    });
+    assert_eq!(created.json(), schedule);
+    let listed = site.page_of("/v1/schedules?topic=orders&state=scheduled").await;
+    assert_eq!(listed, json!({ "schedules": [schedule], "next": null }));
+    let cancel = || site.send_request("DELETE", "/v1/schedules/order%2F7", "", "");
+    schedule["state"] = json!("cancelled");
+    assert_eq!(cancel().await.json(), schedule);
+    assert_eq!(cancel().await.reason(), (404, "UNKNOWN_SCHEDULE".to_owned()));
+
+    // The key makes the second request a retry, whether or not the events are published by then.
+    let path = format!("{BATCH}?envelope=false&at=2020-01-31T12:00:00+01:00&id=due");
+    for _ in 0..2 {
+        let head = "content-type: application/json\r\nidempotency-key: k\r\n";
+        let created = site.send_request("POST", &path, head, "[1, 2, 3]").await.json();
+        let ids: Vec<_> = created.as_array().unwrap().iter().map(|it| &it["id"]).collect();
+        assert_eq!(ids, ["due", "due~2", "due~3"]);
+    }
+    until("publication", async || site.page_of("/v1/schedules").await["schedules"] == json!([]))
+        .await;
+    let page = site.page_of(EVENTS).await;
+    let values: Vec<_> = page["events"].as_array().unwrap().iter().map(|it| &it["value"]).collect();
+    assert_eq!(values, ["1", "2", "3"]);
+    let too_late = site.send_request("DELETE", "/v1/schedules/due", "", "").await;
+    assert_eq!(too_late.reason(), (409, "TOO_LATE".to_owned()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_schedules_are_rejected_and_not_published() {
+    let site = start().await;
+    for (query, reason) in [
+        ("at=9999-01-01", "BEYOND_HORIZON"),
+        ("delay=366d", "BEYOND_HORIZON"),
+        ("at=tomorrow", "INVALID_ARGUMENT"),
+        ("at=", "INVALID_ARGUMENT"),
+        ("delay=5", "INVALID_ARGUMENT"),
+        ("delay=1s&at=2020-01-01", "INVALID_ARGUMENT"),
+        ("delay=1s&expected_offset=0", "INVALID_ARGUMENT"),
+        ("delay=1s&id=", "INVALID_ARGUMENT"),
+        ("id=a", "INVALID_ARGUMENT"),
+    ] {
+        let response = site.send_request("POST", &format!("{EVENTS}?{query}"), "", "x").await;
+        assert_eq!(response.reason(), (400, reason.to_owned()), "{query}");
+    }
+    for query in ["state=published", "from=x", "max=0"] {
+        let response = site.send_request("GET", &format!("/v1/schedules?{query}"), "", "").await;
+        assert_eq!(response.code, 400, "{query}");
+    }
+    assert_eq!(site.page_of(EVENTS).await["events"], json!([]));
+}

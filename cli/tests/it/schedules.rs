@@ -1,0 +1,109 @@
+//! `produce --at` and `--delay`, `schedule list` and `cancel`, and schedules in backups.
+
+use highwater_client::{Client, Record, ScheduleFilter};
+use serde_json::{Value, json};
+
+use crate::cluster::Cluster;
+use crate::{stderr, stdout};
+
+fn start() -> Cluster {
+    let cluster = Cluster::start_with(|config| config.schedules.partitions = 2);
+    cluster.run_ok(&["topic", "create", "orders", "-p", "1"]);
+    cluster
+}
+
+/// Schedules `lines` for `orders`, and returns the printed IDs.
+fn schedule(cluster: &Cluster, options: &[&str], lines: &str) -> Vec<String> {
+    let output = cluster.produce(&[&["produce", "orders"], options].concat(), lines.as_bytes());
+    assert!(output.status.success(), "{}", stderr(&output));
+    stdout(&output).lines().map(ToOwned::to_owned).collect()
+}
+
+fn listed(cluster: &Cluster, filters: &[&str]) -> Vec<String> {
+    let all = cluster.json(&[&["schedule", "list", "-o", "json"], filters].concat());
+    let id = |entry: &Value| entry["id"].as_str().unwrap().to_owned();
+    all.as_array().unwrap().iter().map(id).collect()
+}
+
+#[test]
+fn lines_are_scheduled_listed_cancelled_and_published_in_order() {
+    let cluster = start();
+    assert_eq!(listed(&cluster, &[]), [""; 0]);
+    assert_eq!(schedule(&cluster, &["--delay", "2h", "--id", "a b"], "1\n2\n"), ["a b", "a b~2"]);
+    let generated = schedule(&cluster, &["--delay", "1h"], "3\n").remove(0);
+    assert_eq!(listed(&cluster, &["--topic", "orders"]), [&generated, "a b", "a b~2"]);
+    assert_eq!(listed(&cluster, &["--prefix", "a ", "-n", "1"]), ["a b"]);
+    assert_eq!(listed(&cluster, &["--state", "failed"]), [""; 0]);
+    assert!(cluster.run_ok(&["schedule", "list"]).contains("a b~2"));
+
+    let cancelled = cluster.json(&["schedule", "cancel", &generated, "-o", "json"]);
+    let expected = json!({
+        "id": generated, "topic": "orders", "partition": null, "state": "cancelled", "error": null,
+        "at_ms": cancelled["at_ms"].as_i64().unwrap(),
+    });
+    assert_eq!(cancelled, expected);
+    assert_eq!(cluster.cli(&["schedule", "cancel", &generated]).status.code(), Some(3));
+
+    let lines: String = (0..50).map(|number| format!("{number}\n")).collect();
+    let due = schedule(&cluster, &["--at", "2020-01-31T12:00:00Z"], &lines);
+    assert_eq!(cluster.run_ok(&["consume", "orders", "--follow", "-n", "50"]), lines);
+    let too_late = cluster.cli(&["schedule", "cancel", &due[0]]);
+    assert!(!too_late.status.success() && stderr(&too_late).contains("too late"), "{too_late:?}");
+}
+
+#[test]
+fn invalid_options_are_usage_errors() {
+    let cluster = start();
+    for options in [
+        &["--at", "tomorrow"][..],
+        &["--at", "5m"],
+        &["--at", "9999-01-01"],
+        &["--delay", "5"],
+        &["--delay", "366d"],
+        &["--delay", "1s", "--at", "2020-01-31"],
+        &["--delay", "1s", "--expected-offset", "0"],
+        &["--delay", "1s", "--transaction", "t"],
+        &["--delay", "1s", "--acks", "leader"],
+        &["--id", "a"],
+    ] {
+        let output = cluster.produce(&[&["produce", "orders"], options].concat(), b"x\n");
+        assert_eq!(output.status.code(), Some(2), "{options:?}: {}", stderr(&output));
+    }
+    let options = ["produce", "orders", "--delay", "1h", "--id", "a", "--key-separator", ":"];
+    let output = cluster.produce(&options, b"k:1\nno separator\nk:3\n");
+    assert!(stderr(&output).contains("line 2"), "{output:?}");
+    assert_eq!(listed(&cluster, &[]), ["a"]);
+}
+
+#[test]
+fn a_backup_restores_pending_schedules() {
+    let (original, fresh) = (start(), Cluster::start_with(|it| it.schedules.partitions = 1));
+    schedule(
+        &original,
+        &["--delay", "1h", "--id", "a", "-k", "key", "-H", "h=v", "-p", "0"],
+        "1\n2\n",
+    );
+    schedule(&original, &["--delay", "1h", "--id", "cancelled"], "3\n");
+    original.run_ok(&["schedule", "cancel", "cancelled"]);
+    let saved = |cluster: &Cluster| -> Vec<(String, i64, Option<Record>)> {
+        cluster.runtime.block_on(async {
+            let admin = Client::connect(&cluster.server).await.unwrap().admin();
+            let page =
+                admin.list_schedules(ScheduleFilter::default().with_records()).await.unwrap();
+            page.schedules.iter().map(|it| (it.id().to_owned(), it.at_ms(), it.record())).collect()
+        })
+    };
+    let path = original.dir.path().join("backup");
+    let path = path.to_str().unwrap();
+    for _ in 0..2 {
+        assert_eq!(original.json(&["backup", "create", path, "-o", "json"])["schedules"], 2);
+    }
+    original.run_ok(&["backup", "prune", path, "--keep-last", "1", "--yes"]);
+    original.run_ok(&["backup", "verify", path]);
+
+    fresh.run_ok(&["backup", "restore", path]);
+    assert_eq!(saved(&fresh), saved(&original));
+    original.run_ok(&["backup", "restore", path, "--as", "copy"]);
+    assert_eq!(listed(&original, &["--topic", "copy"]), ["a~copy", "a~2~copy"]);
+    assert_eq!(listed(&original, &["--topic", "orders"]), ["a", "a~2"]);
+}

@@ -6,6 +6,7 @@ use crate::ask::AskArgs;
 use crate::failover::FailoverArgs;
 use crate::load::{Load, ReadOptions};
 use crate::rebalance::RebalanceArgs;
+use crate::schedules::SchedulesArgs;
 use crate::storage::StorageArgs;
 
 /// Measures a running Highwater cluster.
@@ -30,6 +31,8 @@ pub(crate) enum Command {
     Rebalance(RebalanceArgs),
     /// Measure request-response latency against an in-process echo service.
     Ask(AskArgs),
+    /// Measure the memory of pending schedules, and how late due ones are published.
+    Schedules(SchedulesArgs),
     /// Compare the log engine with a bare loop that does the same I/O.
     Storage(StorageArgs),
     /// Compare with other brokers and the machine's raw limits; scripts/compare starts the servers.

@@ -31,8 +31,12 @@ impl Clock {
 /// them.
 #[cfg(feature = "compare")]
 pub(crate) fn unix_ms() -> i64 {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    now.map_or(0, |time| i64::try_from(time.as_millis()).unwrap_or(i64::MAX))
+    i64::try_from(unix_time().as_millis()).unwrap_or(i64::MAX)
+}
+
+/// Returns the time since the Unix epoch.
+pub(crate) fn unix_time() -> Duration {
+    std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default()
 }
 
 /// Starts a task.

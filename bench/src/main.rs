@@ -17,6 +17,7 @@ mod processes;
 mod produce;
 mod rebalance;
 mod report;
+mod schedules;
 mod storage;
 
 use std::io::Write;
@@ -68,6 +69,10 @@ fn run(command: Command) -> anyhow::Result<()> {
         }
         Command::Rebalance(args) => {
             let text = runtime()?.block_on(rebalance::run(&args))?;
+            return std::io::stdout().write_all(text.as_bytes()).context("cannot print the result");
+        }
+        Command::Schedules(args) => {
+            let text = runtime()?.block_on(schedules::run(&args))?;
             return std::io::stdout().write_all(text.as_bytes()).context("cannot print the result");
         }
         Command::Storage(args) => return storage::run(&args),

@@ -82,6 +82,28 @@ groups:
           summary: "transaction {{ $labels.transaction }} has held readers back for {{ $value | humanizeDuration }}"
           action: "broker-cli transaction describe NAME shows its partitions; if its producer is gone, run broker-cli transaction abort NAME"
 
+      - alert: HighwaterSchedulesOverdue
+        expr: highwater_schedule_overdue_seconds > 60
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "a schedule on {{ $labels.instance }} has been due for {{ $value | humanizeDuration }}"
+          action: "broker-cli schedule list -n 10 shows its topic, and broker-cli cluster health shows why that is unavailable"
+
+      - alert: HighwaterSchedulesFailed
+        expr: increase(highwater_schedules_ended_total{outcome="failed"}[30m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "scheduled events on {{ $labels.instance }} could not be published in the last 30 minutes"
+          action: "broker-cli schedule list --state failed shows them, with the reason"
+
+      - alert: HighwaterSchedulesSuspended
+        expr: highwater_schedules_suspended == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "the clock of {{ $labels.instance }} jumped, and its schedules are suspended"
+          action: "correct the clock now; schedules resume once it has been stable for a minute"
+
       - alert: HighwaterDeadLetters
         # Compare with 30 minutes ago, or with 0 for a new topic: the first dead letter creates it.
         expr: sum by (job, topic) (max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"}) - (max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"} offset 30m) or 0 * max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"}))) > 0

@@ -273,6 +273,39 @@ tests:
               action: "broker-cli transaction describe NAME shows its partitions; if its producer is gone, run broker-cli transaction abort NAME"
       - {eval_time: 12m, alertname: HighwaterTransactionHoldsReadersBack, exp_alerts: []}
 
+  - name: schedules are overdue, fail, or are suspended
+    interval: 1m
+    input_series:
+      - {series: 'highwater_schedule_overdue_seconds{job="highwater",instance="n1"}', values: '0+60x5'}
+      - {series: 'highwater_schedules_ended_total{job="highwater",instance="n1",outcome="failed"}', values: '0 0 1x3'}
+      - {series: 'highwater_schedules_ended_total{job="highwater",instance="n1",outcome="published"}', values: '0+9x5'}
+      - {series: 'highwater_schedules_suspended{job="highwater",instance="n1"}', values: '0 0 0 1 0'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: HighwaterSchedulesOverdue, exp_alerts: []}
+      - eval_time: 3m
+        alertname: HighwaterSchedulesOverdue
+        exp_alerts:
+          - exp_labels: {job: highwater, instance: n1, severity: warning}
+            exp_annotations:
+              summary: "a schedule on n1 has been due for 3m 0s"
+              action: "broker-cli schedule list -n 10 shows its topic, and broker-cli cluster health shows why that is unavailable"
+      - {eval_time: 1m, alertname: HighwaterSchedulesFailed, exp_alerts: []}
+      - eval_time: 3m
+        alertname: HighwaterSchedulesFailed
+        exp_alerts:
+          - exp_labels: {job: highwater, instance: n1, outcome: failed, severity: warning}
+            exp_annotations:
+              summary: "scheduled events on n1 could not be published in the last 30 minutes"
+              action: "broker-cli schedule list --state failed shows them, with the reason"
+      - {eval_time: 1m, alertname: HighwaterSchedulesSuspended, exp_alerts: []}
+      - eval_time: 3m
+        alertname: HighwaterSchedulesSuspended
+        exp_alerts:
+          - exp_labels: {job: highwater, instance: n1, severity: warning}
+            exp_annotations:
+              summary: "the clock of n1 jumped, and its schedules are suspended"
+              action: "correct the clock now; schedules resume once it has been stable for a minute"
+
   - name: new dead letters fire, including a topic's first; old ones do not
     interval: 1m
     input_series:

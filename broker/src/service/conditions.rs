@@ -1,5 +1,5 @@
 //! Conditional publishing through any node: validates conditions, selects the partition that they
-//! apply to, and claims fences. The partition's leader evaluates them (`replica/core/conditions.rs`).
+//! apply to, and claims fences. The leader evaluates them (`replica/core/conditions.rs`).
 
 use highwater_proto::conditions::{SeveralPartitions, check_name, common_partition};
 use highwater_proto::partitioner::partition_for_key;

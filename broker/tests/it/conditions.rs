@@ -1,4 +1,4 @@
-//! Conditional publishing with the Rust client on one broker, and how other readers see its batches.
+//! Conditional publishing with the Rust client on one broker, and how Kafka consumers see it.
 
 use futures::future::join_all;
 use highwater_client::{Ack, Acks, Client, NewTopic, Producer, Record, SendError, reason};

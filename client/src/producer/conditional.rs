@@ -32,12 +32,11 @@ pub struct FenceClaim {
 /// or [`Producer::idempotency_key`]. The rules of [`Producer::send_together`] apply to it.
 ///
 /// ```no_run
-/// # async fn run(producer: highwater_client::Producer) -> Result<(), highwater_client::SendError> {
-/// use highwater_client::SendError;
-///
+/// # use highwater_client::{Producer, SendError};
+/// # async fn run(producer: Producer) -> Result<(), SendError> {
 /// match producer.expected_offset(42).send_together(["debited", "credited"]).await {
 ///     Ok(acks) => println!("written at {}", acks[0].offset),
-///     Err(SendError::WrongOffset { next_offset, .. }) => println!("read up to {next_offset} first"),
+///     Err(SendError::WrongOffset { next_offset, .. }) => println!("read up to {next_offset}"),
 ///     Err(other) => return Err(other),
 /// }
 /// # Ok(()) }

@@ -100,7 +100,7 @@ impl Shared {
         self.reserve(cost).await?;
         let completion = Arc::new(Completion::default());
         let queued = self.with_queue(partition, |queue| {
-            // Checked under the queue's lock, because closing locks each queue after setting the flag.
+            // Checked under the queue's lock, as in `try_admit`.
             self.check_open()?;
             let id = self.next_id.fetch_add(1, Ordering::Relaxed);
             let (since, terms) = (self.client.shared.env.now(), Some(Box::new(terms)));

@@ -1,4 +1,4 @@
-//! Simulation tests of conditional publishing, and the injected bug that each invariant must detect.
+//! Simulation tests of conditional publishing, with an injected bug for each invariant.
 
 use super::oracle::Invariant;
 use super::{Bug, Simulation};

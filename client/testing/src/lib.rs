@@ -27,6 +27,7 @@
 //! - transactions: [`Cluster::fail_commits`], [`Cluster::abort_transactions`],
 //!   [`Cluster::fence_transactions`];
 //! - duplicate events: [`Cluster::publish_again`], [`Cluster::deliver_again`];
+//! - scheduled events: [`Cluster::schedules`], [`Cluster::publish_schedules`];
 //! - the brokers' clocks: [`Cluster::advance`].
 //!
 //! All methods wait with a generous timeout, and panic with a description instead of returning an
@@ -41,6 +42,7 @@ mod injected_errors;
 mod node;
 mod ports;
 mod queues;
+mod schedules;
 mod transactions;
 
 pub use cluster::{Broker, Cluster, ClusterBuilder};

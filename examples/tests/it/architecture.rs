@@ -251,6 +251,11 @@ fn broker_layers(file: &File) -> Vec<String> {
         let groups = path.starts_with("groups/");
         forbid(below && within("groups"), "cluster and replica must not use groups");
         forbid(groups && (within("rpc") || within("http")), "groups must not use rpc");
+        let is_timeless = !(names("tokio") || within("env") || has_word(code(line), "Node"));
+        forbid(
+            path.starts_with("queues/machine") && !is_timeless,
+            "the queues' state machine must not use a runtime, clock or node",
+        );
         let engine = path.starts_with("groups/engine/");
         let outside = names("tokio") || within("env") || within("cluster") || within("replica");
         forbid(engine && outside, "the group engine must not use a runtime, clock or node");

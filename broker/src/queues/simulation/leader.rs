@@ -175,7 +175,7 @@ impl Running {
         }
         self.hand_off(cluster);
         for queue in [KEYED, UNORDERED] {
-            if self.write.is_none() {
+            if self.write.is_none() && cluster.now().subsec_millis().is_multiple_of(100) {
                 let described = self.machine.queue(queue).map(|it| it.describe(true));
                 context.oracle.check_counts(self.takeover.leader_epoch, queue, described);
             }

@@ -155,7 +155,9 @@ impl Oracle {
 
     fn follow_entry(&mut self, cluster: &mut Cluster<'_>, stored: &StoredEntry) {
         let entry = QueuesEntry::decode(stored.payload.clone()).expect("the entry is valid");
-        let floor = |states: &QueueStates, id| states.by_id.get(id).map_or(0, |it| it.ack_floor());
+        let floor = |states: &QueueStates, id: &QueueId| {
+            states.by_id.get(id).map_or(0, |it| it.ack_floor())
+        };
         let before: Vec<u64> = entry.changes.keys().map(|id| floor(&self.states, id)).collect();
         self.states.apply(entry.clone(), stored.meta.append_time_ms);
         for ((id, change), before) in entry.changes.iter().zip(before) {
@@ -314,7 +316,7 @@ impl Oracle {
     pub(super) fn unfinished(&self) -> Option<String> {
         let mut queues = self.queues.iter().filter(|_| self.checks.includes(Invariant::Q2));
         queues.find_map(|(id, queue)| {
-            let is_open = |it: &&u64| queue.messages.get(it).is_none_or(|it| !it.is_finished());
+            let is_open = |it: &&u64| queue.messages.get(*it).is_none_or(|it| !it.is_finished());
             let offset = self.keys.keys().find(is_open).or(queue.intent.first())?;
             Some(format!(
                 "Q2 is violated: {id}:{offset} is not finished: {:?}",

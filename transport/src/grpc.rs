@@ -370,7 +370,7 @@ fn unknown_encoding(encoding: &HeaderValue) -> Status {
 /// Opens a bidirectional stream to `path` (`/package.Service/Method`). Each response message is
 /// limited to `bytes_max`.
 pub async fn open<T, Q, A>(
-    channel: T,
+    mut channel: T,
     path: &'static str,
     requests: impl Stream<Item = Q> + Send + Unpin + 'static,
     bytes_max: usize,
@@ -382,26 +382,9 @@ where
     Q: Message + Send + Sync + 'static,
     A: Message + Default + Send + Sync + 'static,
 {
-    open_fallible(channel, path, tokio_stream::StreamExt::map(requests, Ok), bytes_max).await
-}
-
-/// Like [`open`], but an error among the `requests` resets the stream, which the server can
-/// distinguish from their regular end.
-pub async fn open_fallible<T, Q, A>(
-    mut channel: T,
-    path: &'static str,
-    requests: impl Stream<Item = Result<Q, Status>> + Send + Unpin + 'static,
-    bytes_max: usize,
-) -> Result<Streaming<A>, Status>
-where
-    T: GrpcService<Body>,
-    T::ResponseBody: http_body::Body + Send + Unpin + 'static,
-    <T::ResponseBody as http_body::Body>::Error: Into<StdError>,
-    Q: Message + Send + Sync + 'static,
-    A: Message + Default + Send + Sync + 'static,
-{
     let status = |error: T::Error| Status::from_error(error.into());
     poll_fn(|context| channel.poll_ready(context)).await.map_err(status)?;
+    let requests = tokio_stream::StreamExt::map(requests, Ok);
     let mut request = http::Request::new(Body::new(MessageBody::new(requests, false)));
     *request.method_mut() = http::Method::POST;
     *request.version_mut() = http::Version::HTTP_2;

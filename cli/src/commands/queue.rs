@@ -193,10 +193,10 @@ async fn redrive(
 ) -> Result<(), Failure> {
     let admin = session.connect().await?.admin();
     let mut total = RedriveView::default();
-    let has_more = loop {
+    loop {
         let remaining = count.saturating_sub(total.reopened + total.republished);
         if remaining == 0 {
-            break false;
+            break;
         }
         let step = u32::try_from(remaining).unwrap_or(u32::MAX).min(REDRIVE_MESSAGES_MAX);
         let returned = total.reopened + total.republished;
@@ -210,10 +210,10 @@ async fn redrive(
         total.republished += step.republished;
         // Each call counts the letters without an original again.
         total.missing = step.missing;
-        if !step.has_more || step.reopened + step.republished == 0 {
-            break step.has_more;
+        if !step.has_more {
+            break;
         }
-    };
+    }
     let RedriveView { reopened, republished, missing } = total;
     let summary = match republished {
         0 => format!("returned {reopened} dead letter(s) to queue {name}"),
@@ -227,11 +227,7 @@ async fn redrive(
             "warning: the originals of {missing} dead letter(s) were deleted; --republish publishes those again"
         ));
     }
-    match has_more {
-        true => Err(Failure::error("more dead letters remain")
-            .hint("repeat the command when workers have finished the returned messages")),
-        false => Ok(()),
-    }
+    Ok(())
 }
 
 async fn delete(session: &Session, name: &str) -> Result<(), Failure> {

@@ -30,7 +30,7 @@ const IDLE_TICK: Duration = Duration::from_millis(500);
 /// How long pulls pause so that the consumer becomes idle for a message that must run alone.
 const DRAIN_MAX: Duration = Duration::from_secs(1);
 /// How long to wait for the brokers to end the streams, once everything is settled.
-const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+const STREAM_END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A consumer's settings.
 #[derive(Clone, Copy, Debug)]
@@ -386,7 +386,7 @@ impl Driver {
     async fn shut_down(mut self) {
         let timeout = Refusal::connection("no leader confirmed it before the consumer closed");
         let was_pending = self.locks.fail_all(&timeout);
-        let mut open = self.nodes.half_close();
+        let mut open = self.nodes.close();
         let ended = async {
             while !open.is_empty()
                 && let Some((stream, event)) = self.inbound.recv().await
@@ -394,7 +394,7 @@ impl Driver {
                 open.retain(|it| *it != stream || event.is_ok());
             }
         };
-        _ = tokio::time::timeout(HALF_CLOSE_TIMEOUT, ended).await;
+        _ = tokio::time::timeout(STREAM_END_TIMEOUT, ended).await;
         if let Some((_, reply)) = self.closing {
             _ = reply.send(if was_pending { Err(timeout) } else { Ok(()) });
         }

@@ -235,10 +235,10 @@ impl Nodes {
         self.links.values().any(|link| link.pull.is_some())
     }
 
-    /// Half-closes the streams that serve partitions, and returns them.
-    pub(super) fn half_close(&mut self) -> Vec<StreamId> {
+    /// Closes the streams that serve partitions, and returns them.
+    pub(super) fn close(&mut self) -> Vec<StreamId> {
         self.links.retain(|_, link| !link.partitions.is_empty());
-        self.links.values().for_each(|link| link.stream.half_close());
+        self.links.values().for_each(|link| link.stream.send(Request::Close(v1::WorkClose {})));
         self.links.keys().copied().collect()
     }
 }

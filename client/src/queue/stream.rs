@@ -3,16 +3,15 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use futures::stream;
 use highwater_proto::v1;
 use highwater_proto::v1::work_request::Message as Request;
 use highwater_proto::v1::work_response::Message as Response;
 use highwater_transport::grpc;
 use tokio::sync::mpsc;
-use tonic::{Status, Streaming};
+use tonic::Streaming;
 
 use crate::client::Client;
-use crate::connections::{MESSAGE_BYTES_MAX, Traffic};
+use crate::connections::Traffic;
 use crate::error::Refusal;
 use crate::stream_end::StreamEndGuard;
 use crate::tasks::Task;
@@ -23,14 +22,11 @@ pub(super) type StreamId = u64;
 /// A response, or the error with which the stream ended.
 pub(super) type StreamEvent = Result<Response, Refusal>;
 
-/// The driver's end of a stream.
-///
-/// Dropping it resets the stream, so the broker keeps the locks for the grace period. After
-/// [`WorkStream::half_close`], it releases them.
+/// The driver's end of a stream. If it is dropped, the broker keeps the locks for the grace period.
 #[derive(Debug)]
 pub(super) struct WorkStream {
-    /// `None` ends the requests. Their number is bounded by the messages that the consumer holds.
-    requests: mpsc::UnboundedSender<Option<Request>>,
+    /// The number of requests is bounded by the messages that the consumer holds.
+    requests: mpsc::UnboundedSender<v1::WorkRequest>,
     task: tokio::task::JoinHandle<()>,
 }
 
@@ -60,12 +56,7 @@ impl WorkStream {
 
     /// Sends a request. If the stream has ended, the driver receives its error.
     pub(super) fn send(&self, request: Request) {
-        _ = self.requests.send(Some(request));
-    }
-
-    /// Ends the requests, after which the broker ends the stream.
-    pub(super) fn half_close(&self) {
-        _ = self.requests.send(None);
+        _ = self.requests.send(v1::WorkRequest { message: Some(request) });
     }
 }
 
@@ -79,21 +70,14 @@ impl Drop for WorkStream {
 async fn exchange(
     client: &Client,
     address: &Arc<str>,
-    mut outbound: mpsc::UnboundedReceiver<Option<Request>>,
+    outbound: mpsc::UnboundedReceiver<v1::WorkRequest>,
     forward: impl Fn(Response),
 ) -> Result<Infallible, Refusal> {
-    let slot = client.shared.connections.slot(address, Traffic::Other)?;
-    let requests = stream::poll_fn(move |context| {
-        outbound.poll_recv(context).map(|next| match next {
-            Some(request) => request.map(|it| Ok(v1::WorkRequest { message: Some(it) })),
-            None => Some(Err(Status::aborted("the consumer has abandoned the stream"))),
-        })
-    });
-    let from_status = |status: Status| Refusal::from_status(&status);
-    let opening =
-        grpc::open_fallible(slot.channel.clone(), grpc::WORK, requests, MESSAGE_BYTES_MAX);
-    let mut responses: Streaming<v1::WorkResponse> = opening.await.map_err(from_status)?;
-    while let Some(response) = responses.message().await.map_err(from_status)? {
+    let connections = &client.shared.connections;
+    let slot = connections.slot(address, Traffic::Other)?;
+    let mut responses: Streaming<v1::WorkResponse> =
+        connections.open(&slot, grpc::WORK, outbound).await?;
+    while let Some(response) = responses.message().await.map_err(|it| Refusal::from_status(&it))? {
         // `None` is a message type from a later version.
         response.message.into_iter().for_each(&forward);
     }

@@ -12,7 +12,7 @@ use highwater_client::queue::{
 };
 use highwater_client::worker::DEAD_LETTER_REASON;
 use highwater_client::{Client, Start, reason};
-use highwater_testing::{Cluster, soon, until};
+use highwater_testing::{Cluster, FaultPoint, InjectedError, soon, until};
 
 const TOPIC: &str = "orders";
 const QUEUE: &str = "charges";
@@ -144,12 +144,13 @@ async fn lock_ends_at_lock_max_and_its_receipt_becomes_stale() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn acknowledgement_is_resent_after_a_lost_response_and_a_crash() {
+async fn acknowledgement_is_resent_after_errors_and_a_crash() {
     let fixture = Fixture::start(1, 1, &[]).await;
     fixture.publish(0..2).await;
     let mut messages = subscribe(fixture.consumer().limit(2)).await;
     let (first, second) = (next(&mut messages).await, next(&mut messages).await);
     let faults = fixture.cluster.faults_of(0);
+    fixture.cluster.inject_errors(3, FaultPoint::Commit, TOPIC, InjectedError::OutcomeUnknown);
     faults.drop_responses();
     let settlement = first.ack();
     faults.clear();

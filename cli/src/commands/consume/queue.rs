@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use highwater_client::queue::{QueueError, QueueMessage, QueueMessages, QueueState, Settlement};
-use highwater_client::{Admin, reason};
+use highwater_client::reason;
 use tokio::io::AsyncWriteExt;
 
 use super::{Style, write_heading, write_with_view};
@@ -21,7 +21,7 @@ use crate::views::MessageView;
 /// The most messages that are locked and not yet printed.
 const IN_FLIGHT_MAX: usize = 64;
 /// The interval between attempts while a new leader withholds messages.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The state of one command, which may use several consumers in turn.
 struct Printer<'a> {
@@ -70,26 +70,26 @@ pub(super) async fn run(
             }
             outcome => outcome?,
         };
-        if is_interrupted
-            || printer.remaining == 0
-            || !is_withholding(session, &client.admin(), name).await?
-        {
+        if is_interrupted || printer.remaining == 0 {
             return Ok(());
         }
-        if env::now() >= *deadline.get_or_insert(env::now() + session.timeout) {
-            let message = format!("a leader of queue '{name}' is not delivering yet");
-            return Err(Failure::new(Exit::TimedOut, message).hint("try a longer --timeout"));
+        // A new leader has no messages ready while it loads the queue, or waits for workers.
+        let admin = client.admin();
+        let described = session.with_timeout("describing the queue", admin.describe_queue(name));
+        let partitions = described.await?.partitions;
+        let any_is =
+            |states: [QueueState; 2]| partitions.iter().any(|it| states.contains(&it.state));
+        let is_late = env::now() >= *deadline.get_or_insert(env::now() + session.timeout);
+        if any_is([QueueState::WorkersReconnecting, QueueState::LeaderMissing]) {
+            if is_late {
+                let message = format!("a leader of queue '{name}' is not delivering yet");
+                return Err(Failure::new(Exit::TimedOut, message).hint("try a longer --timeout"));
+            }
+        } else if is_late || !any_is([QueueState::Flowing, QueueState::NoWorkers]) {
+            return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-}
-
-/// Returns whether a partition only appears empty, as it does for 2 s after its leader has crashed.
-async fn is_withholding(session: &Session, admin: &Admin, queue: &str) -> Result<bool, Failure> {
-    let described =
-        session.with_timeout("describing the queue", admin.describe_queue(queue)).await?;
-    let states = [QueueState::WorkersReconnecting, QueueState::LeaderMissing];
-    Ok(described.partitions.iter().any(|partition| states.contains(&partition.state)))
 }
 
 impl Printer<'_> {

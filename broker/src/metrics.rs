@@ -9,6 +9,7 @@ mod names;
 mod plain;
 mod process;
 mod schedules;
+mod queues;
 mod transactions;
 
 use std::fmt;
@@ -32,6 +33,8 @@ pub use names::{GroupLag, SERIES_MAX, TopicTraffic};
 pub use plain::{PLAIN_TYPE, plain};
 use schedules::ScheduleSeries;
 pub(crate) use schedules::{ScheduleCounts, ScheduleFigures};
+pub(crate) use queues::QueueFigures;
+use queues::QueueSeries;
 pub(crate) use transactions::TransactionFigures;
 use transactions::TransactionSeries;
 
@@ -187,6 +190,7 @@ pub struct Metrics {
     groups: GroupSeries,
     transactions: TransactionSeries,
     schedules: ScheduleSeries,
+    queues: QueueSeries,
     access: AccessSeries,
     conditions: ConditionSeries,
     budget: BudgetSeries,
@@ -254,6 +258,7 @@ impl Metrics {
             groups: GroupSeries::default(),
             transactions: TransactionSeries::default(),
             schedules: ScheduleSeries::default(),
+            queues: QueueSeries::default(),
             access: AccessSeries::default(),
             conditions: ConditionSeries::default(),
             budget: BudgetSeries::default(),
@@ -264,6 +269,7 @@ impl Metrics {
         metrics.groups.register(&mut metrics.registry);
         metrics.transactions.register(&mut metrics.registry);
         metrics.schedules.register(&mut metrics.registry);
+        metrics.queues.register(&mut metrics.registry);
         metrics.access.register(&mut metrics.registry);
         metrics.conditions.register(&mut metrics.registry);
         metrics.budget.register(&mut metrics.registry);
@@ -612,6 +618,7 @@ impl Metrics {
         self.topics.register(&mut scraped, &figures.group_lags);
         self.transactions.register_figures(&mut scraped, self.topics.series_max);
         self.schedules.register_figures(&mut scraped);
+        self.queues.register_figures(&mut scraped, self.topics.series_max);
         let outcome = encode_registry(&mut text, &self.registry)
             .and_then(|()| encode_registry(&mut text, &scraped))
             .and_then(|()| encode_registry(&mut text, &process::registry()))
@@ -812,6 +819,8 @@ mod tests {
             open: vec![Default::default()],
             unstable_offsets: vec![("orders".into(), 1)],
         });
+        let states = vec![Default::default()];
+        metrics.set_queue_figures(vec![QueueFigures { states, ..Default::default() }]);
         let lag = GroupLag { seconds: Some(1.5), ..Default::default() };
         let figures = ScrapeFigures {
             ready: true,

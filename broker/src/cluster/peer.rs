@@ -166,6 +166,15 @@ pub trait PeerCalls: Send + Sync + 'static {
         let why = "ForwardUncommittedFetch is not implemented".to_owned();
         Err(PeerError::Unreachable { address: address.to_owned(), why })
     }
+    /// NodeService.CallQueue. By default it fails, as it does on an older node.
+    async fn call_queue(
+        &self,
+        address: &str,
+        _request: internal::CallQueueRequest,
+    ) -> Result<internal::CallQueueResponse, PeerError> {
+        let why = "CallQueue is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
     /// NodeService.MeasureBacklogs. By default it fails, as it does on an older node.
     async fn measure_backlogs(
         &self,

@@ -85,6 +85,16 @@ impl ListenerContext {
         }
     }
 
+    /// Like [`Self::detail`], for an error that may come from another node.
+    pub(super) fn call_detail(&self, error: &CallError) -> v1::ErrorDetail {
+        match error {
+            CallError::Local(error) => self.detail(error),
+            CallError::Remote { reason, message, metadata } => {
+                status::remote_detail(reason, message, metadata.clone())
+            }
+        }
+    }
+
     /// Converts the error of a single item in a stream.
     pub(super) fn detail(&self, error: &BrokerError) -> v1::ErrorDetail {
         status::detail(error, &|node| self.address_of(node))

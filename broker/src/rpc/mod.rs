@@ -22,6 +22,7 @@ mod peers;
 mod preface;
 mod produce;
 mod produce_stream;
+mod queues;
 mod registry;
 mod responder;
 mod response_memory;
@@ -31,6 +32,7 @@ mod status;
 mod subscribe;
 mod topics;
 mod transactions;
+mod work;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -212,6 +214,7 @@ impl Servers {
         registry::register_methods(&mut calls, &context);
         transactions::register_methods(&mut calls, &context);
         schedules::register_methods(&mut calls, &context);
+        queues::register_methods(&mut calls, &context);
         ask::register_methods(&mut calls, &context);
         let services = calls.methods.services();
         let health =

@@ -8,11 +8,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use futures::StreamExt;
 use http_body::Frame;
 use parking_lot::Mutex;
 use tonic::body::Body;
 use tonic::{Response, Status};
 
+use super::calls::ResponseStream;
 use crate::budget::Reservation;
 
 /// The reservation of the message that is being encoded. A response extension.
@@ -34,6 +36,22 @@ pub(super) fn response<T>(message: T, memory: Reservation) -> Response<T> {
         response_memory.set(memory);
         response.extensions_mut().insert(response_memory);
     }
+    response
+}
+
+/// A streaming response in which each message holds its reservation until it is written.
+pub(super) fn stream<T: 'static>(
+    messages: ResponseStream<(T, Reservation)>,
+) -> Response<ResponseStream<T>> {
+    let response_memory = ResponseMemory::default();
+    let encoding = response_memory.clone();
+    let messages = messages.map(move |queued| {
+        let (message, memory) = queued?;
+        encoding.set(memory);
+        Ok(message)
+    });
+    let mut response = Response::new(messages.boxed());
+    response.extensions_mut().insert(response_memory);
     response
 }
 

@@ -127,6 +127,23 @@ pub(super) fn detail(
     }
 }
 
+/// Converts another node's error to that of a single item.
+pub(super) fn remote_detail(
+    reason: &str,
+    message: &str,
+    mut metadata: BTreeMap<String, String>,
+) -> v1::ErrorDetail {
+    let mut take_flag = |name| metadata.remove(name).is_some_and(|value| value == "true");
+    v1::ErrorDetail {
+        code: code(reason).into(),
+        reason: reason.to_owned(),
+        message: message.to_owned(),
+        retriable: take_flag("retriable"),
+        may_have_been_written: take_flag("may_have_been_written"),
+        metadata,
+    }
+}
+
 /// Returns the `code` label of `highwater_requests_total`.
 pub(super) fn code_name(code: Code) -> &'static str {
     match code {

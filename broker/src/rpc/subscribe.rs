@@ -14,8 +14,7 @@ use v1::subscribe_response::Message as Response;
 use super::calls::ResponseStream;
 use super::guard::with_client_info;
 use super::listener_context::{ListenerContext, expired, permissions_changed};
-use super::response_memory::ResponseMemory;
-use super::wait_until_set;
+use super::{response_memory, wait_until_set};
 use crate::access::Principal;
 use crate::budget::Reservation;
 use crate::error::BrokerError;
@@ -53,16 +52,7 @@ pub(super) fn serve(
             let _ = client.outbound.send(Err(status)).await;
         }
     });
-    let response_memory = ResponseMemory::default();
-    let encoding = response_memory.clone();
-    let messages = ReceiverStream::new(responses).map(move |queued| {
-        let (message, memory) = queued?;
-        encoding.set(memory);
-        Ok(message)
-    });
-    let mut response = tonic::Response::new(messages.boxed());
-    response.extensions_mut().insert(response_memory);
-    response
+    response_memory::stream(ReceiverStream::new(responses).boxed())
 }
 
 /// The reason that a stream ended without being drained.

@@ -29,6 +29,14 @@ impl CallError {
         }
     }
 
+    /// Whether the same request may succeed shortly.
+    pub(crate) fn is_transient(&self) -> bool {
+        match self {
+            Self::Local(error) => is_transient_error(error),
+            Self::Remote { metadata, .. } => metadata.get("retriable").is_some_and(|it| it == "true"),
+        }
+    }
+
     /// The reason code that clients branch on.
     pub(crate) fn reason(&self) -> &str {
         match self {

@@ -60,6 +60,7 @@ mod positions;
 mod produce;
 mod progress;
 mod provider;
+mod queues;
 mod quorum;
 mod quota_admin;
 mod quota_buckets;
@@ -136,6 +137,7 @@ pub(crate) use positions::{FoundOffset, OffsetQuery};
 pub(crate) use produce::{PublishPermit, Published};
 pub(crate) use progress::{Backlog, Lag, Progress, Rate, Total};
 pub(crate) use provider::Provider;
+pub(crate) use queues::{SettleFailure, WorkEvent, WorkSession, summarize as summarize_queue};
 pub(crate) use quotas::format_quota;
 pub(crate) use reassignments::{MovingTopic, Reassignment};
 pub(crate) use responders::ResponderSession;
@@ -180,6 +182,7 @@ pub(crate) use crate::replica::{
     process_deferred_inputs, with_deferred_inputs,
 };
 use crate::schedules::Schedules;
+use crate::queues::Queues;
 use crate::traces::Traces;
 use crate::transactions::{Dependencies, Transactions};
 pub(crate) use crate::transactions::{Enlist, Protocol};
@@ -204,6 +207,8 @@ pub(crate) struct Service {
     groups: Groups,
     transactions: Transactions,
     schedules: Schedules,
+    queues: Queues,
+    queue_workers: queues::ConnectedWorkers,
     pub(crate) read_limits: Arc<ReadLimits>,
     fault_hook: Option<FaultHook>,
     next_partition: AtomicU32,
@@ -259,6 +264,12 @@ impl Service {
             config.schedules.partitions,
             config.groups.offsets_replication_factor,
         );
+        let queues = Queues::start(crate::queues::Dependencies {
+            node: node.clone(),
+            calls: Arc::clone(&calls),
+            clock: Arc::clone(&clock),
+            tasks: tasks.clone(),
+        });
         let passwords = Passwords::new(tasks.threads());
         Self {
             read_limits: Arc::new(ReadLimits::new(&metrics)),
@@ -271,6 +282,8 @@ impl Service {
             groups,
             transactions,
             schedules,
+            queues,
+            queue_workers: queues::ConnectedWorkers::default(),
             fault_hook: None,
             next_partition,
             topic_names: topic_lookup::TopicNames::default(),

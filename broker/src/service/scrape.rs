@@ -29,8 +29,9 @@ impl Service {
     /// transactions that it coordinates.
     pub(crate) async fn scrape_metrics(&self) -> ScrapeFigures {
         let view = self.node.shared_view();
-        let (group_lags, transactions) =
-            futures::join!(self.group_lags(), self.transaction_metrics());
+        let (group_lags, transactions, queues) =
+            futures::join!(self.group_lags(), self.transaction_metrics(), self.queue_metrics());
+        self.metrics.set_queue_figures(queues);
         self.metrics.set_transaction_figures(transactions);
         let (disk, is_disk_full) = self.node.disk();
         self.metrics.forget_topics(|name| view.topics.contains_key(name));

@@ -8,7 +8,7 @@ use std::time::Duration;
 use highwater_proto::v1;
 
 use super::audit_queue::AuditEvent;
-use super::{AFTER_TRANSACTION_COMMIT, CallError, FaultPoint, Service, is_transient_error};
+use super::{AFTER_TRANSACTION_COMMIT, CallError, FaultPoint, Service};
 use crate::access::rights::Operation;
 use crate::access::{AuthMethod, Principal, Resource, Right};
 use crate::error::{BrokerError, TransactionErrorKind};
@@ -73,7 +73,7 @@ impl Service {
         for offsets in request.offsets {
             match self.commit_offsets_in_transaction(principal, name, producer, offsets).await {
                 Ok(()) => {}
-                Err(error) if is_transient(&error) => return Err(error),
+                Err(error) if error.is_transient() => return Err(error),
                 Err(rejection) => {
                     self.abort_unless_committed(name, producer, rejection).await?;
                     break;
@@ -207,15 +207,6 @@ impl Service {
             let resource = Resource::Transaction(name);
             let event = AuditEvent::new(principal, operation, resource, None);
             self.record_event(event.with_change(resource.to_string(), change));
-        }
-    }
-}
-
-fn is_transient(error: &CallError) -> bool {
-    match error {
-        CallError::Local(error) => is_transient_error(error),
-        CallError::Remote { metadata, .. } => {
-            metadata.get("retriable").is_some_and(|it| it == "true")
         }
     }
 }

@@ -36,6 +36,7 @@ fn status(reason: &str) -> StatusCode {
         | "UNKNOWN_GROUP"
         | "UNKNOWN_INSTANCE"
         | "UNKNOWN_SCHEDULE"
+        | "UNKNOWN_QUEUE"
         | "UNKNOWN_TRANSACTION" => StatusCode::NOT_FOUND,
         "BEYOND_HORIZON"
         | "INVALID_BATCH"
@@ -48,6 +49,9 @@ fn status(reason: &str) -> StatusCode {
         "TOPIC_EXISTS"
         | "TOPIC_ID_MISMATCH"
         | "TOO_LATE"
+        | "QUEUE_EXISTS"
+        | "QUEUE_TOPIC_DELETED"
+        | "STALE_RECEIPT"
         | "GROUP_NOT_EMPTY"
         | "INVALID_TRANSACTION_STATE"
         | "MEMBER_FENCED"

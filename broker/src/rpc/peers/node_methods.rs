@@ -22,6 +22,7 @@ node_methods! {
     MEASURE_BACKLOGS = "MeasureBacklogs",
     LIST_PENDING_OFFSETS = "ListPendingOffsets",
     FORWARD_FIND_EPOCH = "ForwardFindEpoch",
+    CALL_QUEUE = "CallQueue",
     FORWARD_TRIM = "ForwardTrim",
     FORWARD_RESTORE = "ForwardRestore",
     FORWARD_RENEW = "ForwardRenew",

@@ -70,6 +70,7 @@ impl NodeService {
             &service,
             Self::forward_uncommitted_fetch,
         );
+        calls.unary(node_methods::CALL_QUEUE, &service, Self::call_queue);
         calls.unary(node_methods::MEASURE_BACKLOGS, &service, Self::measure_backlogs);
         calls.unary(node_methods::LIST_PENDING_OFFSETS, &service, Self::list_pending_offsets);
         calls.unary(node_methods::FORWARD_FIND_EPOCH, &service, Self::forward_find_epoch);
@@ -287,6 +288,14 @@ impl NodeService {
         let (response, memory) =
             respond(self.context.fetch_for_node(request.get_ref(), isolation).await)?.into_inner();
         Ok(crate::rpc::response_memory::response(response, memory))
+    }
+
+    async fn call_queue(
+        self: Arc<Self>,
+        request: Request<internal::CallQueueRequest>,
+    ) -> Result<Response<internal::CallQueueResponse>, Status> {
+        self.check(&request)?;
+        respond(self.context.call_queue_here(request.into_inner()).await)
     }
 
     async fn measure_backlogs(

@@ -32,6 +32,9 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The additional time allowed for installing a replica during recovery.
 const RECOVERY_MAX: Duration = Duration::from_secs(30);
 
+/// The additional time allowed for a new leader to load a partition's queues.
+const QUEUE_WAIT_MAX: Duration = Duration::from_secs(5);
+
 /// The limit on cached channels. There are few nodes, but their addresses may change.
 const CHANNELS_MAX: usize = 64;
 
@@ -330,6 +333,14 @@ impl PeerCalls for GrpcPeerCalls {
     ) -> Result<v1::FetchResponse, PeerError> {
         let wait = Duration::from_millis(u64::from(request.wait_ms_max));
         self.call_with_wait(address, node_methods::FORWARD_UNCOMMITTED_FETCH, request, wait).await
+    }
+
+    async fn call_queue(
+        &self,
+        address: &str,
+        request: internal::CallQueueRequest,
+    ) -> Result<internal::CallQueueResponse, PeerError> {
+        self.call_with_wait(address, node_methods::CALL_QUEUE, request, QUEUE_WAIT_MAX).await
     }
 
     async fn measure_backlogs(

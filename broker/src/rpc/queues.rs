@@ -1,0 +1,65 @@
+//! QueueService of one listener. The Work stream is in `work`, and the rules and permissions are in
+//! [`crate::service`].
+
+use highwater_proto::v1;
+use tonic::{Request, Response, Status};
+
+use super::calls::Calls;
+use super::listener_context::ListenerContext;
+use super::methods::Admission;
+use super::{caller_of, response_memory, work};
+
+/// Registers a method whose handler only passes the caller and the request to the service.
+macro_rules! forward {
+    ($calls:ident, $context:ident, $method:literal, $handler:path) => {
+        $calls.unary(
+            concat!("/highwater.v1.QueueService/", $method),
+            $context,
+            |context: ListenerContext, request| async move {
+                let caller = caller_of(&request)?;
+                context.respond($handler(&context, &caller, request.into_inner()).await)
+            },
+        )
+    };
+}
+
+pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
+    use crate::service::Service;
+
+    forward!(calls, context, "Create", Service::create_queue);
+    forward!(calls, context, "Get", Service::get_queue);
+    forward!(calls, context, "List", Service::list_queues);
+    forward!(calls, context, "Update", Service::update_queue);
+    forward!(calls, context, "Delete", Service::delete_queue);
+    forward!(calls, context, "ListStuck", Service::list_stuck_messages);
+    forward!(calls, context, "Seek", Service::seek_queue);
+    forward!(calls, context, "Retry", Service::retry_messages);
+    forward!(calls, context, "Skip", Service::skip_messages);
+    forward!(calls, context, "Redrive", Service::redrive_queue);
+    calls.unary("/highwater.v1.QueueService/Receive", context, receive);
+    // A quota must not delay these for long, or locks would expire.
+    calls.stream("/highwater.v1.QueueService/Work", context, work::serve).admit(Admission::Session);
+    calls
+        .unary("/highwater.v1.QueueService/Acknowledge", context, acknowledge)
+        .admit(Admission::Session);
+}
+
+async fn receive(
+    context: ListenerContext,
+    request: Request<v1::QueueServiceReceiveRequest>,
+) -> Result<Response<v1::QueueServiceReceiveResponse>, Status> {
+    let caller = caller_of(&request)?;
+    let received = context.receive_messages(&caller, request.into_inner()).await;
+    let (response, memory) = received.map_err(|error| context.status(&error))?;
+    Ok(response_memory::response(response, memory))
+}
+
+async fn acknowledge(
+    context: ListenerContext,
+    request: Request<v1::QueueServiceAcknowledgeRequest>,
+) -> Result<Response<v1::QueueServiceAcknowledgeResponse>, Status> {
+    let caller = caller_of(&request)?;
+    let failures = context.acknowledge_messages(&caller, request.into_inner()).await;
+    let failures = failures.map(|failures| work::to_wire(&context, failures));
+    context.respond(failures.map(|failures| v1::QueueServiceAcknowledgeResponse { failures }))
+}

@@ -1,0 +1,140 @@
+//! The Work stream: a task that relays between a queue's worker and its [`WorkSession`].
+
+use std::sync::Arc;
+
+use futures::StreamExt;
+use highwater_proto::v1;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Status, Streaming};
+use v1::work_request::Message as Request;
+use v1::work_response::Message as Response;
+
+use super::calls::ResponseStream;
+use super::guard::with_client_info;
+use super::listener_context::{ListenerContext, deadline, expired, permissions_changed};
+use super::{caller_of, response_memory, wait_until_set};
+use crate::access::Principal;
+use crate::budget::Reservation;
+use crate::error::BrokerError;
+use crate::service::{SettleFailure, WorkEvent, WorkSession};
+
+/// The capacity of the queue to the connection: one message being sent, and one being prepared.
+const QUEUED_MAX: usize = 2;
+
+/// Starts the task of a stream.
+pub(super) async fn serve(
+    context: ListenerContext,
+    request: tonic::Request<Streaming<v1::WorkRequest>>,
+) -> Result<tonic::Response<ResponseStream<v1::WorkResponse>>, Status> {
+    let (caller, time_left) = (caller_of(&request)?, deadline(request.metadata().as_ref()));
+    let (outbound, responses) = mpsc::channel(QUEUED_MAX);
+    let guard = context.metrics.stream_opened("work");
+    let tasks = context.tasks.clone();
+    let client = Client { context, outbound };
+    tasks.spawn(async move {
+        let _guard = guard;
+        let mut stopping = client.context.watch_stopping();
+        let outcome = tokio::select! {
+            // The connection dropped the receiver, so the client has disconnected.
+            () = client.outbound.closed() => Ok(()),
+            () = expired(time_left) => {
+                Err(Status::deadline_exceeded("the stream's deadline has passed"))
+            }
+            () = client.context.access_revoked(&caller) => Err(permissions_changed()),
+            () = wait_until_set(&mut stopping) => {
+                Err(client.status(BrokerError::NotReady { why: "the node is stopping".into() }))
+            }
+            outcome = client.run(caller.clone(), request.into_inner()) => outcome,
+        };
+        if let Err(status) = outcome {
+            // This fails only if the client has disconnected.
+            let _ = client.outbound.send(Err(status)).await;
+        }
+    });
+    Ok(response_memory::stream(ReceiverStream::new(responses).boxed()))
+}
+
+pub(super) fn to_wire(
+    context: &ListenerContext,
+    failures: Vec<SettleFailure>,
+) -> Vec<v1::SettlementFailure> {
+    let convert = |SettleFailure { receipts, error }| v1::SettlementFailure {
+        receipts,
+        error: Some(context.call_detail(&error)),
+    };
+    failures.into_iter().map(convert).collect()
+}
+
+/// The sending side of one stream.
+struct Client {
+    context: ListenerContext,
+    outbound: mpsc::Sender<Result<(v1::WorkResponse, Reservation), Status>>,
+}
+
+impl Client {
+    async fn run(
+        &self,
+        caller: Principal,
+        mut inbound: Streaming<v1::WorkRequest>,
+    ) -> Result<(), Status> {
+        let open = match inbound.message().await? {
+            Some(v1::WorkRequest { message: Some(Request::Open(open)) }) => open,
+            Some(_) => return Err(self.invalid("must be the first message")),
+            None => return Ok(()),
+        };
+        let caller = with_client_info(caller, open.client.as_ref());
+        let session = Arc::clone(self.context.shared()).open_work_session(caller, &open).await;
+        let mut session = session.map_err(|error| self.status(error))?;
+        loop {
+            self.send_events(&mut session).await?;
+            let has_capacity = session.has_capacity();
+            let outcome = tokio::select! {
+                // Steps come first, so that a pull is attempted before the next one ends it.
+                biased;
+                due = session.due() => session.advance(due).await,
+                request = inbound.message(), if has_capacity => match request?.map(|it| it.message) {
+                    Some(Some(Request::Pull(pull))) => session.pull(&pull),
+                    Some(Some(Request::Settle(settle))) => session.settle(settle),
+                    Some(Some(Request::Open(_))) => return Err(self.invalid("was sent twice")),
+                    // Unknown messages from newer clients are ignored.
+                    Some(None) => Ok(()),
+                    None => break,
+                },
+            };
+            outcome.map_err(|error| self.status(error))?;
+        }
+        session.close().await;
+        self.send_events(&mut session).await
+    }
+
+    async fn send_events(&self, session: &mut WorkSession) -> Result<(), Status> {
+        while let Some(event) = session.next_event() {
+            let mut memory = Reservation::default();
+            let message = match event {
+                WorkEvent::Assignment(assignment) => Response::Assignment(assignment),
+                WorkEvent::Ready => Response::Ready(v1::WorkReady {}),
+                WorkEvent::Delivery(delivery, reservation) => {
+                    memory = reservation;
+                    Response::Delivery(delivery)
+                }
+                WorkEvent::Settled(id, failures) => {
+                    let failures = to_wire(&self.context, failures);
+                    Response::Settled(v1::WorkSettled { id, failures })
+                }
+                WorkEvent::Heartbeat => Response::Heartbeat(v1::WorkHeartbeat {}),
+            };
+            let sent = self.outbound.send(Ok((v1::WorkResponse { message: Some(message) }, memory)));
+            sent.await.map_err(|_| Status::cancelled("the client has disconnected"))?;
+        }
+        Ok(())
+    }
+
+    fn invalid(&self, why: &str) -> Status {
+        self.status(BrokerError::InvalidArgument { field: "open".into(), why: why.into() })
+    }
+
+    fn status(&self, error: BrokerError) -> Status {
+        self.context.status(&error.into())
+    }
+}

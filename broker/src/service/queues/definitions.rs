@@ -1,0 +1,258 @@
+//! Creates, changes and deletes queues.
+
+use std::sync::Arc;
+
+use futures::TryStreamExt;
+use highwater_proto::batch::LARGE_RECORD_BYTES_MAX;
+use highwater_proto::internal::call_queue_request::Request;
+use highwater_proto::internal::{AwaitStarted, QueueImage};
+use highwater_proto::v1::{self, position::At};
+
+use super::{parse_offset, select_partitions};
+use crate::access::rights::Operation;
+use crate::access::{Principal, Resource, Right};
+use crate::cluster::topic_config::TopicConfig;
+use crate::cluster::{Node, QueueRetention, QueueSettings, QueueView, TopicView};
+use crate::error::{BrokerError, QueueErrorKind};
+use crate::service::{CallError, Service, reject_internal_topic, replication_factor};
+
+/// How much larger than its original a dead letter may be, because of its headers.
+const DEAD_LETTER_HEADER_BYTES: usize = 16 << 10;
+
+/// A validated request to create a queue.
+enum Creation {
+    /// `if_not_exists` found the queue.
+    Exists(Arc<QueueView>),
+    New(Arc<QueueView>),
+}
+
+impl Service {
+    pub(crate) async fn create_queue(
+        &self,
+        principal: &Principal,
+        request: v1::QueueServiceCreateRequest,
+    ) -> Result<v1::QueueServiceCreateResponse, CallError> {
+        let resource = Resource::Queue(&request.name);
+        let node = self.authorize_admin(principal, Operation::CREATE, resource).await?;
+        self.authorize(principal, Right::Consume, Resource::Topic(&request.topic))?;
+        let creation = self.validate_new_queue(&request).await?;
+        if let Creation::New(queue) = &creation {
+            self.authorize_retention(principal, queue)?;
+            self.prepare_dead_letter_topic(principal, queue, request.validate_only).await?;
+        }
+        let (queue, is_new) = self.store_queue(&node, creation, &request).await?;
+        if is_new && !request.validate_only {
+            let settings = queue.overrides.iter().map(|(key, value)| format!(", {key} {value}"));
+            let change = format!("created on topic {}{}", queue.topic, String::from_iter(settings));
+            self.audit_queue(principal, Operation::CREATE, &queue.name, change);
+        }
+        self.started_queue(&queue, is_new).await
+    }
+
+    /// Creates a queue without checking permissions, and without its dead-letter topic.
+    pub(in crate::service) async fn create_queue_unchecked(
+        &self,
+        node: &Node,
+        request: v1::QueueServiceCreateRequest,
+    ) -> Result<v1::QueueServiceCreateResponse, CallError> {
+        let creation = self.validate_new_queue(&request).await?;
+        let (queue, is_new) = self.store_queue(node, creation, &request).await?;
+        self.started_queue(&queue, is_new).await
+    }
+
+    async fn validate_new_queue(
+        &self,
+        request: &v1::QueueServiceCreateRequest,
+    ) -> Result<Creation, BrokerError> {
+        self.queues_view()?;
+        reject_internal_topic(&request.topic)?;
+        // Another node may only just have created the topic, or deleted a queue of this name.
+        self.node.confirm_metadata().await?;
+        let topic = self.node.topic(&request.topic, "")?;
+        if let Some(At::Offset(offset)) = request.start.and_then(|start| start.at) {
+            parse_offset("start", offset)?;
+        }
+        for (partition, offset) in &request.start_offsets {
+            select_partitions(&topic, Some(*partition))?;
+            parse_offset("start_offsets", *offset)?;
+        }
+        let queue = QueueView::new(QueueImage {
+            name: request.name.clone(),
+            topic: topic.name.clone(),
+            topic_id: topic.id.clone(),
+            settings: request.settings.clone(),
+            start: request.start,
+            start_offsets: request.start_offsets.clone(),
+            ..QueueImage::default()
+        })?;
+        let view = self.queues_view()?;
+        match view.queues.get(&request.name) {
+            Some(found) if request.if_not_exists && found.topic == topic.name => {
+                Ok(Creation::Exists(Arc::clone(found)))
+            }
+            Some(found) => Err(QueueErrorKind::exists(&found.name, &found.topic)),
+            None => view.queues.check_room(&topic.id).map(|()| Creation::New(Arc::new(queue))),
+        }
+    }
+
+    /// Returns the queue, and whether this request created it.
+    async fn store_queue(
+        &self,
+        node: &Node,
+        creation: Creation,
+        request: &v1::QueueServiceCreateRequest,
+    ) -> Result<(Arc<QueueView>, bool), BrokerError> {
+        let queue = match creation {
+            Creation::Exists(queue) => return Ok((queue, false)),
+            Creation::New(queue) if request.validate_only => return Ok((queue, true)),
+            Creation::New(queue) => queue,
+        };
+        let Err(error) = node.create_queue(&queue).await else {
+            return Ok((self.queue(&queue.name, 0)?, true));
+        };
+        if request.if_not_exists
+            && QueueErrorKind::from_error(&error) == Some(QueueErrorKind::Exists)
+            && let Creation::Exists(queue) = self.validate_new_queue(request).await?
+        {
+            return Ok((queue, false));
+        }
+        Err(error)
+    }
+
+    /// Waits until every partition has stored the queue's start, so that a queue which starts at
+    /// the end misses nothing that is published afterwards.
+    async fn started_queue(
+        &self,
+        queue: &QueueView,
+        is_new: bool,
+    ) -> Result<v1::QueueServiceCreateResponse, CallError> {
+        // A queue that was only validated has no ID.
+        if queue.id != 0 {
+            let partitions = select_partitions(&*self.queue_topic(queue)?, None)?;
+            let request = Request::AwaitStarted(AwaitStarted {});
+            let started = self.call_partitions(queue, partitions, &request);
+            started.try_for_each(|_| std::future::ready(Ok(()))).await.map_err(|error| {
+                let name = &queue.name;
+                let why = format!("queue '{name}' exists, but has not started everywhere: {error}");
+                BrokerError::NotReady { why }
+            })?;
+        }
+        Ok(v1::QueueServiceCreateResponse { queue: Some(self.queue_message(queue)), is_new })
+    }
+
+    pub(crate) async fn update_queue(
+        &self,
+        principal: &Principal,
+        request: v1::QueueServiceUpdateRequest,
+    ) -> Result<v1::QueueServiceUpdateResponse, CallError> {
+        let v1::QueueServiceUpdateRequest { name, set, unset, validate_only } = request;
+        let node = self.authorize_admin(principal, Operation::ALTER, Resource::Queue(&name)).await?;
+        let before = self.latest_queue(&name, 0).await?;
+        let after = before.updated(&set, &unset)?;
+        if after.settings.retention != before.settings.retention {
+            self.authorize_retention(principal, &after)?;
+        }
+        // Setting either key again also recreates a dead-letter topic that was deleted.
+        if after.settings.dead_letter_target() != before.settings.dead_letter_target()
+            || ["on_failure", "dead_letter_topic"].iter().any(|key| set.contains_key(*key))
+        {
+            self.prepare_dead_letter_topic(principal, &after, validate_only).await?;
+        }
+        if validate_only {
+            return Ok(v1::QueueServiceUpdateResponse { queue: Some(self.queue_message(&after)) });
+        }
+        node.update_queue(&before, set, unset).await?;
+        let change = describe_change(&before.settings, &after.settings);
+        if !change.is_empty() {
+            self.audit_queue(principal, Operation::ALTER, &name, change);
+        }
+        let stored = self.queue(&name, before.id)?;
+        Ok(v1::QueueServiceUpdateResponse { queue: Some(self.queue_message(&stored)) })
+    }
+
+    pub(crate) async fn delete_queue(
+        &self,
+        principal: &Principal,
+        request: v1::QueueServiceDeleteRequest,
+    ) -> Result<v1::QueueServiceDeleteResponse, CallError> {
+        let resource = Resource::Queue(&request.name);
+        let node = self.authorize_admin(principal, Operation::DELETE, resource).await?;
+        let queue = self.latest_queue(&request.name, request.queue_id).await?;
+        node.delete_queue(&queue).await?;
+        self.audit_queue(principal, Operation::DELETE, &queue.name, "deleted".to_owned());
+        Ok(v1::QueueServiceDeleteResponse {})
+    }
+
+    /// Returns a queue with every change that was acknowledged before this call.
+    async fn latest_queue(&self, name: &str, id: u64) -> Result<Arc<QueueView>, BrokerError> {
+        self.queues_view()?;
+        self.node.confirm_metadata().await?;
+        self.queue(name, id)
+    }
+
+    /// Requires the permission that changing the topic's retention in the same way would take.
+    fn authorize_retention(
+        &self,
+        principal: &Principal,
+        queue: &QueueView,
+    ) -> Result<(), BrokerError> {
+        let operation = match queue.settings.retention {
+            QueueRetention::Topic => return Ok(()),
+            QueueRetention::Hold => Operation::ALTER_CONFIGS,
+            QueueRetention::Acknowledged => Operation::DELETE,
+        };
+        self.authorize_operation(principal, operation, Resource::Topic(&queue.topic), Right::Admin)
+    }
+
+    /// Checks that `principal` could write the queue's dead letters itself, and creates their topic
+    /// if it is missing.
+    async fn prepare_dead_letter_topic(
+        &self,
+        principal: &Principal,
+        queue: &QueueView,
+        validate_only: bool,
+    ) -> Result<(), BrokerError> {
+        let Some(name) = queue.settings.dead_letter_target() else { return Ok(()) };
+        self.authorize(principal, Right::Consume, Resource::Topic(&queue.topic))?;
+        self.authorize(principal, Right::Publish, Resource::Topic(name))?;
+        if self.node.shared_view().topics.contains_key(name) {
+            return Ok(());
+        }
+        let node = if self.config.topics.auto_create {
+            self.authorize_auto_creation(principal, name)?;
+            self.node.clone()
+        } else {
+            self.authorize_on_topic_or_cluster(principal, &[Operation::CREATE], name).await?.node
+        };
+        if validate_only {
+            return Ok(());
+        }
+        match create_dead_letter_topic(&node, name, &*self.queue_topic(queue)?).await {
+            Err(BrokerError::TopicExists { .. }) => Ok(()),
+            created => created,
+        }
+    }
+}
+
+/// Creates a topic that is as durable as `source`, and accepts its largest record.
+async fn create_dead_letter_topic(
+    node: &Node,
+    name: &str,
+    source: &TopicView,
+) -> Result<(), BrokerError> {
+    let record_bytes = TopicConfig::read(&source.config).record_bytes_max as usize;
+    let record_bytes = (record_bytes + DEAD_LETTER_HEADER_BYTES).min(LARGE_RECORD_BYTES_MAX);
+    let config = [("max.message.bytes".to_owned(), record_bytes.to_string())].into();
+    // With too few nodes for that many replicas, 0 selects the cluster's default.
+    let replicas = Some(replication_factor(source));
+    let replicas = replicas.filter(|replicas| node.check_new_topic(name, 1, *replicas).is_ok());
+    node.create_topic(name, 1, replicas.unwrap_or(0), config).await.map(drop)
+}
+
+/// The old and the new value of every changed setting, for the audit log.
+fn describe_change(before: &QueueSettings, after: &QueueSettings) -> String {
+    let values = before.to_map().into_iter().zip(after.to_map().into_values());
+    let changed = values.filter(|((_, old), new)| old != new);
+    let changes: Vec<_> = changed.map(|((key, old), new)| format!("{key} {old} -> {new}")).collect();
+    changes.join(", ")
+}

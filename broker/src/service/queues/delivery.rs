@@ -1,0 +1,142 @@
+//! Locks messages in the partitions that this node leads, within the limits of one response.
+
+use std::time::Duration;
+
+use highwater_proto::v1;
+
+use super::check_max;
+use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
+use crate::cluster::QueueView;
+use crate::error::BrokerError;
+use crate::queues::{Demand, Message, Worker};
+use crate::service::{FaultPoint, Service, memory_bytes, wire_offset};
+
+const WAIT_MS_MAX: usize = 60_000;
+const BYTES_DEFAULT: u64 = 1 << 20;
+/// The last message may exceed the limit, and the response must still fit gRPC's default of 4 MiB.
+const BYTES_MAX: u64 = 2 << 20;
+/// The backoff after partitions that seemed ready delivered nothing.
+pub(super) const EMPTY_BACKOFF: Duration = Duration::from_millis(20);
+
+pub(super) fn parse_wait(wait_ms: u32) -> Result<Duration, BrokerError> {
+    check_max("wait_ms_max", wait_ms as usize, WAIT_MS_MAX)?;
+    Ok(Duration::from_millis(wait_ms.into()))
+}
+
+pub(super) fn bytes_max(requested: u32) -> u64 {
+    if requested == 0 { BYTES_DEFAULT } else { u64::from(requested).min(BYTES_MAX) }
+}
+
+pub(super) fn lock_ms(lock: Duration) -> u64 {
+    u64::try_from(lock.as_millis()).unwrap_or(u64::MAX)
+}
+
+fn records(messages: &[v1::QueueMessage]) -> impl Iterator<Item = &v1::FetchedRecord> {
+    messages.iter().filter_map(|message| message.record.as_ref())
+}
+
+/// The size of the messages' keys, values and headers, which quotas and byte limits count.
+pub(super) fn payload_bytes(messages: &[v1::QueueMessage]) -> usize {
+    let overhead = |record: &v1::FetchedRecord| {
+        size_of::<v1::FetchedRecord>() + record.headers.len() * size_of::<v1::Header>()
+    };
+    records(messages).map(|record| memory_bytes(record) - overhead(record)).sum()
+}
+
+impl Service {
+    /// Locks messages from the ready partitions. It begins with the first one at or after `first`,
+    /// which callers vary so that no partition starves.
+    pub(super) async fn acquire_here(
+        &self,
+        queue: &QueueView,
+        worker: &Worker,
+        mut demand: Demand,
+        first: u32,
+    ) -> Result<v1::WorkDelivery, BrokerError> {
+        self.check_fault(FaultPoint::Read, &queue.topic)?;
+        let partitions: Vec<u32> = {
+            let ready = self.queues.watch_ready(queue.id);
+            let ready = ready.borrow();
+            ready.range(first..).chain(ready.range(..first)).copied().collect()
+        };
+        let mut delivery = v1::WorkDelivery::default();
+        for partition in partitions {
+            let acquiring =
+                async { self.queues.partition(queue, partition)?.acquire(worker, demand).await };
+            let acquired = match acquiring.await {
+                Ok(acquired) => acquired,
+                // The messages that are already locked must reach the worker.
+                Err(error) if error.is_retriable() || !delivery.messages.is_empty() => continue,
+                Err(error) => return Err(error),
+            };
+            let (count, taken_before) = (acquired.messages.len(), delivery.messages.len());
+            delivery.messages.extend(acquired.messages.into_iter().map(|it| to_wire(partition, it)));
+            let bytes = payload_bytes(&delivery.messages[taken_before..]);
+            self.count_delivered(queue, partition, &delivery.messages[taken_before..], bytes);
+            (delivery.lock_ms, delivery.must_drain) = (lock_ms(acquired.lock), acquired.must_drain);
+            demand = Demand {
+                count_max: demand.count_max.saturating_sub(count),
+                bytes_max: demand.bytes_max.saturating_sub(bytes),
+                is_idle: demand.is_idle && count == 0,
+            };
+            if delivery.must_drain || demand.count_max == 0 || demand.bytes_max == 0 {
+                break;
+            }
+        }
+        Ok(delivery)
+    }
+
+    fn count_delivered(
+        &self,
+        queue: &QueueView,
+        partition: u32,
+        messages: &[v1::QueueMessage],
+        bytes: usize,
+    ) {
+        let repeated = messages.iter().filter(|message| message.delivery_count > 1).count();
+        self.metrics.queue_delivered(messages.len() as u64, repeated as u64);
+        if let Ok((_, replica)) = self.node.route(&queue.topic, &queue.topic_id, partition) {
+            self.count_fetched(&queue.topic, &replica, messages.len() as u64, bytes as u64);
+        }
+    }
+
+    /// Reserves memory for a delivery before any lock begins, and returns its size limit. When
+    /// memory is scarce, the delivery shrinks instead of waiting.
+    pub(super) fn reserve_delivery(&self, topic: &str, bytes_max: u64) -> (Reservation, usize) {
+        let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX).max(1);
+        let mut memory = Reservation::default();
+        match self.read_limits.records.try_grow(topic, &mut memory, bytes_max) {
+            true => (memory, bytes_max),
+            false => (memory, UNRESERVED_BYTES_MAX / 2),
+        }
+    }
+
+    /// Returns a reservation that covers `messages`. Hold it until they are sent.
+    pub(super) async fn cover_delivery(
+        &self,
+        topic: &str,
+        mut memory: Reservation,
+        messages: &[v1::QueueMessage],
+    ) -> Result<Reservation, BrokerError> {
+        let bytes = payload_bytes(messages);
+        if bytes <= UNRESERVED_BYTES_MAX {
+            return Ok(Reservation::default());
+        }
+        if self.read_limits.records.try_grow(topic, &mut memory, bytes) {
+            return Ok(memory);
+        }
+        drop(memory);
+        self.read_limits.records.reserve(topic, bytes).await
+    }
+}
+
+fn to_wire(partition: u32, message: Message) -> v1::QueueMessage {
+    let Message { receipt, delivery_count, record } = message;
+    let receipt = v1::QueueReceipt {
+        partition,
+        offset: wire_offset(receipt.offset),
+        delivery_id: receipt.delivery_id,
+        generation: receipt.generation,
+    };
+    v1::QueueMessage { receipt: Some(receipt), record: Some(record.into()), delivery_count }
+}

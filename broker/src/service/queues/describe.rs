@@ -1,0 +1,287 @@
+//! Reports on queues: their counts, workers and unfinished messages. A partition whose leader does
+//! not respond is reported as such, instead of failing the request.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{FutureExt, StreamExt};
+use highwater_proto::internal::call_queue_request::Request;
+use highwater_proto::internal::{CallQueueRequest, DescribeQueues, DescribedQueue};
+use highwater_proto::v1::{self, QueuePartitionState as State};
+
+use super::routing::CONCURRENT_CALLS_MAX;
+use super::{count_or, invalid, select_partitions};
+use crate::access::rights::Operation;
+use crate::access::{Principal, Resource, Right};
+use crate::cluster::{NodeId, QueueId, QueueView};
+use crate::join::join_all;
+use crate::metrics::QueueFigures;
+use crate::service::visible_cluster::count;
+use crate::service::{CallError, Service};
+
+const PAGE_MAX: usize = 1_000;
+const STUCK_PAGE_DEFAULT: usize = 100;
+const WORKERS_MAX: usize = 1_000;
+const KEY_BYTES_MAX: usize = 256;
+/// How long a node waits for the partitions that it leads.
+const PARTITIONS_WAIT_MAX: Duration = Duration::from_secs(2);
+/// How long a request waits for another node.
+const NODE_WAIT_MAX: Duration = Duration::from_secs(3);
+
+/// The states of partitions, from the one that most needs attention to the one that needs none.
+const STATES_BY_URGENCY: [State; 10] = [
+    State::LeaderMissing,
+    State::Paused,
+    State::TooManyUnacknowledged,
+    State::NoWorkers,
+    State::BlockedByKeys,
+    State::WorkersReconnecting,
+    State::Flowing,
+    State::AllInFlight,
+    State::Delayed,
+    State::CaughtUp,
+];
+
+/// Adds up the partitions of a described queue.
+pub(crate) fn summarize(described: &v1::QueueServiceGetResponse) -> v1::QueueSummary {
+    let partitions = &described.partitions;
+    let states = || partitions.iter().map(v1::QueuePartition::state);
+    let state = STATES_BY_URGENCY.into_iter().find(|urgent| states().any(|it| it == *urgent));
+    v1::QueueSummary {
+        queue: described.queue.clone(),
+        counts: Some(total_counts(partitions)),
+        partitions_missing: count(states().filter(|it| *it == State::LeaderMissing).count()),
+        state: state.unwrap_or_default().into(),
+    }
+}
+
+fn total_counts(partitions: &[v1::QueuePartition]) -> v1::QueueCounts {
+    let counts = partitions.iter().filter_map(|partition| partition.counts);
+    counts.fold(v1::QueueCounts::default(), |sum, counts| v1::QueueCounts {
+        ready: sum.ready + counts.ready,
+        in_flight: sum.in_flight + counts.in_flight,
+        delayed: sum.delayed + counts.delayed,
+        dead_lettering: sum.dead_lettering + counts.dead_lettering,
+        stuck: sum.stuck + counts.stuck,
+        acknowledged: sum.acknowledged + counts.acknowledged,
+        expired: sum.expired + counts.expired,
+        dead_lettered: sum.dead_lettered + counts.dead_lettered,
+        dropped: sum.dropped + counts.dropped,
+    })
+}
+
+/// Merges workers of the same name, and sorts them by it.
+fn merge_workers(workers: impl Iterator<Item = v1::QueueWorker>) -> Vec<v1::QueueWorker> {
+    let mut by_name: BTreeMap<String, u64> = BTreeMap::new();
+    workers.for_each(|worker| *by_name.entry(worker.name).or_default() += worker.in_flight);
+    let merged = by_name.into_iter().map(|(name, in_flight)| v1::QueueWorker { name, in_flight });
+    merged.take(WORKERS_MAX).collect()
+}
+
+impl Service {
+    pub(crate) async fn get_queue(
+        &self,
+        principal: &Principal,
+        request: v1::QueueServiceGetRequest,
+    ) -> Result<v1::QueueServiceGetResponse, CallError> {
+        self.authorize(principal, Right::See, Resource::Queue(&request.name))?;
+        let queue = self.find_queue(&request.name, 0).await?;
+        Ok(match request.definition_only {
+            true => self.merge_reports(&queue, None),
+            false => self.describe_queue_unchecked(&queue).await,
+        })
+    }
+
+    pub(crate) async fn list_queues(
+        &self,
+        principal: &Principal,
+        request: v1::QueueServiceListRequest,
+    ) -> Result<v1::QueueServiceListResponse, CallError> {
+        self.check_authenticated(principal)?;
+        let count_max = count_or(request.count_max, PAGE_MAX, PAGE_MAX)?;
+        let view = self.queues_view()?;
+        let selected = view.queues.values().filter(|queue| {
+            queue.name > request.after
+                && (request.topic.is_empty() || queue.topic == request.topic)
+                && self.may_see(principal, Resource::Queue(&queue.name))
+        });
+        let mut page: Vec<Arc<QueueView>> = selected.take(count_max + 1).cloned().collect();
+        let has_more = page.len() > count_max;
+        page.truncate(count_max);
+        let queues = if request.with_counts {
+            self.describe_queues(&page, false).await.iter().map(summarize).collect()
+        } else {
+            let definitions = page.iter().map(|queue| Some(self.queue_message(queue)));
+            definitions.map(|queue| v1::QueueSummary { queue, ..Default::default() }).collect()
+        };
+        Ok(v1::QueueServiceListResponse { queues, has_more })
+    }
+
+    pub(in crate::service) async fn describe_queue_unchecked(
+        &self,
+        queue: &Arc<QueueView>,
+    ) -> v1::QueueServiceGetResponse {
+        self.describe_queues(std::slice::from_ref(queue), true).await.pop().unwrap_or_default()
+    }
+
+    /// Describes queues with one call to each node that leads one of their partitions.
+    async fn describe_queues(
+        &self,
+        queues: &[Arc<QueueView>],
+        with_details: bool,
+    ) -> Vec<v1::QueueServiceGetResponse> {
+        let mut nodes: BTreeSet<NodeId> = BTreeSet::new();
+        for topic in queues.iter().filter_map(|queue| self.queue_topic(queue).ok()) {
+            nodes.extend(self.live_leaders(&topic));
+        }
+        let request = Some(Request::Describe(selection(queues, with_details)));
+        let call = &CallQueueRequest { request, ..CallQueueRequest::default() };
+        let calls = nodes.into_iter().map(|node| async move {
+            let response = tokio::time::timeout(NODE_WAIT_MAX, self.call_node(node, call.clone()));
+            response.await.ok().and_then(Result::ok).map(|it| it.described).unwrap_or_default()
+        });
+        let mut reports = join_all(calls).await;
+        let mut described = Vec::with_capacity(queues.len());
+        for queue in queues {
+            let parts = reports.iter_mut().filter_map(|report| report.remove(&queue.id));
+            described.push(self.merge_reports(queue, Some(parts.collect())));
+        }
+        described
+    }
+
+    /// Combines the nodes' reports on a queue. Without any, it returns only the definition.
+    fn merge_reports(
+        &self,
+        queue: &QueueView,
+        reports: Option<Vec<DescribedQueue>>,
+    ) -> v1::QueueServiceGetResponse {
+        let queue = self.queue_message(queue);
+        let missing = |partition| v1::QueuePartition {
+            partition,
+            state: State::LeaderMissing.into(),
+            counts: Some(v1::QueueCounts::default()),
+            ..Default::default()
+        };
+        let partition_count = if reports.is_some() { queue.partition_count } else { 0 };
+        let mut partitions: Vec<v1::QueuePartition> = (0..partition_count).map(missing).collect();
+        let mut workers = Vec::new();
+        for report in reports.unwrap_or_default() {
+            workers.extend(report.workers);
+            for reported in report.partitions {
+                // A deposed leader may still report, but its successor has at least as much.
+                if let Some(known) = partitions.get_mut(reported.partition as usize)
+                    && reported.high_watermark >= known.high_watermark
+                {
+                    *known = reported;
+                }
+            }
+        }
+        let workers = merge_workers(workers.into_iter());
+        v1::QueueServiceGetResponse { queue: Some(queue), partitions, workers }
+    }
+
+    /// Describes queues in the partitions that this node leads.
+    pub(super) async fn describe_here(
+        &self,
+        request: DescribeQueues,
+    ) -> BTreeMap<QueueId, DescribedQueue> {
+        let mut described: BTreeMap<QueueId, DescribedQueue> = BTreeMap::new();
+        let mut calls = Vec::new();
+        for (name, &id) in &request.queues {
+            let Ok(queue) = self.queue(name, id) else { continue };
+            let Ok(topic) = self.queue_topic(&queue) else { continue };
+            for partition in self.partitions_led(&topic) {
+                let Ok(led) = self.queues.partition(&queue, partition) else { continue };
+                let with_details = request.with_details;
+                calls.push(async move { (id, led.describe(with_details).await) }.boxed());
+            }
+            let idle = |name: Arc<str>| v1::QueueWorker { name: name.to_string(), in_flight: 0 };
+            let connected = self.queue_workers.names(id).into_iter().map(idle);
+            described.entry(id).or_default().workers.extend(connected);
+        }
+        let calls = futures::stream::iter(calls).buffer_unordered(CONCURRENT_CALLS_MAX);
+        let mut calls = calls.take_until(tokio::time::sleep(PARTITIONS_WAIT_MAX)).boxed();
+        while let Some((id, result)) = calls.next().await {
+            let Ok((partition, workers)) = result else { continue };
+            let report = described.entry(id).or_default();
+            let leader_node_id = self.node.id();
+            report.partitions.push(v1::QueuePartition { leader_node_id, ..partition });
+            report.workers.extend(workers);
+        }
+        for report in described.values_mut() {
+            let workers = std::mem::take(&mut report.workers).into_iter();
+            report.workers = merge_workers(workers.filter(|_| request.with_details));
+        }
+        described
+    }
+
+    pub(crate) async fn list_stuck_messages(
+        &self,
+        principal: &Principal,
+        request: v1::QueueServiceListStuckRequest,
+    ) -> Result<v1::QueueServiceListStuckResponse, CallError> {
+        self.authorize(principal, Right::See, Resource::Queue(&request.queue))?;
+        let queue = &self.find_queue(&request.queue, 0).await?;
+        let count_max = count_or(request.count_max, STUCK_PAGE_DEFAULT, PAGE_MAX)?;
+        let states: BTreeSet<i32> = request.states.iter().copied().collect();
+        let is_valid = |state: &i32| *state != 0 && v1::QueueMessageState::try_from(*state).is_ok();
+        if !states.iter().all(is_valid) {
+            return Err(invalid("states", "contains an unknown state").into());
+        }
+        let mut partitions = select_partitions(&*self.queue_topic(queue)?, request.partition)?;
+        partitions.retain(|it| request.after.is_none_or(|after| *it >= after.partition));
+        let states = states.into_iter().collect();
+        let list = v1::QueueServiceListStuckRequest { count_max: count(count_max + 1), states, ..request };
+        let list = &Request::ListUnfinished(list);
+        let call = move |partition: u32| {
+            let call = self.call_leader(queue, partition, list.clone());
+            tokio::time::timeout(NODE_WAIT_MAX, call).map(move |it| (partition, it)).boxed()
+        };
+        let mut calls =
+            futures::stream::iter(partitions).map(call).buffered(CONCURRENT_CALLS_MAX).boxed();
+        let mut page = v1::QueueServiceListStuckResponse::default();
+        while !page.has_more && let Some((partition, response)) = calls.next().await {
+            match response {
+                Ok(Ok(response)) => page.messages.extend(response.unfinished),
+                Ok(Err(error)) if !error.is_transient() => return Err(error),
+                _ => page.partitions_missing.push(partition),
+            }
+            page.has_more = page.messages.len() > count_max;
+        }
+        page.messages.truncate(count_max);
+        // Keys are content, and errors often quote it.
+        let may_read = self.is_allowed(principal, Operation::READ, Resource::Topic(&queue.topic));
+        for message in &mut page.messages {
+            message.key.iter_mut().for_each(|key| key.truncate(KEY_BYTES_MAX));
+            if !may_read {
+                (message.key, message.reason) = (None, String::new());
+            }
+        }
+        Ok(page)
+    }
+
+    /// Returns the figures of the queues in the partitions that this node leads.
+    pub(in crate::service) async fn queue_metrics(&self) -> Vec<QueueFigures> {
+        let queues: Vec<Arc<QueueView>> = self.node.shared_view().queues.values().cloned().collect();
+        let mut described = self.describe_here(selection(&queues, true)).await;
+        let now_ms = self.clock.wall_ms();
+        let figures = queues.iter().filter_map(|queue| {
+            let partitions = described.remove(&queue.id)?.partitions;
+            let oldest_ms = partitions.iter().filter_map(|it| it.oldest_timestamp_ms).min();
+            let age_ms = oldest_ms.and_then(|it| u64::try_from(now_ms.saturating_sub(it)).ok());
+            (!partitions.is_empty()).then(|| QueueFigures {
+                queue: queue.name.clone(),
+                counts: total_counts(&partitions),
+                states: partitions.iter().map(v1::QueuePartition::state).collect(),
+                oldest_age: Duration::from_millis(age_ms.unwrap_or(0)),
+            })
+        });
+        figures.collect()
+    }
+}
+
+fn selection(queues: &[Arc<QueueView>], with_details: bool) -> DescribeQueues {
+    let queues = queues.iter().map(|queue| (queue.name.clone(), queue.id)).collect();
+    DescribeQueues { queues, with_details }
+}

@@ -1,0 +1,144 @@
+//! Work queues for native and HTTP clients: permissions, validation, and routing to the leaders of
+//! a queue's partitions, where [`crate::queues`] holds the messages' state.
+
+mod definitions;
+mod delivery;
+mod describe;
+mod operations;
+mod receive;
+mod routing;
+mod settle;
+mod work;
+mod workers;
+
+use std::sync::Arc;
+
+use highwater_proto::v1;
+
+pub(crate) use self::describe::summarize;
+pub(crate) use self::settle::SettleFailure;
+pub(crate) use self::work::{WorkEvent, WorkSession};
+pub(super) use self::workers::ConnectedWorkers;
+use super::Service;
+use super::audit_queue::AuditEvent;
+use super::visible_cluster::count;
+use crate::access::rights::Operation;
+use crate::access::{AuthMethod, Principal, Resource, Right};
+use crate::cluster::{QUEUES_LEVEL, QueueId, QueueView, SharedView, TopicView, require_level};
+use crate::error::{BrokerError, QueueErrorKind};
+
+impl Service {
+    /// Returns the view, if the cluster supports queues.
+    fn queues_view(&self) -> Result<Arc<SharedView>, BrokerError> {
+        let view = self.node.shared_member_view()?;
+        require_level(QUEUES_LEVEL, view.feature_level)?;
+        Ok(view)
+    }
+
+    /// Looks up a queue in this node's metadata. `id` is the ID that the caller expects, or 0.
+    pub(super) fn queue(&self, name: &str, id: QueueId) -> Result<Arc<QueueView>, BrokerError> {
+        let view = self.queues_view()?;
+        let queue = view.queues.get(name).filter(|queue| id == 0 || queue.id == id);
+        queue.cloned().ok_or_else(|| QueueErrorKind::unknown(name))
+    }
+
+    /// Like [`Self::queue`], but also finds a queue that another node has only just created.
+    async fn find_queue(&self, name: &str, id: QueueId) -> Result<Arc<QueueView>, BrokerError> {
+        match self.queue(name, id) {
+            Err(BrokerError::Queue { .. }) => self.node.confirm_metadata().await?,
+            found => return found,
+        }
+        self.queue(name, id)
+    }
+
+    /// Returns a queue whose messages `principal` may receive and settle. The topic's permission
+    /// applies too, as it does to a consumer group.
+    async fn queue_to_consume(
+        &self,
+        principal: &Principal,
+        name: &str,
+        id: QueueId,
+    ) -> Result<Arc<QueueView>, BrokerError> {
+        self.authorize(principal, Right::Consume, Resource::Queue(name))?;
+        let queue = self.find_queue(name, id).await?;
+        self.authorize(principal, Right::Consume, Resource::Topic(&queue.topic))?;
+        Ok(queue)
+    }
+
+    fn queue_topic(&self, queue: &QueueView) -> Result<Arc<TopicView>, BrokerError> {
+        self.node.shared_view().topic_of(queue).cloned().ok_or_else(|| {
+            let QueueView { name, topic, .. } = queue;
+            QueueErrorKind::TopicDeleted.error(format!(
+                "topic '{topic}' of queue '{name}' was deleted; delete the queue and create it again"
+            ))
+        })
+    }
+
+    /// Converts a definition to its wire form.
+    fn queue_message(&self, queue: &QueueView) -> v1::Queue {
+        let partitions = self.node.shared_view().topic_of(queue).map(|it| it.partitions.len());
+        v1::Queue {
+            name: queue.name.clone(),
+            id: queue.id,
+            topic: queue.topic.clone(),
+            topic_id: queue.topic_id.clone(),
+            is_topic_deleted: partitions.is_none(),
+            partition_count: partitions.map_or(0, count),
+            settings: queue.settings.to_map(),
+            overrides: queue.overrides.clone(),
+        }
+    }
+
+    /// Logs and audits an operator's change.
+    fn audit_queue(&self, principal: &Principal, operation: Operation, name: &str, change: String) {
+        tracing::info!(queue = name, user = principal.name(), change, "changed a queue");
+        if self.auth_state() != v1::AuthState::Open {
+            let resource = Resource::Queue(name);
+            let event = AuditEvent::new(principal, operation, resource, None);
+            self.record_event(event.with_change(resource.to_string(), change));
+        }
+    }
+}
+
+/// Returns the name that operators see for a worker: the one that it chose, or else its identity.
+fn worker_name<'a>(principal: &'a Principal, chosen: &'a str) -> &'a str {
+    let identity = match principal.auth_method() {
+        AuthMethod::Anonymous => principal.host(),
+        _ => principal.name(),
+    };
+    [chosen, principal.client_id()].into_iter().find(|name| !name.is_empty()).unwrap_or(identity)
+}
+
+fn invalid(field: &str, why: impl Into<String>) -> BrokerError {
+    BrokerError::InvalidArgument { field: field.to_owned(), why: why.into() }
+}
+
+/// Fails if `value` exceeds `max`.
+fn check_max(field: &str, value: usize, max: usize) -> Result<(), BrokerError> {
+    match value <= max {
+        true => Ok(()),
+        false => Err(invalid(field, format!("{value} exceeds the maximum of {max}"))),
+    }
+}
+
+/// Returns a requested count, or `default` for 0.
+fn count_or(requested: u32, default: usize, max: usize) -> Result<usize, BrokerError> {
+    check_max("count_max", requested as usize, max)?;
+    Ok(if requested == 0 { default } else { requested as usize })
+}
+
+fn parse_offset(field: &str, offset: i64) -> Result<u64, BrokerError> {
+    u64::try_from(offset).map_err(|_| invalid(field, format!("{offset} is not a valid offset")))
+}
+
+/// Returns the one requested partition, or else all.
+fn select_partitions(topic: &TopicView, only: Option<u32>) -> Result<Vec<u32>, BrokerError> {
+    let partitions = count(topic.partitions.len());
+    match only {
+        None => Ok((0..partitions).collect()),
+        Some(partition) if partition < partitions => Ok(vec![partition]),
+        Some(partition) => {
+            Err(BrokerError::UnknownPartition { topic: topic.name.clone(), partition, partitions })
+        }
+    }
+}

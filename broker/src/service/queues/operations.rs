@@ -1,0 +1,187 @@
+//! What operators do to a queue's messages: seek, retry, skip and redrive.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::TryStreamExt;
+use highwater_proto::internal::call_queue_request::Request;
+use highwater_proto::queue::RECEIPTS_MAX;
+use highwater_proto::v1::{self, position::At};
+
+use super::{check_max, count_or, invalid, parse_offset, select_partitions};
+use crate::access::rights::Operation;
+use crate::access::{Principal, Resource, Right};
+use crate::cluster::QueueView;
+use crate::error::BrokerError;
+use crate::queues::Selection;
+use crate::service::visible_cluster::count;
+use crate::service::{CallError, Service};
+
+/// After this time, a redrive that has made progress leaves further partitions to the next call.
+const REDRIVE_TIME_MAX: Duration = Duration::from_secs(2);
+
+pub(super) fn parse_selection(selection: &v1::QueueSelection) -> Result<Selection, BrokerError> {
+    check_max("offsets", selection.offsets.len(), RECEIPTS_MAX)?;
+    match (selection.all_stuck, &selection.offsets[..]) {
+        (true, []) => Ok(Selection::AllStuck),
+        (false, offsets @ [_, ..]) => {
+            let offsets = offsets.iter().map(|offset| parse_offset("offsets", *offset));
+            offsets.collect::<Result<_, _>>().map(Selection::Offsets)
+        }
+        _ => Err(invalid("selection", "specify either offsets or all stuck messages")),
+    }
+}
+
+impl Service {
+    pub(crate) async fn seek_queue(
+        &self,
+        principal: &Principal,
+        request: v1::QueueServiceSeekRequest,
+    ) -> Result<v1::QueueServiceSeekResponse, CallError> {
+        let queue = self.queue_to_operate(principal, &request.queue).await?;
+        let position = request.position.unwrap_or_default();
+        let floors = self.seek_queue_unchecked(&queue, request.partition, position).await?;
+        let change = match &floors[..] {
+            [floor] => format!("moved partition {} to offset {}", floor.partition, floor.offset),
+            floors => format!("moved {} partitions to {}", floors.len(), describe(position)),
+        };
+        self.audit_queue(principal, Operation::ALTER, &queue.name, change);
+        Ok(v1::QueueServiceSeekResponse { floors })
+    }
+
+    /// Moves one partition or all, and returns their new ack floors.
+    pub(in crate::service) async fn seek_queue_unchecked(
+        &self,
+        queue: &Arc<QueueView>,
+        partition: Option<u32>,
+        position: v1::Position,
+    ) -> Result<Vec<v1::QueueOffset>, CallError> {
+        let at = position.at.ok_or_else(|| invalid("position", "is missing"))?;
+        let partitions = self.partitions_for(queue, partition, matches!(at, At::Offset(_)))?;
+        let request = Request::Seek(position);
+        let responses: Vec<_> =
+            self.call_partitions(queue, partitions.clone(), &request).try_collect().await?;
+        let floors = partitions.into_iter().zip(responses);
+        Ok(floors.map(|(partition, it)| v1::QueueOffset { partition, offset: it.ack_floor }).collect())
+    }
+
+    pub(crate) async fn retry_messages(
+        &self,
+        principal: &Principal,
+        request: v1::QueueServiceRetryRequest,
+    ) -> Result<v1::QueueServiceRetryResponse, CallError> {
+        let (name, selection) = (&request.queue, request.selection.unwrap_or_default());
+        let count = self.change_messages(principal, name, selection, Request::Retry, "retried").await?;
+        Ok(v1::QueueServiceRetryResponse { count })
+    }
+
+    pub(crate) async fn skip_messages(
+        &self,
+        principal: &Principal,
+        request: v1::QueueServiceSkipRequest,
+    ) -> Result<v1::QueueServiceSkipResponse, CallError> {
+        let (name, selection) = (&request.queue, request.selection.unwrap_or_default());
+        let count = self.change_messages(principal, name, selection, Request::Skip, "skipped").await?;
+        Ok(v1::QueueServiceSkipResponse { count })
+    }
+
+    async fn change_messages(
+        &self,
+        principal: &Principal,
+        name: &str,
+        selection: v1::QueueSelection,
+        to_request: fn(v1::QueueSelection) -> Request,
+        verb: &str,
+    ) -> Result<u64, CallError> {
+        let queue = self.queue_to_operate(principal, name).await?;
+        parse_selection(&selection)?;
+        let partitions = self.partitions_for(&queue, selection.partition, !selection.all_stuck)?;
+        let which = match (&selection.offsets[..], &partitions[..]) {
+            ([], _) => "all stuck".to_owned(),
+            ([offset], [partition]) => format!("partition {partition}, offset {offset}"),
+            _ => "by offset".to_owned(),
+        };
+        let request = to_request(selection);
+        let responses: Vec<_> = self.call_partitions(&queue, partitions, &request).try_collect().await?;
+        let changed = responses.iter().map(|response| response.changed).sum();
+        let change = format!("{verb} {changed} messages ({which})");
+        self.audit_queue(principal, Operation::ALTER, name, change);
+        Ok(changed)
+    }
+
+    pub(crate) async fn redrive_queue(
+        &self,
+        principal: &Principal,
+        mut request: v1::QueueServiceRedriveRequest,
+    ) -> Result<v1::QueueServiceRedriveResponse, CallError> {
+        let queue = self.queue_to_operate(principal, &request.queue).await?;
+        let dead_letters = Resource::Topic(&queue.settings.dead_letter_topic);
+        self.authorize(principal, Right::Consume, dead_letters)?;
+        if request.republish {
+            self.authorize(principal, Right::Publish, Resource::Topic(&queue.topic))?;
+        }
+        request.count_max = count(count_or(request.count_max, RECEIPTS_MAX, RECEIPTS_MAX)?);
+        let stop_at = self.clock.monotonic() + REDRIVE_TIME_MAX;
+        let mut total = v1::QueueServiceRedriveResponse::default();
+        let mut outcome = Ok(());
+        for partition in self.partitions_for(&queue, None, false)? {
+            let has_progress = total.reopened + total.republished > 0;
+            if request.count_max == 0 || (has_progress && self.clock.monotonic() >= stop_at) {
+                total.has_more = true;
+                break;
+            }
+            let call = Request::Redrive(request.clone());
+            let part = match self.call_partition(&queue, partition, &call).await {
+                Ok(response) => response.redriven.unwrap_or_default(),
+                Err(error) => {
+                    outcome = Err(error);
+                    break;
+                }
+            };
+            let returned = u32::try_from(part.reopened + part.republished).unwrap_or(u32::MAX);
+            request.count_max = request.count_max.saturating_sub(returned);
+            total.reopened += part.reopened;
+            total.republished += part.republished;
+            total.missing += part.missing;
+            total.has_more |= part.has_more;
+        }
+        let (reopened, republished) = (total.reopened, total.republished);
+        let change = format!("redrive reopened {reopened} messages and republished {republished}");
+        self.audit_queue(principal, Operation::ALTER, &queue.name, change);
+        outcome.map(|()| total)
+    }
+
+    async fn queue_to_operate(
+        &self,
+        principal: &Principal,
+        name: &str,
+    ) -> Result<Arc<QueueView>, BrokerError> {
+        self.authorize_admin(principal, Operation::ALTER, Resource::Queue(name)).await?;
+        self.find_queue(name, 0).await
+    }
+
+    /// Returns the partitions that a request addresses. Offsets are only meaningful in one.
+    fn partitions_for(
+        &self,
+        queue: &QueueView,
+        partition: Option<u32>,
+        has_offsets: bool,
+    ) -> Result<Vec<u32>, BrokerError> {
+        let partitions = select_partitions(&*self.queue_topic(queue)?, partition)?;
+        if has_offsets && partitions.len() > 1 {
+            let (topic, count) = (&queue.topic, partitions.len());
+            let why = format!("is required with an offset: topic '{topic}' has {count} partitions");
+            return Err(invalid("partition", why));
+        }
+        Ok(partitions)
+    }
+}
+
+fn describe(position: v1::Position) -> String {
+    match position.at {
+        None | Some(At::Start(_)) => "the start".to_owned(),
+        Some(At::End(_)) => "the end".to_owned(),
+        Some(At::Offset(offset)) => format!("offset {offset}"),
+        Some(At::TimestampMs(time_ms)) => format!("timestamp {time_ms}"),
+    }
+}

@@ -1,0 +1,158 @@
+//! Receiving without a stream: one request collects messages from the leaders on all nodes.
+
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use highwater_proto::internal::AcquireMessages;
+use highwater_proto::internal::call_queue_request::Request;
+use highwater_proto::queue::RECEIPTS_MAX;
+use highwater_proto::v1;
+
+use super::delivery::{EMPTY_BACKOFF, bytes_max, lock_ms, parse_wait, payload_bytes};
+use super::routing::call_for;
+use super::{count_or, worker_name};
+use crate::access::{Principal, Resource, Right};
+use crate::budget::Reservation;
+use crate::cluster::{NodeId, QueueView};
+use crate::error::BrokerError;
+use crate::queues::{Demand, Worker};
+use crate::service::{CallError, Service};
+
+/// A waiting request looks up the leaders and its permissions again at this interval.
+const WAIT_STEP: Duration = Duration::from_secs(1);
+
+impl Service {
+    /// Locks and returns messages. Hold the reservation until they are sent.
+    pub(crate) async fn receive_messages(
+        &self,
+        principal: &Principal,
+        request: v1::QueueServiceReceiveRequest,
+    ) -> Result<(v1::QueueServiceReceiveResponse, Reservation), CallError> {
+        let mut queue = self.queue_to_consume(principal, &request.queue, request.queue_id).await?;
+        let count_max = count_or(request.count_max, 1, RECEIPTS_MAX)? as u64;
+        let give_up_at = self.clock.monotonic() + parse_wait(request.wait_ms_max)?;
+        let worker = Worker::request(worker_name(principal, &request.worker)).name;
+        let wanted_bytes = bytes_max(request.bytes_max);
+        let stopping = self.watch_stopping();
+        let mut seemed_ready = false;
+        loop {
+            let prepaid = self.prepay_read(principal, wanted_bytes).await?;
+            self.reauthorize_worker(principal, &queue)?;
+            let (memory, bytes_max) = self.reserve_delivery(&queue.topic, prepaid.cap(wanted_bytes));
+            let (worker, bytes_max) = (worker.to_string(), bytes_max as u64);
+            let demand = AcquireMessages { worker, count_max, bytes_max, is_idle: true };
+            let acquired = self.acquire_anywhere(&queue, demand).await;
+            let left = give_up_at.saturating_sub(self.clock.monotonic());
+            let may_wait = !left.is_zero() && !*stopping.borrow();
+            match acquired {
+                Ok(delivery) if delivery.messages.is_empty() && may_wait => {}
+                Err(error) if error.is_transient() && may_wait => {}
+                acquired => {
+                    let v1::WorkDelivery { messages, lock_ms, .. } = acquired?;
+                    self.reconcile_quota(prepaid, || payload_bytes(&messages) as u64);
+                    let memory = self.cover_delivery(&queue.topic, memory, &messages).await?;
+                    let (queue_id, topic) = (queue.id, queue.topic.clone());
+                    let response =
+                        v1::QueueServiceReceiveResponse { queue_id, topic, messages, lock_ms };
+                    return Ok((response, memory));
+                }
+            }
+            drop((prepaid, memory));
+            if seemed_ready {
+                tokio::time::sleep(EMPTY_BACKOFF).await;
+            }
+            seemed_ready = self.wait_until_ready(&queue, left.min(WAIT_STEP)).await;
+            queue = self.queue(&queue.name, queue.id)?;
+        }
+    }
+
+    /// Repeats the checks of a request that may have waited.
+    fn reauthorize_worker(
+        &self,
+        principal: &Principal,
+        queue: &QueueView,
+    ) -> Result<(), BrokerError> {
+        self.check_access_is_current(principal)?;
+        self.check_credential(principal)?;
+        self.reauthorize(principal, Right::Consume, Resource::Queue(&queue.name))?;
+        self.reauthorize(principal, Right::Consume, Resource::Topic(&queue.topic))
+    }
+
+    /// Requests messages from one leader after another. Fails only if none of them responds.
+    async fn acquire_anywhere(
+        &self,
+        queue: &QueueView,
+        mut demand: AcquireMessages,
+    ) -> Result<v1::WorkDelivery, CallError> {
+        let topic = self.queue_topic(queue)?;
+        let mut nodes: Vec<NodeId> = self.live_leaders(&topic).into_iter().collect();
+        if !nodes.is_empty() {
+            let first = self.queue_workers.next_turn(nodes.len());
+            nodes.rotate_left(first as usize);
+        }
+        let mut all = v1::WorkDelivery { lock_ms: lock_ms(queue.settings.lock), ..Default::default() };
+        let why = format!("no partition of topic '{}' has a leader", queue.topic);
+        let mut outcome = Err(BrokerError::NotReady { why }.into());
+        for node in nodes {
+            let call = call_for(queue, Request::Acquire(demand.clone()));
+            let delivery = match self.call_node(node, call).await {
+                Ok(response) => response.delivery.unwrap_or_default(),
+                Err(error) => {
+                    outcome = outcome.or(Err(error));
+                    continue;
+                }
+            };
+            outcome = Ok(());
+            if delivery.messages.is_empty() {
+                continue;
+            }
+            let bytes = payload_bytes(&delivery.messages) as u64;
+            demand.count_max = demand.count_max.saturating_sub(delivery.messages.len() as u64);
+            demand.bytes_max = demand.bytes_max.saturating_sub(bytes);
+            demand.is_idle = false;
+            all.lock_ms = all.lock_ms.min(delivery.lock_ms);
+            all.messages.extend(delivery.messages);
+            if delivery.must_drain || demand.count_max == 0 || demand.bytes_max == 0 {
+                break;
+            }
+        }
+        outcome.map(|()| all)
+    }
+
+    /// Locks messages on this node for a worker without a stream.
+    pub(super) async fn acquire_for_request(
+        &self,
+        queue: &QueueView,
+        acquire: AcquireMessages,
+    ) -> Result<v1::WorkDelivery, BrokerError> {
+        let size = |number| usize::try_from(number).unwrap_or(usize::MAX);
+        let demand = Demand {
+            count_max: size(acquire.count_max),
+            bytes_max: size(acquire.bytes_max),
+            is_idle: acquire.is_idle,
+        };
+        let first = self.queue_workers.next_turn(self.queue_topic(queue)?.partitions.len());
+        self.acquire_here(queue, &Worker::request(&acquire.worker), demand, first).await
+    }
+
+    /// Waits until some leader reports ready messages, and returns false after `wait`. It locks
+    /// nothing, so a caller that disconnects meanwhile costs no delivery.
+    async fn wait_until_ready(&self, queue: &QueueView, wait: Duration) -> bool {
+        let nodes = self.queue_topic(queue).map(|it| self.live_leaders(&it)).unwrap_or_default();
+        let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
+        let mut calls = FuturesUnordered::new();
+        for node in nodes {
+            calls.push(self.call_node(node, call_for(queue, Request::AwaitReadyMs(wait_ms))));
+        }
+        let any_ready = async {
+            while let Some(response) = calls.next().await {
+                if response.is_ok_and(|response| response.is_ready) {
+                    return;
+                }
+            }
+            std::future::pending::<()>().await;
+        };
+        tokio::time::timeout(wait, any_ready).await.is_ok()
+    }
+}

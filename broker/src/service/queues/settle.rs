@@ -1,0 +1,217 @@
+//! Acknowledges, retries, rejects, extends and releases messages.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt};
+use highwater_proto::internal::call_queue_request::Request;
+use highwater_proto::internal::{CallQueueResponse, SettleMessages};
+use highwater_proto::queue::RECEIPTS_MAX;
+use highwater_proto::v1::{self, SettleAction};
+
+use super::routing::CONCURRENT_CALLS_MAX;
+use super::{check_max, invalid, parse_offset, worker_name};
+use crate::access::Principal;
+use crate::cluster::{QUEUE_DELAYS, QueueView};
+use crate::error::{BrokerError, QueueErrorKind};
+use crate::queues::{Action, Outcome, Receipt, Settlement, Worker};
+use crate::service::{CallError, FaultPoint, Service};
+
+/// The length to which a reason is cut before it is copied for each partition.
+const REASON_BYTES_MAX: usize = 1_024;
+
+/// Receipts whose action failed for one cause.
+#[derive(Debug)]
+pub(crate) struct SettleFailure {
+    pub(crate) receipts: Vec<v1::QueueReceipt>,
+    pub(crate) error: CallError,
+}
+
+/// Validates a request's settlements, and splits them by partition.
+pub(super) fn by_partition(
+    settlements: Vec<v1::Settlement>,
+) -> Result<BTreeMap<u32, Vec<v1::Settlement>>, BrokerError> {
+    check_max("receipts", receipts(&settlements).count(), RECEIPTS_MAX)?;
+    let mut partitions: BTreeMap<u32, Vec<v1::Settlement>> = BTreeMap::new();
+    for mut settlement in settlements {
+        settlement.reason.truncate(settlement.reason.floor_char_boundary(REASON_BYTES_MAX));
+        parse_action(&settlement)?;
+        let mut all = std::mem::take(&mut settlement.receipts);
+        all.iter().try_for_each(|receipt| parse_offset("receipts", receipt.offset).map(drop))?;
+        all.sort_by_key(|receipt| receipt.partition);
+        for same in all.chunk_by(|one, other| one.partition == other.partition) {
+            let part = v1::Settlement { receipts: same.to_vec(), ..settlement.clone() };
+            partitions.entry(same[0].partition).or_default().push(part);
+        }
+    }
+    Ok(partitions)
+}
+
+pub(super) fn receipts(settlements: &[v1::Settlement]) -> impl Iterator<Item = v1::QueueReceipt> {
+    settlements.iter().flat_map(|settlement| &settlement.receipts).copied()
+}
+
+fn parse_action(settlement: &v1::Settlement) -> Result<Action, BrokerError> {
+    let (delay, reason) = (settlement.delay_ms.map(Duration::from_millis), &settlement.reason);
+    if delay.is_some_and(|delay| !QUEUE_DELAYS.contains(&delay)) {
+        let hours = QUEUE_DELAYS.end().as_secs() / 3_600;
+        return Err(invalid("delay_ms", format!("must be at most {hours} hours")));
+    }
+    match settlement.action() {
+        SettleAction::Retry => Ok(Action::Retry { delay, reason: reason.clone() }),
+        SettleAction::Release => Ok(Action::Release { delay: delay.unwrap_or_default() }),
+        SettleAction::Unspecified => {
+            Err(invalid("action", format!("{} is not a valid action", settlement.action)))
+        }
+        _ if delay.is_some() => Err(invalid("delay_ms", "applies only to a retry or a release")),
+        SettleAction::Acknowledge => Ok(Action::Acknowledge),
+        SettleAction::Reject => Ok(Action::Reject { reason: reason.clone() }),
+        SettleAction::Extend => Ok(Action::Extend),
+    }
+}
+
+fn parse_settlement(settlement: &v1::Settlement) -> Result<Settlement, BrokerError> {
+    let receipt = |&v1::QueueReceipt { offset, delivery_id, generation, .. }| {
+        Ok(Receipt { offset: parse_offset("receipts", offset)?, delivery_id, generation })
+    };
+    let receipts: Result<_, BrokerError> = settlement.receipts.iter().map(receipt).collect();
+    Ok(Settlement { action: parse_action(settlement)?, receipts: receipts? })
+}
+
+/// Returns the failures in one partition's response to `sent`.
+pub(super) fn failures(
+    sent: impl Iterator<Item = v1::QueueReceipt>,
+    response: Result<CallQueueResponse, CallError>,
+) -> Vec<SettleFailure> {
+    let CallQueueResponse { stale, unconfirmed, .. } = match response {
+        Ok(response) => response,
+        Err(error) => return vec![SettleFailure { receipts: sent.collect(), error }],
+    };
+    let mut failures = Vec::new();
+    if !stale.is_empty() {
+        let why = "the receipt is stale: its lock has ended, or the queue was moved";
+        let error = QueueErrorKind::StaleReceipt.error(why).into();
+        failures.push(SettleFailure { receipts: stale, error });
+    }
+    if !unconfirmed.is_empty() {
+        let why = "the partition's new leader cannot confirm the lock yet".to_owned();
+        let error = BrokerError::NotReady { why }.into();
+        failures.push(SettleFailure { receipts: unconfirmed, error });
+    }
+    failures
+}
+
+fn action_name(action: SettleAction) -> &'static str {
+    match action {
+        SettleAction::Unspecified => "unknown",
+        SettleAction::Acknowledge => "acknowledged",
+        SettleAction::Retry => "retried",
+        SettleAction::Reject => "rejected",
+        SettleAction::Extend => "extended",
+        SettleAction::Release => "released",
+    }
+}
+
+impl Service {
+    /// Settles messages of any partitions, and returns the receipts that failed.
+    pub(crate) async fn acknowledge_messages(
+        &self,
+        principal: &Principal,
+        request: v1::QueueServiceAcknowledgeRequest,
+    ) -> Result<Vec<SettleFailure>, CallError> {
+        let queue = &self.queue_to_consume(principal, &request.queue, request.queue_id).await?;
+        self.queue_topic(queue)?;
+        let worker = &Worker::request(worker_name(principal, "")).name;
+        let mut calls = Vec::new();
+        for (partition, settlements) in by_partition(request.settlements)? {
+            let call = async move {
+                let sent: Vec<v1::QueueReceipt> = receipts(&settlements).collect();
+                let settle = SettleMessages { worker: worker.to_string(), settlements };
+                let response = self.call_partition(queue, partition, &Request::Settle(settle)).await;
+                failures(sent.into_iter(), response)
+            };
+            calls.push(call.boxed());
+        }
+        let calls = futures::stream::iter(calls).buffer_unordered(CONCURRENT_CALLS_MAX).boxed();
+        Ok(calls.concat().await)
+    }
+
+    /// Applies settlements in a partition that this node leads. The future completes after their
+    /// commit, and must be polled.
+    pub(super) fn settle_here(
+        &self,
+        queue: &QueueView,
+        partition: u32,
+        worker: &Worker,
+        settlements: Vec<v1::Settlement>,
+    ) -> BoxFuture<'static, Result<CallQueueResponse, BrokerError>> {
+        let begin = || {
+            self.check_fault(FaultPoint::Commit, &queue.topic)?;
+            let parsed = settlements.iter().map(parse_settlement).collect::<Result<_, _>>()?;
+            Ok::<_, BrokerError>(self.queues.partition(queue, partition)?.settle(worker, parsed))
+        };
+        let (settling, metrics) = (begin(), Arc::clone(&self.metrics));
+        Box::pin(async move {
+            let mut outcomes = settling?.await?.into_iter();
+            let mut response = CallQueueResponse::default();
+            for settlement in &settlements {
+                let mut done = 0;
+                for (receipt, outcome) in settlement.receipts.iter().zip(&mut outcomes) {
+                    match outcome {
+                        Outcome::Done => done += 1,
+                        Outcome::Stale => response.stale.push(*receipt),
+                        Outcome::Unconfirmed => response.unconfirmed.push(*receipt),
+                    }
+                }
+                metrics.queue_settled(action_name(settlement.action()), done);
+            }
+            metrics.queue_settled("stale", response.stale.len() as u64);
+            Ok(response)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settlement(action: SettleAction, messages: &[(u32, i64)]) -> v1::Settlement {
+        let receipt =
+            |&(partition, offset)| v1::QueueReceipt { partition, offset, ..Default::default() };
+        let receipts = messages.iter().map(receipt).collect();
+        v1::Settlement { action: action.into(), receipts, ..Default::default() }
+    }
+
+    #[test]
+    fn splitting_keeps_the_order_within_each_partition() {
+        use SettleAction::{Acknowledge, Extend};
+        let split = by_partition(vec![
+            settlement(Extend, &[(1, 9), (0, 5), (1, 2)]),
+            settlement(Acknowledge, &[]),
+            settlement(Acknowledge, &[(1, 9)]),
+        ]);
+        let expected = [
+            (0, vec![settlement(Extend, &[(0, 5)])]),
+            (1, vec![settlement(Extend, &[(1, 9), (1, 2)]), settlement(Acknowledge, &[(1, 9)])]),
+        ];
+        assert_eq!(split.unwrap(), expected.into());
+    }
+
+    #[test]
+    fn invalid_settlements_are_rejected_by_field() {
+        let delayed = |action, delay_ms| v1::Settlement { delay_ms, ..settlement(action, &[]) };
+        let cases = [
+            (settlement(SettleAction::Unspecified, &[]), "action"),
+            (settlement(SettleAction::Retry, &[(0, -1)]), "receipts"),
+            (settlement(SettleAction::Retry, &vec![(0, 0); RECEIPTS_MAX + 1]), "receipts"),
+            (delayed(SettleAction::Retry, Some(u64::MAX)), "delay_ms"),
+            (delayed(SettleAction::Extend, Some(1)), "delay_ms"),
+        ];
+        for (settlement, field) in cases {
+            let error = by_partition(vec![settlement]).unwrap_err().to_string();
+            assert!(error.starts_with(field), "{error}");
+        }
+    }
+}

@@ -1,0 +1,427 @@
+//! One worker's stream to this node: its pulls, its pending settlements, and what to tell it next.
+//!
+//! The protocol calls [`WorkSession::due`], which is safe to cancel, and then
+//! [`WorkSession::advance`], which is not.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use highwater_proto::queue::RECEIPTS_MAX;
+use highwater_proto::v1;
+use tokio::sync::watch;
+
+use super::delivery::{EMPTY_BACKOFF, bytes_max, parse_wait, payload_bytes};
+use super::settle::{SettleFailure, by_partition, failures, receipts};
+use super::{invalid, worker_name};
+use crate::access::Principal;
+use crate::budget::Reservation;
+use crate::cluster::{QueueView, SharedView};
+use crate::error::BrokerError;
+use crate::queues::{Demand, Disconnect, Worker};
+use crate::service::Service;
+use crate::service::quota_buckets::Limit;
+use crate::service::throttle::PrepaidQuota;
+
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a worker gets no messages, so that it becomes idle for one that must run alone.
+const DRAIN_MAX: Duration = Duration::from_secs(1);
+/// The stream is not read while this many settle requests, or receipts, await their commit.
+const PENDING_REQUESTS_MAX: usize = 1_024;
+const PENDING_RECEIPTS_MAX: usize = 4 * RECEIPTS_MAX;
+
+/// A message for the worker.
+pub(crate) enum WorkEvent {
+    Assignment(v1::WorkAssignment),
+    Ready,
+    /// Hold the reservation until the messages are sent.
+    Delivery(v1::WorkDelivery, Reservation),
+    Settled(u64, Vec<SettleFailure>),
+    Heartbeat,
+}
+
+/// A step that a session is ready to take.
+pub(crate) struct Due(Step);
+
+enum Step {
+    Acquire(Result<PrepaidQuota, BrokerError>),
+    ExpirePull,
+    Announce,
+    Settled(Settled),
+    Refresh,
+    Heartbeat,
+}
+
+/// The outcome of a settle request.
+struct Settled {
+    id: u64,
+    receipt_count: usize,
+    failures: Vec<SettleFailure>,
+}
+
+/// A pull that has no response yet.
+struct Pull {
+    count_max: usize,
+    bytes_max: u64,
+    expires_at: Duration,
+    is_busy_elsewhere: bool,
+    /// Set while the pull waits for the user's quota, which may outlast `expires_at`.
+    prepaying: Option<BoxFuture<'static, Result<PrepaidQuota, BrokerError>>>,
+}
+
+/// An estimate of what the worker holds from this node. It only decides when a message that has
+/// crashed other workers is delivered.
+#[derive(Debug, Default)]
+struct Holdings {
+    count: usize,
+    /// When every lock will have expired, unless it is extended.
+    expires_at: Duration,
+    /// Whether the worker holds a message that must run alone.
+    is_alone: bool,
+    /// Until then, the worker gets messages only once it is idle.
+    drain_until: Duration,
+}
+
+impl Holdings {
+    fn is_empty(&self, now: Duration) -> bool {
+        self.count == 0 || now >= self.expires_at
+    }
+
+    fn may_receive(&self, now: Duration, is_busy_elsewhere: bool) -> bool {
+        match self.is_empty(now) {
+            true => !is_busy_elsewhere || now >= self.drain_until,
+            false => !self.is_alone && now >= self.drain_until,
+        }
+    }
+
+    fn delivered(&mut self, now: Duration, delivery: &v1::WorkDelivery) {
+        let (held, added) = (if self.is_empty(now) { 0 } else { self.count }, delivery.messages.len());
+        self.count = held + added;
+        if added > 0 {
+            self.expires_at = now + Duration::from_millis(delivery.lock_ms);
+        }
+        self.is_alone = delivery.must_drain && added > 0 && held == 0;
+        let waits = delivery.must_drain && !self.is_alone;
+        self.drain_until = if waits { now + DRAIN_MAX } else { Duration::ZERO };
+    }
+
+    fn settled(&mut self, now: Duration, lock: Duration, settlement: &v1::Settlement) {
+        match settlement.action() {
+            v1::SettleAction::Extend => self.expires_at = now + lock,
+            _ => self.count = self.count.saturating_sub(settlement.receipts.len()),
+        }
+    }
+}
+
+/// A worker's session on this node. Dropping it without [`Self::close`] counts as a broken stream.
+pub(crate) struct WorkSession {
+    service: Arc<Service>,
+    principal: Principal,
+    queue: Arc<QueueView>,
+    worker: Worker,
+    stream_id: u64,
+    views: watch::Receiver<Arc<SharedView>>,
+    ready: watch::Receiver<BTreeSet<u32>>,
+    assignment: v1::WorkAssignment,
+    pull: Option<Pull>,
+    /// Whether the worker has been told of ready messages since its last pull.
+    is_announced: bool,
+    /// The partition that the next pull tries first.
+    next_partition: u32,
+    /// The end of the backoff after an empty delivery.
+    resume_at: Duration,
+    holdings: Holdings,
+    settling: FuturesUnordered<BoxFuture<'static, Settled>>,
+    pending_receipts: usize,
+    events: VecDeque<WorkEvent>,
+    last_event_at: Duration,
+    disconnect: Disconnect,
+}
+
+impl Service {
+    /// Starts the session of a worker's stream.
+    pub(crate) async fn open_work_session(
+        self: Arc<Self>,
+        principal: Principal,
+        open: &v1::WorkOpen,
+    ) -> Result<WorkSession, BrokerError> {
+        let queue = self.queue_to_consume(&principal, &open.queue, open.queue_id).await?;
+        if open.worker_id == 0 {
+            return Err(invalid("worker_id", "must be a random number other than 0"));
+        }
+        let chosen_name = open.client.as_ref().map_or("", |client| &client.client_id);
+        let worker = Worker::stream(open.worker_id, worker_name(&principal, chosen_name));
+        let mut session = WorkSession {
+            stream_id: self.queue_workers.add(queue.id, Arc::clone(&worker.name)),
+            views: self.node.watch_shared_view(),
+            ready: self.queues.watch_ready(queue.id),
+            assignment: v1::WorkAssignment::default(),
+            pull: None,
+            is_announced: false,
+            next_partition: 0,
+            resume_at: Duration::ZERO,
+            holdings: Holdings::default(),
+            settling: FuturesUnordered::new(),
+            pending_receipts: 0,
+            events: VecDeque::new(),
+            last_event_at: self.clock.monotonic(),
+            disconnect: Disconnect::Broken,
+            service: self,
+            principal,
+            queue,
+            worker,
+        };
+        session.refresh()?;
+        Ok(session)
+    }
+}
+
+impl WorkSession {
+    /// Whether to read another request. Not reading applies backpressure.
+    pub(crate) fn has_capacity(&self) -> bool {
+        self.settling.len() < PENDING_REQUESTS_MAX && self.pending_receipts < PENDING_RECEIPTS_MAX
+    }
+
+    /// Accepts a pull, which ends the previous one.
+    pub(crate) fn pull(&mut self, pull: &v1::WorkPull) -> Result<(), BrokerError> {
+        let wait = parse_wait(pull.wait_ms_max)?;
+        self.expire_pull();
+        self.is_announced = false;
+        self.pull = Some(Pull {
+            count_max: RECEIPTS_MAX.min(pull.count_max as usize),
+            bytes_max: bytes_max(pull.bytes_max),
+            expires_at: self.service.clock.monotonic() + wait,
+            is_busy_elsewhere: pull.is_busy_elsewhere,
+            prepaying: None,
+        });
+        if pull.count_max == 0 {
+            self.expire_pull();
+        }
+        Ok(())
+    }
+
+    /// Applies settlements. Their outcome becomes an event after the commit.
+    pub(crate) fn settle(&mut self, settle: v1::WorkSettle) -> Result<(), BrokerError> {
+        let v1::WorkSettle { id, settlements } = settle;
+        let receipt_count = receipts(&settlements).count();
+        let now = self.service.clock.monotonic();
+        let mut parts = Vec::new();
+        for (partition, settlements) in by_partition(settlements)? {
+            for settlement in &settlements {
+                self.holdings.settled(now, self.queue.settings.lock, settlement);
+            }
+            let sent: Vec<v1::QueueReceipt> = receipts(&settlements).collect();
+            let part = self.service.settle_here(&self.queue, partition, &self.worker, settlements);
+            parts.push(part.map(|response| failures(sent.into_iter(), response.map_err(Into::into))));
+        }
+        let settled = futures::future::join_all(parts).map(move |failures| Settled {
+            id,
+            receipt_count,
+            failures: failures.into_iter().flatten().collect(),
+        });
+        self.pending_receipts += receipt_count;
+        self.settling.push(settled.boxed());
+        Ok(())
+    }
+
+    /// Finishes the pending settlements. Dropping the session then releases the worker's messages
+    /// without counting a failure.
+    pub(crate) async fn close(&mut self) {
+        self.expire_pull();
+        while let Some(settled) = self.settling.next().await {
+            self.report(settled);
+        }
+        self.disconnect = Disconnect::Clean;
+    }
+
+    /// Waits for the next step. Safe to cancel.
+    pub(crate) async fn due(&mut self) -> Due {
+        loop {
+            let now = self.service.clock.monotonic();
+            if let Some(step) = self.step_without_waiting(now) {
+                return Due(step);
+            }
+            // The other deadlines, of `holdings`, need no more precision than the heartbeat.
+            let pull_ends = self.pull.as_ref().map_or(Duration::ZERO, |pull| pull.expires_at);
+            let deadlines = [self.resume_at, pull_ends].into_iter().filter(|time| *time > now);
+            let wake_at = deadlines.fold(self.last_event_at + HEARTBEAT_INTERVAL, Duration::min);
+            let prepaying = self.pull.as_mut().and_then(|pull| pull.prepaying.as_mut());
+            tokio::select! {
+                biased;
+                Some(settled) = self.settling.next() => return Due(Step::Settled(settled)),
+                Some(prepaid) = futures::future::OptionFuture::from(prepaying) => {
+                    return Due(Step::Acquire(prepaid));
+                }
+                Ok(()) = self.views.changed() => return Due(Step::Refresh),
+                Ok(()) = self.ready.changed() => {}
+                () = tokio::time::sleep(wake_at.saturating_sub(now)) => {}
+            }
+        }
+    }
+
+    fn step_without_waiting(&mut self, now: Duration) -> Option<Step> {
+        let is_busy_elsewhere = self.pull.as_ref().is_some_and(|pull| pull.is_busy_elsewhere);
+        let has_messages = !self.ready.borrow_and_update().is_empty()
+            && now >= self.resume_at
+            && self.holdings.may_receive(now, is_busy_elsewhere);
+        match &mut self.pull {
+            Some(Pull { prepaying: Some(_), .. }) => {}
+            Some(pull) if has_messages => {
+                if self.service.quota_rate(&self.principal, Limit::ConsumeBytes).is_none() {
+                    return Some(Step::Acquire(Ok(PrepaidQuota::default())));
+                }
+                let (service, principal) = (Arc::clone(&self.service), self.principal.clone());
+                let bytes_max = pull.bytes_max;
+                let prepaying = async move { service.prepay_read(&principal, bytes_max).await };
+                pull.prepaying = Some(prepaying.boxed());
+            }
+            Some(pull) if now >= pull.expires_at => return Some(Step::ExpirePull),
+            None if has_messages && !self.is_announced => return Some(Step::Announce),
+            _ => {}
+        }
+        (now >= self.last_event_at + HEARTBEAT_INTERVAL).then_some(Step::Heartbeat)
+    }
+
+    /// Takes a step. An error ends the stream.
+    pub(crate) async fn advance(&mut self, Due(step): Due) -> Result<(), BrokerError> {
+        match step {
+            Step::Acquire(prepaid) => self.acquire(prepaid?).await?,
+            Step::ExpirePull => {
+                if self.pull.as_ref().is_some_and(|pull| pull.is_busy_elsewhere) {
+                    self.back_off_while_draining();
+                }
+                self.expire_pull();
+            }
+            Step::Announce => {
+                self.is_announced = true;
+                self.events.push_back(WorkEvent::Ready);
+            }
+            Step::Settled(settled) => self.report(settled),
+            Step::Refresh => self.refresh()?,
+            Step::Heartbeat => {
+                // A replica may learn that it leads without a change of the view.
+                self.refresh()?;
+                self.events.push_back(WorkEvent::Heartbeat);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the next message to send. Send all of them after each request or step.
+    pub(crate) fn next_event(&mut self) -> Option<WorkEvent> {
+        let event = self.events.pop_front()?;
+        self.last_event_at = self.service.clock.monotonic();
+        Some(event)
+    }
+
+    async fn acquire(&mut self, prepaid: PrepaidQuota) -> Result<(), BrokerError> {
+        let Some(mut pull) = self.pull.take() else { return Ok(()) };
+        let (service, queue) = (Arc::clone(&self.service), Arc::clone(&self.queue));
+        let (memory, bytes_max) = service.reserve_delivery(&queue.topic, prepaid.cap(pull.bytes_max));
+        let is_idle = !pull.is_busy_elsewhere && self.holdings.is_empty(service.clock.monotonic());
+        let demand = Demand { count_max: pull.count_max, bytes_max, is_idle };
+        let worker = self.worker.clone();
+        let delivery = service.acquire_here(&queue, &worker, demand, self.next_partition).await?;
+        service.reconcile_quota(prepaid, || payload_bytes(&delivery.messages) as u64);
+        let now = service.clock.monotonic();
+        self.holdings.delivered(now, &delivery);
+        match delivery.messages.last().and_then(|message| message.receipt) {
+            Some(last) => self.next_partition = last.partition + 1,
+            // Other workers took the messages, unless a partition wrongly seems ready.
+            None if !self.ready.borrow().is_empty() => self.resume_at = now + EMPTY_BACKOFF,
+            None => {}
+        }
+        if delivery.messages.is_empty() && !delivery.must_drain {
+            pull.prepaying = None;
+            self.pull = Some(pull);
+            return Ok(());
+        }
+        let memory = service.cover_delivery(&queue.topic, memory, &delivery.messages).await?;
+        self.events.push_back(WorkEvent::Delivery(delivery, memory));
+        Ok(())
+    }
+
+    /// Delays the next announcement, which a worker that must drain would follow in vain.
+    fn back_off_while_draining(&mut self) {
+        let now = self.service.clock.monotonic();
+        if now < self.holdings.drain_until {
+            self.resume_at = now + EMPTY_BACKOFF;
+        }
+    }
+
+    fn expire_pull(&mut self) {
+        if self.pull.take().is_some() {
+            let empty = WorkEvent::Delivery(v1::WorkDelivery::default(), Reservation::default());
+            self.events.push_back(empty);
+        }
+    }
+
+    fn report(&mut self, settled: Settled) {
+        self.pending_receipts -= settled.receipt_count;
+        self.events.push_back(WorkEvent::Settled(settled.id, settled.failures));
+    }
+
+    /// Sends the assignment if it has changed. Fails if the queue or its topic was deleted.
+    fn refresh(&mut self) -> Result<(), BrokerError> {
+        let service = &self.service;
+        self.queue = service.queue(&self.queue.name, self.queue.id)?;
+        let assignment = v1::WorkAssignment {
+            broker: Some(service.broker_info()),
+            queue: Some(service.queue_message(&self.queue)),
+            partitions: service.partitions_led(&*service.queue_topic(&self.queue)?),
+        };
+        if assignment != self.assignment {
+            self.events.push_back(WorkEvent::Assignment(assignment.clone()));
+            self.assignment = assignment;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for WorkSession {
+    fn drop(&mut self) {
+        let how = std::mem::replace(&mut self.disconnect, Disconnect::Broken);
+        self.service.queues.disconnect(self.queue.id, &self.worker, how);
+        self.service.queue_workers.remove(self.queue.id, self.stream_id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LOCK: Duration = Duration::from_secs(30);
+
+    fn delivery(count: usize, must_drain: bool) -> v1::WorkDelivery {
+        v1::WorkDelivery { messages: vec![Default::default(); count], lock_ms: 30_000, must_drain }
+    }
+
+    fn settlement(action: v1::SettleAction) -> v1::Settlement {
+        let receipts = vec![Default::default()];
+        v1::Settlement { action: action.into(), receipts, ..Default::default() }
+    }
+
+    #[test]
+    fn message_that_runs_alone_blocks_others_until_it_is_settled_or_expires() {
+        let (mut holdings, start) = (Holdings::default(), Duration::ZERO);
+        holdings.delivered(start, &delivery(1, true));
+        assert!(!holdings.may_receive(LOCK / 2, false) && holdings.may_receive(LOCK, false));
+        holdings.settled(LOCK / 2, LOCK, &settlement(v1::SettleAction::Extend));
+        assert!(!holdings.may_receive(LOCK, false));
+        holdings.settled(LOCK, LOCK, &settlement(v1::SettleAction::Acknowledge));
+        assert!(holdings.may_receive(LOCK, true));
+    }
+
+    #[test]
+    fn busy_worker_drains_until_it_is_idle_but_not_forever() {
+        let (mut holdings, start) = (Holdings::default(), Duration::ZERO);
+        holdings.delivered(start, &delivery(1, false));
+        holdings.delivered(start, &delivery(0, true));
+        assert!(!holdings.may_receive(start, false) && holdings.may_receive(DRAIN_MAX, false));
+        holdings.settled(start, LOCK, &settlement(v1::SettleAction::Retry));
+        assert!(holdings.may_receive(start, false) && !holdings.may_receive(start, true));
+    }
+}

@@ -36,6 +36,8 @@ PAGES = [
     "/groups/billing",
     "/groups/billing/reset?topic=orders&to=start",
     "/groups/billing/delete",
+    "/queues",
+    "/queues/charges",
     "/transactions",
     "/transactions/billing-1",
     "/transactions/billing-1/abort",
@@ -59,9 +61,11 @@ class Pages(BrowserTest):
         create_topic("billing.dead-letter")
         dead_letter("billing", "orders", orders[0])
         cli("consume", "orders", "-g", "billing", "-n", "100")
+        cli("queue", "create", "charges", "--topic", "orders")
+        cli("consume", "--queue", "charges", "-n", "3", "--retry-after", "1h")
         add_user("anna", "consume topic orders")
         cli("quota", "set", "anna", "requests_per_s=100")
-        for path in ("/groups/billing", "/users/anna"):
+        for path in ("/groups/billing", "/queues/charges", "/users/anna"):
             on_every_node(path)
         page = self.open("/")
         # A hidden page does not refresh itself, so it stays as it is during a check.

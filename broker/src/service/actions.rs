@@ -28,6 +28,8 @@ pub(crate) enum Action<'a> {
     ResetGroup(&'a str),
     DeleteGroup(&'a str),
     AbortTransaction(&'a str),
+    /// Change a queue's settings or messages.
+    ChangeQueue(&'a str),
 }
 
 impl Action<'_> {
@@ -41,7 +43,7 @@ impl Service {
     /// Whether `principal` has the permissions for `action`. Records nothing.
     pub(crate) fn permits(&self, principal: &Principal, action: Action<'_>) -> bool {
         use Operation as Op;
-        use Resource::{Cluster, Group, Topic, Transaction};
+        use Resource::{Cluster, Group, Queue, Topic, Transaction};
         let has = |operation, resource| self.is_allowed(principal, operation, resource);
         match action {
             Action::SeeCluster => has(Op::DESCRIBE, Cluster),
@@ -63,6 +65,7 @@ impl Service {
             Action::CommitOffsets(group) => has(Op::READ, Group(group)),
             Action::ResetGroup(group) => has(Op::ALTER, Group(group)),
             Action::DeleteGroup(group) => has(Op::DELETE, Group(group)),
+            Action::ChangeQueue(queue) => has(Op::ALTER, Queue(queue)),
             Action::AbortTransaction(name) => {
                 has(Op::ALTER, Transaction(name)) || has(Op::WRITE, Transaction(name))
             }

@@ -6,7 +6,9 @@
 mod conditions;
 mod groups;
 mod listing;
+mod messages;
 mod publish;
+mod queues;
 mod read;
 mod schedules;
 mod topics;
@@ -28,6 +30,10 @@ use super::{Web, forwarded};
 
 const GROUPS_PATH: &str = "/v1/groups";
 const GROUP_PATH: &str = "/v1/groups/{group}";
+const QUEUES_PATH: &str = "/v1/queues";
+const QUEUE_PATH: &str = "/v1/queues/{queue}";
+const RECEIVE_PATH: &str = "/v1/queues/{queue}/receive";
+const ACKNOWLEDGE_PATH: &str = "/v1/queues/{queue}/acknowledge";
 const SCHEDULES_PATH: &str = "/v1/schedules";
 const SCHEDULE_PATH: &str = "/v1/schedules/{id}";
 const TOPICS_PATH: &str = "/v1/topics";
@@ -47,6 +53,9 @@ pub(super) fn routes() -> Router<Arc<Web>> {
     let topic = get(topics::describe)
         .merge(on(MethodFilter::PATCH, topics::change))
         .merge(on(MethodFilter::DELETE, topics::delete));
+    let queue = get(queues::describe)
+        .merge(on(MethodFilter::PATCH, queues::change))
+        .merge(on(MethodFilter::DELETE, queues::delete));
     Router::new()
         .route(TOPICS_PATH, get(topics::list).merge(post(topics::create)))
         .route(TOPIC_PATH, topic)
@@ -55,6 +64,10 @@ pub(super) fn routes() -> Router<Arc<Web>> {
         .route(COMMIT_PATH, post(read::commit))
         .route(GROUPS_PATH, get(groups::list))
         .route(GROUP_PATH, get(groups::describe))
+        .route(QUEUES_PATH, get(queues::list).merge(post(queues::create)))
+        .route(QUEUE_PATH, queue)
+        .route(RECEIVE_PATH, post(messages::receive))
+        .route(ACKNOWLEDGE_PATH, post(messages::acknowledge))
         .route(SCHEDULES_PATH, get(schedules::list))
         .route(SCHEDULE_PATH, on(MethodFilter::DELETE, schedules::cancel))
         .route(ASK_PATH, post(ask))
@@ -103,6 +116,10 @@ mod tests {
             GROUPS_PATH,
             GROUP_PATH,
             OPENAPI_PATH,
+            QUEUES_PATH,
+            QUEUE_PATH,
+            ACKNOWLEDGE_PATH,
+            RECEIVE_PATH,
             SCHEDULES_PATH,
             SCHEDULE_PATH,
             ASK_PATH,

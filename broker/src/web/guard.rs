@@ -162,6 +162,9 @@ fn metric_label(method: &Method, path: &str) -> &'static str {
     match (segments.next(), segments.nth(1), method.is_safe()) {
         _ if method == Method::OPTIONS => "http/preflight",
         (Some("groups"), ..) => "http/groups",
+        (Some("queues"), Some("receive"), _) => "http/receive",
+        (Some("queues"), Some("acknowledge"), _) => "http/acknowledge",
+        (Some("queues"), ..) => "http/queues",
         (Some("topics"), None, _) => "http/topics",
         (.., true) => "http/read",
         (Some("services"), ..) => "http/ask",

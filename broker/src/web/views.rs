@@ -149,7 +149,7 @@ impl<'a> RecordView<'a> {
         }
     }
 
-    fn with_json_value(self, record: &'a v1::FetchedRecord) -> Self {
+    pub(super) fn with_json_value(self, record: &'a v1::FetchedRecord) -> Self {
         let value =
             record.value.as_deref().and_then(embeddable_json).map(Text::Json).or(self.value);
         let value_format = value.as_ref().map(|value| match value {

@@ -66,6 +66,16 @@ impl Service {
     ) -> Result<Creation, BrokerError> {
         self.queues_view()?;
         reject_internal_topic(&request.topic)?;
+        let image = QueueImage {
+            name: request.name.clone(),
+            topic: request.topic.clone(),
+            settings: request.settings.clone(),
+            start: request.start,
+            start_offsets: request.start_offsets.clone(),
+            ..QueueImage::default()
+        };
+        // This precedes the topic's lookup, so that a plan can check a queue of a future topic.
+        let mut queue = QueueView::new(image)?;
         // Another node may only just have created the topic, or deleted a queue of this name.
         self.node.confirm_metadata().await?;
         let topic = self.node.topic(&request.topic, "")?;
@@ -76,15 +86,7 @@ impl Service {
             select_partitions(&topic, Some(*partition))?;
             parse_offset("start_offsets", *offset)?;
         }
-        let queue = QueueView::new(QueueImage {
-            name: request.name.clone(),
-            topic: topic.name.clone(),
-            topic_id: topic.id.clone(),
-            settings: request.settings.clone(),
-            start: request.start,
-            start_offsets: request.start_offsets.clone(),
-            ..QueueImage::default()
-        })?;
+        queue.topic_id.clone_from(&topic.id);
         let view = self.queues_view()?;
         match view.queues.get(&request.name) {
             Some(found) if request.if_not_exists && found.topic == topic.name => {

@@ -15,8 +15,10 @@ use super::{count_or, invalid, select_partitions};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::{NodeId, QueueId, QueueView};
+use crate::error::BrokerError;
 use crate::join::join_all;
 use crate::metrics::QueueFigures;
+use crate::queues::QueuePartition;
 use crate::service::visible_cluster::count;
 use crate::service::{CallError, Service};
 
@@ -42,6 +44,16 @@ const STATES_BY_URGENCY: [State; 10] = [
     State::Delayed,
     State::CaughtUp,
 ];
+
+/// How much a description includes. Each level includes the earlier ones.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+enum Detail {
+    Counts,
+    /// The workers, and the age of the oldest message.
+    Workers,
+    /// Which messages are finished, for a backup.
+    Progress,
+}
 
 /// Adds up the partitions of a described queue.
 pub(crate) fn summarize(described: &v1::QueueServiceGetResponse) -> v1::QueueSummary {
@@ -87,10 +99,11 @@ impl Service {
     ) -> Result<v1::QueueServiceGetResponse, CallError> {
         self.authorize(principal, Right::See, Resource::Queue(&request.name))?;
         let queue = self.find_queue(&request.name, 0).await?;
-        Ok(match request.definition_only {
-            true => self.merge_reports(&queue, None),
-            false => self.describe_queue_unchecked(&queue).await,
-        })
+        if request.definition_only {
+            return Ok(self.merge_reports(&queue, None));
+        }
+        let detail = if request.with_progress { Detail::Progress } else { Detail::Workers };
+        Ok(self.describe_queues(&[queue], detail).await.pop().unwrap_or_default())
     }
 
     pub(crate) async fn list_queues(
@@ -110,7 +123,7 @@ impl Service {
         let has_more = page.len() > count_max;
         page.truncate(count_max);
         let queues = if request.with_counts {
-            self.describe_queues(&page, false).await.iter().map(summarize).collect()
+            self.describe_queues(&page, Detail::Counts).await.iter().map(summarize).collect()
         } else {
             let definitions = page.iter().map(|queue| Some(self.queue_message(queue)));
             definitions.map(|queue| v1::QueueSummary { queue, ..Default::default() }).collect()
@@ -118,24 +131,31 @@ impl Service {
         Ok(v1::QueueServiceListResponse { queues, has_more })
     }
 
+    /// Returns the queue whose default dead-letter topic is `topic`, if `principal` may see it.
+    pub(crate) fn queue_of_dead_letters(&self, principal: &Principal, topic: &str) -> Option<String> {
+        let queue = self.queue(topic.rsplit_once('.')?.0, 0).ok()?;
+        let is_target = queue.settings.dead_letter_target() == Some(topic);
+        (is_target && self.may_see(principal, Resource::Queue(&queue.name))).then(|| queue.name.clone())
+    }
+
     pub(in crate::service) async fn describe_queue_unchecked(
         &self,
         queue: &Arc<QueueView>,
     ) -> v1::QueueServiceGetResponse {
-        self.describe_queues(std::slice::from_ref(queue), true).await.pop().unwrap_or_default()
+        self.describe_queues(std::slice::from_ref(queue), Detail::Workers).await.pop().unwrap_or_default()
     }
 
     /// Describes queues with one call to each node that leads one of their partitions.
     async fn describe_queues(
         &self,
         queues: &[Arc<QueueView>],
-        with_details: bool,
+        detail: Detail,
     ) -> Vec<v1::QueueServiceGetResponse> {
         let mut nodes: BTreeSet<NodeId> = BTreeSet::new();
         for topic in queues.iter().filter_map(|queue| self.queue_topic(queue).ok()) {
             nodes.extend(self.live_leaders(&topic));
         }
-        let request = Some(Request::Describe(selection(queues, with_details)));
+        let request = Some(Request::Describe(selection(queues, detail)));
         let call = &CallQueueRequest { request, ..CallQueueRequest::default() };
         let calls = nodes.into_iter().map(|node| async move {
             let response = tokio::time::timeout(NODE_WAIT_MAX, self.call_node(node, call.clone()));
@@ -193,8 +213,7 @@ impl Service {
             let Ok(topic) = self.queue_topic(&queue) else { continue };
             for partition in self.partitions_led(&topic) {
                 let Ok(led) = self.queues.partition(&queue, partition) else { continue };
-                let with_details = request.with_details;
-                calls.push(async move { (id, led.describe(with_details).await) }.boxed());
+                calls.push(describe_partition(led, &request).map(move |it| (id, it)).boxed());
             }
             let idle = |name: Arc<str>| v1::QueueWorker { name: name.to_string(), in_flight: 0 };
             let connected = self.queue_workers.names(id).into_iter().map(idle);
@@ -264,7 +283,7 @@ impl Service {
     /// Returns the figures of the queues in the partitions that this node leads.
     pub(in crate::service) async fn queue_metrics(&self) -> Vec<QueueFigures> {
         let queues: Vec<Arc<QueueView>> = self.node.shared_view().queues.values().cloned().collect();
-        let mut described = self.describe_here(selection(&queues, true)).await;
+        let mut described = self.describe_here(selection(&queues, Detail::Workers)).await;
         let now_ms = self.clock.wall_ms();
         let figures = queues.iter().filter_map(|queue| {
             let partitions = described.remove(&queue.id)?.partitions;
@@ -281,7 +300,18 @@ impl Service {
     }
 }
 
-fn selection(queues: &[Arc<QueueView>], with_details: bool) -> DescribeQueues {
+async fn describe_partition(
+    led: QueuePartition,
+    request: &DescribeQueues,
+) -> Result<(v1::QueuePartition, Vec<v1::QueueWorker>), BrokerError> {
+    let (mut partition, workers) = led.describe(request.with_details).await?;
+    if request.with_progress {
+        partition.progress = Some(led.progress().await?);
+    }
+    Ok((partition, workers))
+}
+
+fn selection(queues: &[Arc<QueueView>], detail: Detail) -> DescribeQueues {
     let queues = queues.iter().map(|queue| (queue.name.clone(), queue.id)).collect();
-    DescribeQueues { queues, with_details }
+    DescribeQueues { queues, with_details: detail >= Detail::Workers, with_progress: detail >= Detail::Progress }
 }

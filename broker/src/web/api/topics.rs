@@ -233,7 +233,7 @@ pub(super) async fn delete(
 }
 
 /// Returns the settings that are not null, as text.
-fn settings(config: &BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, HttpError> {
+pub(super) fn settings(config: &BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, HttpError> {
     let setting = |(key, value): (&String, &Value)| match value {
         Value::Null => None,
         Value::String(text) => Some(Ok((key.clone(), text.clone()))),
@@ -246,7 +246,7 @@ fn settings(config: &BTreeMap<String, Value>) -> Result<BTreeMap<String, String>
 }
 
 /// Returns the settings that are to have their default.
-fn null_keys(config: &BTreeMap<String, Value>) -> Vec<String> {
+pub(super) fn null_keys(config: &BTreeMap<String, Value>) -> Vec<String> {
     config.iter().filter(|(_, value)| value.is_null()).map(|(key, _)| key.clone()).collect()
 }
 

@@ -92,6 +92,7 @@ pub(super) async fn show(
     };
     let markup = html! {
         @if dead_letters::is_topic(&topic.name) {
+            (dead_letters::queue_notice(web, caller, &topic.name))
             (requeue::report(parameters.text("returned").unwrap_or_default()))
             (dead_letters::tabs(topic, returned, counts, query.state, &query.selection()))
         }

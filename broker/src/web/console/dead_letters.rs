@@ -109,6 +109,19 @@ pub(super) async fn look_up(web: &Web, caller: &Caller, topic: &str) -> Option<R
     tokio::time::timeout(LOOKUP_TIMEOUT, returned).await.ok()?.ok()
 }
 
+/// Points to the queue that writes these letters, if there is one.
+pub(super) fn queue_notice(web: &Web, caller: &Caller, topic: &str) -> Markup {
+    html! {
+        @if let Some(queue) = web.service.queue_of_dead_letters(&caller.principal, topic) {
+            p.notice {
+                "These letters are from the queue " a href=(paths::queue(&queue, "")) { (queue) } ". "
+                "Redrive them there: returning one here publishes a copy that every reader of the topic sees, "
+                "and the states below do not reflect redrives."
+            }
+        }
+    }
+}
+
 /// Renders the links that select letters by state. `selection` is the query string that they keep.
 pub(super) fn tabs(
     topic: &v1::Topic,
@@ -166,7 +179,10 @@ pub(super) async fn waiting(
     topics: &[Arc<TopicView>],
 ) -> Vec<WaitingLetters> {
     let now = web.service.clock.monotonic();
-    let mut outdated = topics.to_vec();
+    // A queue records its redrives itself, so its letters would seem to wait forever.
+    let mut topics = topics.to_vec();
+    topics.retain(|it| web.service.queue_of_dead_letters(&caller.principal, &it.name).is_none());
+    let mut outdated = topics.clone();
     {
         let mut recent = web.waiting_counts.0.lock();
         recent.retain(|_, (_, taken_at)| now < *taken_at + COUNT_AGE_MAX);

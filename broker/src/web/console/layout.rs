@@ -16,6 +16,7 @@ const SECTIONS: &[(&str, &str, Option<Action<'_>>)] = &[
     ("/", "Overview", None),
     ("/topics", "Topics", None),
     ("/groups", "Groups", None),
+    ("/queues", "Queues", None),
     ("/transactions", "Transactions", None),
     ("/clients", "Clients", None),
     ("/nodes", "Nodes", Some(Action::SeeCluster)),

@@ -27,6 +27,9 @@ mod paths;
 mod payload;
 mod progress;
 mod publish;
+mod queue;
+mod queue_changes;
+mod queues;
 mod quotas;
 mod rates;
 mod rebalance;
@@ -61,6 +64,7 @@ use crate::service::Action;
 pub(super) use browse::Downloads;
 pub(super) use dead_letters::WaitingCounts;
 pub(super) use sub_path::add_prefix;
+pub(super) use text::URL_ENCODE_SET;
 
 /// The result of a page handler.
 type PageResult = Result<Html<String>, HttpError>;
@@ -99,6 +103,8 @@ pub(super) fn routes(web: &Arc<Web>) -> Router<Arc<Web>> {
             "/groups/{group}/delete",
             get(group_changes::preview_deletion).merge(post(group_changes::delete)),
         )
+        .route("/queues", get(queues::show))
+        .route("/queues/{name}", get(queue::show).merge(post(queue_changes::change)))
         .route("/transactions", get(transactions::show))
         .route("/transactions/{name}", get(transaction::show))
         .route(

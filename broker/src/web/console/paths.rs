@@ -1,4 +1,4 @@
-//! The paths of the pages of topics and events.
+//! The paths of the pages of topics, events and queues.
 
 use super::text::url_encode;
 
@@ -9,4 +9,8 @@ pub(super) fn topic(name: &str, end: &str) -> String {
 
 pub(super) fn event(topic_name: &str, partition: u32, offset: i64) -> String {
     topic(topic_name, &format!("/{partition}/{offset}"))
+}
+
+pub(super) fn queue(name: &str, end: &str) -> String {
+    format!("/queues/{}{end}", url_encode(name))
 }

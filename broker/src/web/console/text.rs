@@ -9,7 +9,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use prost_types::Timestamp;
 
 /// The characters to percent-encode: all except the unreserved ones of RFC 3986.
-const URL_ENCODE_SET: &AsciiSet =
+pub(in crate::web) const URL_ENCODE_SET: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Percent-encodes a name for a URL.

@@ -1,0 +1,244 @@
+//! Receiving a queue's messages, and settling them by their receipts.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::http::{Uri, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use highwater_proto::quantity::parse_duration;
+use highwater_proto::queue::RECEIPTS_MAX;
+use highwater_proto::v1::{self, SettleAction};
+use serde::{Deserialize, Serialize};
+
+use super::listing::page_size;
+use super::{duration_parameter, query};
+use crate::web::caller::{Caller, PathParams};
+use crate::web::http_error::HttpError;
+use crate::web::parameters::Parameters;
+use crate::web::views::RecordView;
+use crate::web::{Web, json};
+
+const RECEIVE_PARAMETERS: [&str; 4] = ["max", "wait", "format", "worker"];
+
+#[derive(Serialize)]
+struct DeliveryView<'a> {
+    messages: Vec<MessageView<'a>>,
+    lock_ms: u64,
+}
+
+#[derive(Serialize)]
+struct MessageView<'a> {
+    receipt: String,
+    delivery_count: u32,
+    #[serde(flatten)]
+    record: RecordView<'a>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct AcknowledgeRequest {
+    acknowledge: Vec<Item>,
+    retry: Vec<Item>,
+    reject: Vec<Item>,
+    extend: Vec<Item>,
+    release: Vec<Item>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected a receipt, or an object with receipt, reason and delay")]
+enum Item {
+    Receipt(String),
+    Detailed(DetailedItem),
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct DetailedItem {
+    receipt: String,
+    reason: Option<String>,
+    delay: Option<String>,
+}
+
+#[derive(Serialize)]
+struct OutcomesView<'a> {
+    outcomes: Vec<OutcomeView<'a>>,
+}
+
+#[derive(Serialize)]
+struct OutcomeView<'a> {
+    receipt: &'a str,
+    action: &'static str,
+    ok: bool,
+    /// The fields of a problem details object, unless `ok`.
+    #[serde(flatten)]
+    error: Option<&'a HttpError>,
+}
+
+fn format_receipt(receipt: &v1::QueueReceipt) -> String {
+    let v1::QueueReceipt { partition, offset, delivery_id, generation } = receipt;
+    format!("{partition}-{offset}-{generation:x}-{delivery_id:x}")
+}
+
+fn parse_receipt(text: &str) -> Option<v1::QueueReceipt> {
+    let mut parts = text.splitn(4, '-');
+    let receipt = v1::QueueReceipt {
+        partition: parts.next()?.parse().ok()?,
+        offset: parts.next()?.parse().ok()?,
+        generation: u64::from_str_radix(parts.next()?, 16).ok()?,
+        delivery_id: u64::from_str_radix(parts.next()?, 16).ok()?,
+    };
+    // One spelling for each receipt, so that repeats can be found by their text.
+    (format_receipt(&receipt) == text).then_some(receipt)
+}
+
+pub(super) async fn receive(
+    State(web): State<Arc<Web>>,
+    PathParams(queue): PathParams<String>,
+    caller: Caller,
+    uri: Uri,
+) -> Result<Response, HttpError> {
+    let parameters = Parameters::read(query(&uri), &RECEIVE_PARAMETERS)?;
+    let count_max = parameters.non_empty("max").map_or(Ok(1), |_| page_size(&parameters))?;
+    let wait = duration_parameter(&parameters, "wait")?.unwrap_or_default();
+    let embeds_json = match parameters.non_empty("format") {
+        None | Some("text") => false,
+        Some("json") => true,
+        Some(_) => return Err(HttpError::invalid("format", "must be text or json")),
+    };
+    let request = v1::QueueServiceReceiveRequest {
+        queue,
+        count_max: u32::try_from(count_max).unwrap_or(u32::MAX),
+        wait_ms_max: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
+        worker: parameters.text("worker").unwrap_or_default().to_owned(),
+        ..Default::default()
+    };
+    let (received, memory) = web.service.receive_messages(&caller.principal, request).await?;
+    let messages = received.messages.iter().filter_map(|message| {
+        let (receipt, record) = (message.receipt?, message.record.as_ref()?);
+        let view = RecordView::new(&received.topic, receipt.partition, record);
+        Some(MessageView {
+            receipt: format_receipt(&receipt),
+            delivery_count: message.delivery_count,
+            record: if embeds_json { view.with_json_value(record) } else { view },
+        })
+    });
+    let view = DeliveryView { messages: messages.collect(), lock_ms: received.lock_ms };
+    // As for a page of events, the records' reservation usually covers their text.
+    let (budget, covered_bytes) = (&web.service.read_limits.json, 2 * memory.bytes_max());
+    let (text, reserved) = json::render(budget, &received.topic, &view, covered_bytes).await?;
+    let memory = if reserved.is_empty() { memory } else { reserved };
+    let body = Arc::new(memory).attach(Bytes::from(text));
+    Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
+}
+
+/// A receipt of a request, and what to do with it.
+struct Requested {
+    action: SettleAction,
+    list: &'static str,
+    item: DetailedItem,
+}
+
+impl AcknowledgeRequest {
+    fn flatten(self) -> Vec<Requested> {
+        let lists = [
+            (SettleAction::Acknowledge, "acknowledge", self.acknowledge),
+            (SettleAction::Retry, "retry", self.retry),
+            (SettleAction::Reject, "reject", self.reject),
+            (SettleAction::Extend, "extend", self.extend),
+            (SettleAction::Release, "release", self.release),
+        ];
+        let mut requested = Vec::new();
+        for (action, list, items) in lists {
+            requested.extend(items.into_iter().map(|item| {
+                let item = match item {
+                    Item::Receipt(receipt) => DetailedItem { receipt, ..DetailedItem::default() },
+                    Item::Detailed(item) => item,
+                };
+                Requested { action, list, item }
+            }));
+        }
+        requested
+    }
+}
+
+/// Returns one settlement for each distinct, well-formed receipt.
+fn settlements(requested: &[Requested]) -> Result<Vec<v1::Settlement>, HttpError> {
+    if requested.len() > RECEIPTS_MAX {
+        return Err(HttpError::invalid("body", format!("may have at most {RECEIPTS_MAX} receipts")));
+    }
+    let (mut seen, mut settlements) = (HashMap::new(), Vec::new());
+    for Requested { action, list, item } in requested {
+        let delay = item.delay.as_deref().map(|text| {
+            parse_duration(text).ok_or_else(|| HttpError::invalid("delay", "needs a unit, as in 30s"))
+        });
+        let delay_ms = delay.transpose()?.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
+        if item.reason.is_some() && !matches!(action, SettleAction::Retry | SettleAction::Reject) {
+            return Err(HttpError::invalid("reason", "applies only to a retry or a reject"));
+        }
+        let Some(receipt) = parse_receipt(&item.receipt) else { continue };
+        match seen.entry(&item.receipt) {
+            Entry::Vacant(entry) => _ = entry.insert(list),
+            Entry::Occupied(entry) if *entry.get() == list => continue,
+            Entry::Occupied(entry) => {
+                let why = format!("receipt {} is also in '{}'", item.receipt, entry.get());
+                return Err(HttpError::invalid(list, why));
+            }
+        }
+        let (action, reason) = (i32::from(*action), item.reason.clone().unwrap_or_default());
+        settlements.push(v1::Settlement { action, receipts: vec![receipt], reason, delay_ms });
+    }
+    Ok(settlements)
+}
+
+pub(super) async fn acknowledge(
+    State(web): State<Arc<Web>>,
+    PathParams(queue): PathParams<String>,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, HttpError> {
+    let (head, body) = request.into_parts();
+    Parameters::read(query(&head.uri), &[])?;
+    let requested = web.read_json::<AcknowledgeRequest>(&head.headers, body).await?.flatten();
+    let settlements = settlements(&requested)?;
+    let request = v1::QueueServiceAcknowledgeRequest { queue, queue_id: 0, settlements };
+    let failures = web.service.acknowledge_messages(&caller.principal, request).await?;
+    let failures: Vec<(Vec<v1::QueueReceipt>, HttpError)> =
+        failures.into_iter().map(|failure| (failure.receipts, failure.error.into())).collect();
+    let mut errors: HashMap<v1::QueueReceipt, &HttpError> = HashMap::new();
+    for (receipts, error) in &failures {
+        errors.extend(receipts.iter().map(|receipt| (*receipt, error)));
+    }
+    let malformed = HttpError::invalid("receipt", "is not a receipt that 'receive' returned");
+    let outcomes = requested.iter().map(|Requested { list, item, .. }| {
+        let receipt = parse_receipt(&item.receipt);
+        let error = receipt.map_or(Some(&malformed), |receipt| errors.get(&receipt).copied());
+        OutcomeView { receipt: &item.receipt, action: list, ok: error.is_none(), error }
+    });
+    Ok(Json(OutcomesView { outcomes: outcomes.collect() }).into_response())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn receipts_round_trip(partition: u32, offset in 0..=i64::MAX, delivery_id: u64, generation: u64) {
+            let receipt = v1::QueueReceipt { partition, offset, delivery_id, generation };
+            prop_assert_eq!(parse_receipt(&format_receipt(&receipt)), Some(receipt));
+        }
+    }
+
+    #[test]
+    fn other_spellings_of_a_receipt_are_rejected() {
+        for text in ["", "0-1-2", "0-1-2-3-4", "0--1-2-3", "+0-1-2-3", "0-01-2-3", "0-1-2-A"] {
+            assert_eq!(parse_receipt(text), None, "{text}");
+        }
+    }
+}

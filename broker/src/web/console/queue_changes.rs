@@ -1,0 +1,110 @@
+//! The buttons on a queue's page: pause, resume, retry, skip and redrive.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Response};
+use highwater_proto::v1;
+use maud::{Markup, html};
+
+use super::form::{CONFIRMED, Confirmation, confirm};
+use super::{paths, redirect};
+use crate::web::Web;
+use crate::web::caller::{Caller, PathParams};
+use crate::web::http_error::HttpError;
+
+pub(super) const OUTCOMES: [(&str, &str); 8] = [
+    ("paused", "The queue is paused."),
+    ("resumed", "The queue delivers again."),
+    ("retried", "Ready again, with a full set of deliveries."),
+    ("skipped", "The message was skipped."),
+    ("unchanged", "Nothing was changed, because no message was in that state any more."),
+    ("redriven", "Every dead letter is back in the queue."),
+    ("more", "Some dead letters are back in the queue. Redrive again for the rest."),
+    (
+        "missing",
+        "Some dead letters were not returned, because their originals have been deleted. 'broker-cli queue redrive --republish' publishes them again.",
+    ),
+];
+
+/// Renders a form with one button. `message` is the partition and offset that it applies to.
+pub(super) fn button(queue: &str, action: &str, message: Option<(u32, i64)>, label: &str) -> Markup {
+    html! {
+        form method="post" action=(paths::queue(queue, "")) {
+            input type="hidden" name="action" value=(action);
+            @if let Some((partition, offset)) = message {
+                input type="hidden" name="partition" value=(partition);
+                input type="hidden" name="offset" value=(offset);
+            }
+            button.button { (label) }
+        }
+    }
+}
+
+pub(super) async fn change(
+    State(web): State<Arc<Web>>,
+    PathParams(name): PathParams<String>,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, HttpError> {
+    let fields = web.read_form(request, &["action", "partition", "offset", CONFIRMED]).await?;
+    let (service, principal, queue) = (&web.service, &caller.principal, name.clone());
+    let (partition, offset) = (fields.number("partition")?, fields.number("offset")?);
+    let selection =
+        Some(v1::QueueSelection { partition, offsets: Vec::from_iter(offset), all_stuck: offset.is_none() });
+    let changed = |count: u64, outcome| if count > 0 { outcome } else { "unchanged" };
+    let outcome = match (fields.text("action").unwrap_or_default(), partition.zip(offset)) {
+        ("pause", _) => {
+            let set = [("paused".to_owned(), "true".to_owned())].into();
+            let request = v1::QueueServiceUpdateRequest { name: queue, set, ..Default::default() };
+            service.update_queue(principal, request).await.map(|_| "paused")?
+        }
+        ("resume", _) => {
+            let unset = vec!["paused".to_owned()];
+            let request = v1::QueueServiceUpdateRequest { name: queue, unset, ..Default::default() };
+            service.update_queue(principal, request).await.map(|_| "resumed")?
+        }
+        ("retry", _) => {
+            let request = v1::QueueServiceRetryRequest { queue, selection };
+            changed(service.retry_messages(principal, request).await?.count, "retried")
+        }
+        ("skip", Some(message)) if fields.text(CONFIRMED).is_none() => {
+            return Ok(ask_to_skip(&web, &caller, &name, message));
+        }
+        ("skip", Some(_)) => {
+            let request = v1::QueueServiceSkipRequest { queue, selection };
+            changed(service.skip_messages(principal, request).await?.count, "skipped")
+        }
+        ("redrive", _) => {
+            let request = v1::QueueServiceRedriveRequest { queue, ..Default::default() };
+            match service.redrive_queue(principal, request).await? {
+                redriven if redriven.has_more => "more",
+                redriven if redriven.missing > 0 => "missing",
+                _ => "redriven",
+            }
+        }
+        _ => return Err(HttpError::invalid("action", "is not one that the queue's page offers")),
+    };
+    Ok(redirect(&paths::queue(&name, &format!("?done={outcome}"))))
+}
+
+fn ask_to_skip(web: &Web, caller: &Caller, name: &str, (partition, offset): (u32, i64)) -> Response {
+    let (title, page) = (format!("Skip message {partition}:{offset}?"), paths::queue(name, ""));
+    let (partition, offset) = (partition.to_string(), offset.to_string());
+    let question = Confirmation {
+        effect: html! {
+            p { "The message counts as acknowledged, although no worker has handled it. The event stays in its topic." }
+        },
+        is_destructive: true,
+        action: &page,
+        fields: &[("action", "skip"), ("partition", &partition), ("offset", &offset), (CONFIRMED, "skip")],
+        button: "Skip message",
+        cancel: &page,
+    };
+    let main = html! {
+        p.crumbs { a href=(page) { (name) } }
+        h1 { (title) }
+        (confirm(&question))
+    };
+    web.page(caller, "/queues", &title, main).into_response()
+}

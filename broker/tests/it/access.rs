@@ -215,6 +215,7 @@ const OPEN_TO_ALL: [&str; 13] = [
     "GroupService/CommitOffsets",
     "GroupService/FetchOffsets",
     "GroupService/List",
+    "QueueService/List",
     "RegistryService/Renew",
     "ScheduleService/List",
     "TopicService/List",

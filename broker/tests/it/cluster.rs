@@ -32,6 +32,7 @@ mod permissions;
 mod process_faults;
 pub(crate) mod processes;
 mod publisher;
+mod queues;
 mod quiesce;
 mod quorum;
 mod reassignment;

@@ -21,6 +21,7 @@ mod known_vulnerabilities;
 mod oidc;
 mod passwords;
 mod produce;
+mod queues;
 mod quotas;
 mod schedules;
 mod tls;

@@ -9,6 +9,7 @@ mod filters;
 mod origins;
 mod partitions;
 mod schedules;
+mod queues;
 mod traces;
 
 use std::net::SocketAddr;
@@ -463,6 +464,7 @@ async fn openapi_document_matches_the_api() {
     for (path, calls) in document["paths"].as_object().unwrap() {
         let path = path.replace("{topic}", "orders").replace("{service}", "pricing");
         let path = path.replace("{group}", "billing").replace("{id}", "order-7");
+        let path = path.replace("{queue}", "charges");
         let methods: Vec<&String> =
             calls.as_object().unwrap().keys().filter(|key| *key != "parameters").collect();
         let refused = site.send_request("PUT", &path, "", "").await;

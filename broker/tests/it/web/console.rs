@@ -4,6 +4,7 @@ mod dead_letters;
 mod events;
 mod groups;
 mod manage;
+mod queues;
 pub(crate) mod sessions;
 mod transactions;
 mod watch;

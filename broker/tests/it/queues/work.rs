@@ -1,0 +1,76 @@
+//! The Work stream: pulls, announcements, and what happens to locks when it ends.
+
+use highwater_proto::v1::{QueuePartitionState, SettleAction};
+
+use super::client::*;
+use super::start;
+use crate::harness::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_are_announced_and_each_pull_gets_one_response() {
+    let (_broker, clients, queue) = start(1, &[]).await;
+    let (mut one, mut two) = (queue.work(1).await.unwrap(), queue.work(2).await.unwrap());
+    assert_eq!(one.partitions, [0]);
+    // The second pull cancels the first.
+    one.pull(5, 60_000).await;
+    one.pull(0, 60_000).await;
+    assert_eq!((one.delivery().await, one.delivery().await), (Vec::new(), Vec::new()));
+
+    clients.publish(TOPIC, 0, &["a", "b", "c"]).await;
+    for (worker, count, expected) in [(&mut one, 2, &["a 1", "b 1"][..]), (&mut two, 5, &["c 1"])] {
+        worker.expect(|it| matches!(it, WorkResponse::Ready(_)).then_some(())).await;
+        assert_eq!(delivered(&worker.take(count).await), expected);
+    }
+    let _idle = queue.work(3).await.unwrap();
+    let described = queue.get().await.unwrap();
+    let workers: Vec<_> = described.workers.iter().map(|it| (it.name.as_str(), it.in_flight)).collect();
+    assert_eq!(workers, [("worker-1", 2), ("worker-2", 1), ("worker-3", 0)]);
+    assert_eq!(described.partitions[0].state(), QueuePartitionState::AllInFlight);
+
+    two.pull(1, 60_000).await;
+    clients.publish(TOPIC, 0, &["d"]).await;
+    assert_eq!(delivered(&two.delivery().await), ["d 1"]);
+    queue.delete().await.unwrap();
+    assert_eq!(reason(&two.end().await.unwrap_err()), "UNKNOWN_QUEUE");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clean_shutdown_counts_no_failure_but_a_failed_stream_does() {
+    let (_broker, clients, queue) = start(1, &[]).await;
+    clients.publish(TOPIC, 0, &["done", "held"]).await;
+    let mut leaving = queue.work(1).await.unwrap();
+    let messages = leaving.take(2).await;
+    leaving.send_settle(SettleAction::Acknowledge, &messages[..1]).await;
+    leaving.half_close();
+    assert!(leaving.settled().await.is_empty());
+    leaving.end().await.unwrap();
+
+    let mut failing = queue.work(2).await.unwrap();
+    assert_eq!(delivered(&failing.take(2).await), ["held 1"]);
+    failing.pull(1, 60_001).await;
+    assert_invalid(failing.end().await, "wait_ms_max");
+    assert_eq!(delivered(&queue.work(3).await.unwrap().take(2).await), ["held 2"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pulls_take_turns_among_partitions() {
+    let (_broker, clients, queue) = start(2, &[]).await;
+    for partition in 0..2 {
+        clients.publish(TOPIC, partition, &["a", "b"]).await;
+    }
+    queue.until_counts(|counts| counts.ready == 4).await;
+    let mut worker = queue.work(1).await.unwrap();
+    for partition in [0, 1, 0, 1] {
+        let messages = worker.take(1).await;
+        assert_eq!(messages[0].receipt.unwrap().partition, partition);
+        assert!(worker.settle(SettleAction::Extend, &messages).await.is_empty());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stream_needs_a_known_queue_and_a_worker_id() {
+    let (_broker, _, queue) = start(1, &[]).await;
+    assert_invalid(queue.work(0).await, "worker_id");
+    queue.delete().await.unwrap();
+    assert_eq!(reason(&queue.work(1).await.unwrap_err()), "UNKNOWN_QUEUE");
+}

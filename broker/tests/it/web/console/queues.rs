@@ -1,0 +1,62 @@
+//! The queue pages: why a queue is stuck, and the buttons that get it moving.
+
+use highwater_proto::v1::{self, SettleAction};
+
+use super::text;
+use crate::harness::*;
+use crate::queues::client::*;
+use crate::web::WebBroker;
+
+const PAGE: &str = "/queues/charges";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn page_names_the_message_that_blocks_its_key_and_skips_it_after_a_question() {
+    let site = WebBroker::start().await;
+    assert!(text(&site.page("/queues").await).contains("No queues found"));
+    let (clients, queue) = (site.broker.clients(), Queue::new(&site.broker.clients()));
+    clients.create_topic(TOPIC, 1).await;
+    queue.create(&[("order", "key"), ("on_failure", "keep")]).await.unwrap();
+    let records = ["a", "b"].map(|it| v1::Record { key: Some("<i>7".into()), ..record(it) }).into();
+    let request = v1::ProduceRequest { topic: TOPIC.into(), records, ..Default::default() };
+    clients.producer().produce(request).await.unwrap();
+    let mut worker = queue.work(1).await.unwrap();
+    let first = worker.take(2).await;
+    worker.settle(SettleAction::Reject, &first).await;
+
+    until("the diagnosis", || async {
+        text(&site.page("/queues").await).contains("charges orders blocked by keys 1 0 0 1 0")
+    })
+    .await;
+    let page = text(&site.page(PAGE).await);
+    for part in ["Stuck messages: 1", "0:0 &lt;i&gt;7 stuck 1", "card &lt;b&gt;declined", "worker-1"] {
+        assert!(page.contains(part), "{part} is not in {page}");
+    }
+    let skip = "action=skip&partition=0&offset=0";
+    let question = site.send_request("POST", PAGE, "", skip).await;
+    assert!(question.code == 200 && question.body.contains("Skip message 0:0?"), "{question:?}");
+    for outcome in ["skipped", "unchanged"] {
+        let next = site.submit(PAGE, &format!("{skip}&confirmed=skip")).await;
+        assert_eq!(next, format!("{PAGE}?done={outcome}"));
+    }
+    assert_eq!(delivered(&worker.take(2).await), ["b 1"]);
+    assert_eq!(site.send_request("POST", PAGE, "", "action=skip&confirmed=skip").await.code, 400);
+    assert_eq!(site.send_request("GET", "/queues/other", "", "").await.code, 404);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letters_are_redriven_from_the_page_of_their_queue() {
+    let site = WebBroker::start().await;
+    let (clients, queue) = (site.broker.clients(), Queue::new(&site.broker.clients()));
+    clients.create_topic(TOPIC, 1).await;
+    queue.create(&[]).await.unwrap();
+    clients.publish(TOPIC, 0, &["a"]).await;
+    queue.settle(SettleAction::Reject, &queue.take(1).await).await;
+    queue.until_counts(|counts| counts.dead_lettered == 1).await;
+    assert!(site.page("/topics/charges.dead-letter").await.contains(&format!("href=\"{PAGE}\"")));
+    for (action, outcome) in [("pause", "paused"), ("redrive", "redriven"), ("resume", "resumed")] {
+        let next = site.submit(PAGE, &format!("action={action}")).await;
+        assert_eq!(next, format!("{PAGE}?done={outcome}"));
+        site.page(&next).await;
+    }
+    assert_eq!(delivered(&queue.take(1).await), ["a 1"]);
+}

@@ -104,6 +104,31 @@ groups:
           summary: "the clock of {{ $labels.instance }} jumped, and its schedules are suspended"
           action: "correct the clock now; schedules resume once it has been stable for a minute"
 
+      - alert: HighwaterQueueStuck
+        expr: sum by (job, queue) (highwater_queue_messages{state="stuck"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} message(s) are stuck in queue {{ $labels.queue }}"
+          action: "broker-cli queue stuck NAME lists them with their errors; retry or skip them"
+
+      - alert: HighwaterQueueBehind
+        # An old message alone may only be in its backoff, so others must be waiting too.
+        expr: max by (job, queue) (highwater_queue_oldest_message_seconds) > 900 and sum by (job, queue) (highwater_queue_messages{state="ready"}) > 0 unless sum by (job, queue) (highwater_queue_partitions{state="paused"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "the oldest message of queue {{ $labels.queue }} has waited for {{ $value | humanizeDuration }}"
+          action: "broker-cli queue describe NAME shows why each partition is not delivering"
+
+      - alert: HighwaterQueueMessagesExpired
+        # The sum dips while a partition has no leader, so compare with an earlier maximum.
+        expr: sum by (job, queue) (highwater_queue_unhandled_messages{state="expired"}) - max_over_time(sum by (job, queue) (highwater_queue_unhandled_messages{state="expired"})[30m:1m] offset 30m) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "retention deleted {{ $value }} unfinished message(s) of queue {{ $labels.queue }} in the last 30 minutes"
+          action: "add workers, raise the topic's retention, or set the queue's retention to hold"
+
       - alert: HighwaterDeadLetters
         # Compare with 30 minutes ago, or with 0 for a new topic: the first dead letter creates it.
         expr: sum by (job, topic) (max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"}) - (max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"} offset 30m) or 0 * max by (job, topic, partition) (highwater_partition_high_watermark{topic=~".+[.]dead-letter"}))) > 0

@@ -306,6 +306,58 @@ tests:
               summary: "the clock of n1 jumped, and its schedules are suspended"
               action: "correct the clock now; schedules resume once it has been stable for a minute"
 
+  - name: messages stay stuck; one that is retried soon does not fire
+    interval: 1m
+    input_series:
+      - {series: 'highwater_queue_messages{job="highwater",instance="n1",queue="charges",state="stuck"}', values: '0 2x10'}
+      - {series: 'highwater_queue_messages{job="highwater",instance="n1",queue="mail",state="stuck"}', values: '0 1 1 0x8'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: HighwaterQueueStuck, exp_alerts: []}
+      - eval_time: 6m
+        alertname: HighwaterQueueStuck
+        exp_alerts:
+          - exp_labels: {job: highwater, queue: charges, severity: warning}
+            exp_annotations:
+              summary: "2 message(s) are stuck in queue charges"
+              action: "broker-cli queue stuck NAME lists them with their errors; retry or skip them"
+
+  - name: a queue is behind; a paused one and one with a single old message do not fire
+    interval: 1m
+    input_series:
+      - {series: 'highwater_queue_oldest_message_seconds{job="highwater",instance="n1",queue="charges"}', values: '0+60x30'}
+      - {series: 'highwater_queue_messages{job="highwater",instance="n2",queue="charges",state="ready"}', values: '5x30'}
+      - {series: 'highwater_queue_oldest_message_seconds{job="highwater",instance="n1",queue="mail"}', values: '0+60x30'}
+      - {series: 'highwater_queue_messages{job="highwater",instance="n1",queue="mail",state="ready"}', values: '0x30'}
+      - {series: 'highwater_queue_oldest_message_seconds{job="highwater",instance="n1",queue="paused"}', values: '0+60x30'}
+      - {series: 'highwater_queue_messages{job="highwater",instance="n1",queue="paused",state="ready"}', values: '5x30'}
+      - {series: 'highwater_queue_partitions{job="highwater",instance="n1",queue="paused",state="paused"}', values: '1x30'}
+    alert_rule_test:
+      - {eval_time: 25m, alertname: HighwaterQueueBehind, exp_alerts: []}
+      - eval_time: 30m
+        alertname: HighwaterQueueBehind
+        exp_alerts:
+          - exp_labels: {job: highwater, queue: charges, severity: warning}
+            exp_annotations:
+              summary: "the oldest message of queue charges has waited for 30m 0s"
+              action: "broker-cli queue describe NAME shows why each partition is not delivering"
+
+  - name: messages expire; an old count that moves to another leader does not fire
+    interval: 1m
+    input_series:
+      - {series: 'highwater_queue_unhandled_messages{job="highwater",instance="n1",queue="charges",state="expired"}', values: '0x69 4x60'}
+      - {series: 'highwater_queue_unhandled_messages{job="highwater",instance="n1",queue="mail",state="expired"}', values: '9x39 0x90'}
+      - {series: 'highwater_queue_unhandled_messages{job="highwater",instance="n2",queue="mail",state="expired"}', values: '0x42 9x90'}
+    alert_rule_test:
+      - {eval_time: 69m, alertname: HighwaterQueueMessagesExpired, exp_alerts: []}
+      - eval_time: 71m
+        alertname: HighwaterQueueMessagesExpired
+        exp_alerts:
+          - exp_labels: {job: highwater, queue: charges, severity: critical}
+            exp_annotations:
+              summary: "retention deleted 4 unfinished message(s) of queue charges in the last 30 minutes"
+              action: "add workers, raise the topic's retention, or set the queue's retention to hold"
+      - {eval_time: 105m, alertname: HighwaterQueueMessagesExpired, exp_alerts: []}
+
   - name: new dead letters fire, including a topic's first; old ones do not
     interval: 1m
     input_series:

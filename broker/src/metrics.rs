@@ -8,8 +8,8 @@ mod groups;
 mod names;
 mod plain;
 mod process;
-mod schedules;
 mod queues;
+mod schedules;
 mod transactions;
 
 use std::fmt;
@@ -31,10 +31,10 @@ use groups::GroupSeries;
 use names::TopicSeries;
 pub use names::{GroupLag, SERIES_MAX, TopicTraffic};
 pub use plain::{PLAIN_TYPE, plain};
-use schedules::ScheduleSeries;
-pub(crate) use schedules::{ScheduleCounts, ScheduleFigures};
 pub(crate) use queues::QueueFigures;
 use queues::QueueSeries;
+use schedules::ScheduleSeries;
+pub(crate) use schedules::{ScheduleCounts, ScheduleFigures};
 pub(crate) use transactions::TransactionFigures;
 use transactions::TransactionSeries;
 

@@ -71,7 +71,8 @@ impl QueueSeries {
 
     /// Adds the latest figures to a scrape, with series for at most `queues_max` queues.
     pub(super) fn register_figures(&self, registry: &mut Registry, queues_max: usize) {
-        let [messages, failed, partitions] = [(); 3].map(|()| Family::<StateLabels, Gauge>::default());
+        let [messages, failed, partitions] =
+            [(); 3].map(|()| Family::<StateLabels, Gauge>::default());
         let ages = Family::<QueueLabels, Gauge<f64, AtomicU64>>::default();
         for (index, figures) in self.figures.lock().iter().enumerate() {
             let name = if index < queues_max { figures.queue.as_str() } else { OTHER };

@@ -96,6 +96,7 @@ impl Client {
                 request = inbound.message(), if has_capacity => match request?.map(|it| it.message) {
                     Some(Some(Request::Pull(pull))) => session.pull(&pull),
                     Some(Some(Request::Settle(settle))) => session.settle(settle),
+                    Some(Some(Request::Close(_))) => break session.release_on_end(),
                     Some(Some(Request::Open(_))) => return Err(self.invalid("was sent twice")),
                     // Unknown messages from newer clients are ignored.
                     Some(None) => Ok(()),
@@ -104,7 +105,7 @@ impl Client {
             };
             outcome.map_err(|error| self.status(error))?;
         }
-        session.close().await;
+        session.finish().await;
         self.send_events(&mut session).await
     }
 
@@ -124,7 +125,8 @@ impl Client {
                 }
                 WorkEvent::Heartbeat => Response::Heartbeat(v1::WorkHeartbeat {}),
             };
-            let sent = self.outbound.send(Ok((v1::WorkResponse { message: Some(message) }, memory)));
+            let sent =
+                self.outbound.send(Ok((v1::WorkResponse { message: Some(message) }, memory)));
             sent.await.map_err(|_| Status::cancelled("the client has disconnected"))?;
         }
         Ok(())

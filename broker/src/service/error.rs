@@ -33,7 +33,9 @@ impl CallError {
     pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::Local(error) => is_transient_error(error),
-            Self::Remote { metadata, .. } => metadata.get("retriable").is_some_and(|it| it == "true"),
+            Self::Remote { metadata, .. } => {
+                metadata.get("retriable").is_some_and(|it| it == "true")
+            }
         }
     }
 

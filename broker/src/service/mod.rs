@@ -177,12 +177,12 @@ pub(crate) use crate::groups::{dead_letter_topic_of, is_dead_letter_topic, reque
 pub(crate) use crate::internal_topics::is_internal;
 use crate::metrics::Metrics;
 use crate::net::{ConnectionCounts, KeyedLogThrottle};
+use crate::queues::Queues;
 pub(crate) use crate::replica::{
     EpochEnd, Outcome, ProducerDescription, ProducerEpoch, STATE_BYTES_MAX,
     process_deferred_inputs, with_deferred_inputs,
 };
 use crate::schedules::Schedules;
-use crate::queues::Queues;
 use crate::traces::Traces;
 use crate::transactions::{Dependencies, Transactions};
 pub(crate) use crate::transactions::{Enlist, Protocol};
@@ -269,6 +269,7 @@ impl Service {
             calls: Arc::clone(&calls),
             clock: Arc::clone(&clock),
             tasks: tasks.clone(),
+            metrics: Arc::clone(&metrics),
         });
         let passwords = Passwords::new(tasks.threads());
         Self {

@@ -31,7 +31,8 @@ async fn queue_is_created_listed_changed_and_deleted() {
     let taken = queue.create(&[]).await.unwrap_err();
     assert_eq!((taken.code(), reason(&taken)), (Code::AlreadyExists, "QUEUE_EXISTS".into()));
     let create = async |request| queue.grpc().create(request).await.unwrap().into_inner();
-    let found = create(v1::QueueServiceCreateRequest { if_not_exists: true, ..creation(&[]) }).await;
+    let found =
+        create(v1::QueueServiceCreateRequest { if_not_exists: true, ..creation(&[]) }).await;
     assert_eq!((found.is_new, found.queue.as_ref()), (false, Some(&first)));
     for (name, validate_only) in [("mail", false), ("planned", true)] {
         let name = name.to_owned();
@@ -117,7 +118,8 @@ async fn stuck_messages_are_listed_in_pages_then_retried_or_skipped() {
         let page = queue.list_stuck(after, 3).await.unwrap();
         assert_eq!(page.has_more, has_more);
         listed.extend(page.messages);
-        after = listed.last().map(|it| v1::QueueOffset { partition: it.partition, offset: it.offset });
+        after =
+            listed.last().map(|it| v1::QueueOffset { partition: it.partition, offset: it.offset });
     }
     let places: Vec<_> = listed.iter().map(|it| (it.partition, it.offset)).collect();
     assert_eq!(places, [(0, 0), (0, 1), (1, 0), (1, 1)]);
@@ -127,7 +129,9 @@ async fn stuck_messages_are_listed_in_pages_then_retried_or_skipped() {
     assert_eq!(queue.skip(one).await.unwrap(), 1);
     let all = v1::QueueSelection { all_stuck: true, ..Default::default() };
     assert_eq!(queue.retry(all).await.unwrap(), 3);
-    queue.until_counts(|counts| (counts.ready, counts.stuck, counts.acknowledged) == (3, 0, 1)).await;
+    queue
+        .until_counts(|counts| (counts.ready, counts.stuck, counts.acknowledged) == (3, 0, 1))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

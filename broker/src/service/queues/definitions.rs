@@ -148,7 +148,8 @@ impl Service {
         request: v1::QueueServiceUpdateRequest,
     ) -> Result<v1::QueueServiceUpdateResponse, CallError> {
         let v1::QueueServiceUpdateRequest { name, set, unset, validate_only } = request;
-        let node = self.authorize_admin(principal, Operation::ALTER, Resource::Queue(&name)).await?;
+        let node =
+            self.authorize_admin(principal, Operation::ALTER, Resource::Queue(&name)).await?;
         let before = self.latest_queue(&name, 0).await?;
         let after = before.updated(&set, &unset)?;
         if after.settings.retention != before.settings.retention {
@@ -255,6 +256,7 @@ async fn create_dead_letter_topic(
 fn describe_change(before: &QueueSettings, after: &QueueSettings) -> String {
     let values = before.to_map().into_iter().zip(after.to_map().into_values());
     let changed = values.filter(|((_, old), new)| old != new);
-    let changes: Vec<_> = changed.map(|((key, old), new)| format!("{key} {old} -> {new}")).collect();
+    let changes: Vec<_> =
+        changed.map(|((key, old), new)| format!("{key} {old} -> {new}")).collect();
     changes.join(", ")
 }

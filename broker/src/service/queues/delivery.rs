@@ -70,7 +70,9 @@ impl Service {
                 Err(error) => return Err(error),
             };
             let (count, taken_before) = (acquired.messages.len(), delivery.messages.len());
-            delivery.messages.extend(acquired.messages.into_iter().map(|it| to_wire(partition, it)));
+            delivery
+                .messages
+                .extend(acquired.messages.into_iter().map(|it| to_wire(partition, it)));
             let bytes = payload_bytes(&delivery.messages[taken_before..]);
             self.count_delivered(queue, partition, &delivery.messages[taken_before..], bytes);
             (delivery.lock_ms, delivery.must_drain) = (lock_ms(acquired.lock), acquired.must_drain);

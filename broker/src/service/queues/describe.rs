@@ -132,17 +132,25 @@ impl Service {
     }
 
     /// Returns the queue whose default dead-letter topic is `topic`, if `principal` may see it.
-    pub(crate) fn queue_of_dead_letters(&self, principal: &Principal, topic: &str) -> Option<String> {
+    pub(crate) fn queue_of_dead_letters(
+        &self,
+        principal: &Principal,
+        topic: &str,
+    ) -> Option<String> {
         let queue = self.queue(topic.rsplit_once('.')?.0, 0).ok()?;
         let is_target = queue.settings.dead_letter_target() == Some(topic);
-        (is_target && self.may_see(principal, Resource::Queue(&queue.name))).then(|| queue.name.clone())
+        (is_target && self.may_see(principal, Resource::Queue(&queue.name)))
+            .then(|| queue.name.clone())
     }
 
     pub(in crate::service) async fn describe_queue_unchecked(
         &self,
         queue: &Arc<QueueView>,
     ) -> v1::QueueServiceGetResponse {
-        self.describe_queues(std::slice::from_ref(queue), Detail::Workers).await.pop().unwrap_or_default()
+        self.describe_queues(std::slice::from_ref(queue), Detail::Workers)
+            .await
+            .pop()
+            .unwrap_or_default()
     }
 
     /// Describes queues with one call to each node that leads one of their partitions.
@@ -251,7 +259,8 @@ impl Service {
         let mut partitions = select_partitions(&*self.queue_topic(queue)?, request.partition)?;
         partitions.retain(|it| request.after.is_none_or(|after| *it >= after.partition));
         let states = states.into_iter().collect();
-        let list = v1::QueueServiceListStuckRequest { count_max: count(count_max + 1), states, ..request };
+        let list =
+            v1::QueueServiceListStuckRequest { count_max: count(count_max + 1), states, ..request };
         let list = &Request::ListUnfinished(list);
         let call = move |partition: u32| {
             let call = self.call_leader(queue, partition, list.clone());
@@ -260,7 +269,9 @@ impl Service {
         let mut calls =
             futures::stream::iter(partitions).map(call).buffered(CONCURRENT_CALLS_MAX).boxed();
         let mut page = v1::QueueServiceListStuckResponse::default();
-        while !page.has_more && let Some((partition, response)) = calls.next().await {
+        while !page.has_more
+            && let Some((partition, response)) = calls.next().await
+        {
             match response {
                 Ok(Ok(response)) => page.messages.extend(response.unfinished),
                 Ok(Err(error)) if !error.is_transient() => return Err(error),
@@ -282,7 +293,8 @@ impl Service {
 
     /// Returns the figures of the queues in the partitions that this node leads.
     pub(in crate::service) async fn queue_metrics(&self) -> Vec<QueueFigures> {
-        let queues: Vec<Arc<QueueView>> = self.node.shared_view().queues.values().cloned().collect();
+        let queues: Vec<Arc<QueueView>> =
+            self.node.shared_view().queues.values().cloned().collect();
         let mut described = self.describe_here(selection(&queues, Detail::Workers)).await;
         let now_ms = self.clock.wall_ms();
         let figures = queues.iter().filter_map(|queue| {
@@ -313,5 +325,9 @@ async fn describe_partition(
 
 fn selection(queues: &[Arc<QueueView>], detail: Detail) -> DescribeQueues {
     let queues = queues.iter().map(|queue| (queue.name.clone(), queue.id)).collect();
-    DescribeQueues { queues, with_details: detail >= Detail::Workers, with_progress: detail >= Detail::Progress }
+    DescribeQueues {
+        queues,
+        with_details: detail >= Detail::Workers,
+        with_progress: detail >= Detail::Progress,
+    }
 }

@@ -4,6 +4,7 @@
 mod definitions;
 mod delivery;
 mod describe;
+mod holdings;
 mod operations;
 mod receive;
 mod routing;

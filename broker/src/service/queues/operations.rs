@@ -62,7 +62,9 @@ impl Service {
         let responses: Vec<_> =
             self.call_partitions(queue, partitions.clone(), &request).try_collect().await?;
         let floors = partitions.into_iter().zip(responses);
-        Ok(floors.map(|(partition, it)| v1::QueueOffset { partition, offset: it.ack_floor }).collect())
+        Ok(floors
+            .map(|(partition, it)| v1::QueueOffset { partition, offset: it.ack_floor })
+            .collect())
     }
 
     pub(crate) async fn retry_messages(
@@ -71,7 +73,8 @@ impl Service {
         request: v1::QueueServiceRetryRequest,
     ) -> Result<v1::QueueServiceRetryResponse, CallError> {
         let (name, selection) = (&request.queue, request.selection.unwrap_or_default());
-        let count = self.change_messages(principal, name, selection, Request::Retry, "retried").await?;
+        let count =
+            self.change_messages(principal, name, selection, Request::Retry, "retried").await?;
         Ok(v1::QueueServiceRetryResponse { count })
     }
 
@@ -81,7 +84,8 @@ impl Service {
         request: v1::QueueServiceSkipRequest,
     ) -> Result<v1::QueueServiceSkipResponse, CallError> {
         let (name, selection) = (&request.queue, request.selection.unwrap_or_default());
-        let count = self.change_messages(principal, name, selection, Request::Skip, "skipped").await?;
+        let count =
+            self.change_messages(principal, name, selection, Request::Skip, "skipped").await?;
         Ok(v1::QueueServiceSkipResponse { count })
     }
 
@@ -102,7 +106,8 @@ impl Service {
             _ => "by offset".to_owned(),
         };
         let request = to_request(selection);
-        let responses: Vec<_> = self.call_partitions(&queue, partitions, &request).try_collect().await?;
+        let responses: Vec<_> =
+            self.call_partitions(&queue, partitions, &request).try_collect().await?;
         let changed = responses.iter().map(|response| response.changed).sum();
         let change = format!("{verb} {changed} messages ({which})");
         self.audit_queue(principal, Operation::ALTER, name, change);

@@ -39,7 +39,8 @@ impl Service {
         loop {
             let prepaid = self.prepay_read(principal, wanted_bytes).await?;
             self.reauthorize_worker(principal, &queue)?;
-            let (memory, bytes_max) = self.reserve_delivery(&queue.topic, prepaid.cap(wanted_bytes));
+            let (memory, bytes_max) =
+                self.reserve_delivery(&queue.topic, prepaid.cap(wanted_bytes));
             let (worker, bytes_max) = (worker.to_string(), bytes_max as u64);
             let demand = AcquireMessages { worker, count_max, bytes_max, is_idle: true };
             let acquired = self.acquire_anywhere(&queue, demand).await;
@@ -91,7 +92,8 @@ impl Service {
             let first = self.queue_workers.next_turn(nodes.len());
             nodes.rotate_left(first as usize);
         }
-        let mut all = v1::WorkDelivery { lock_ms: lock_ms(queue.settings.lock), ..Default::default() };
+        let mut all =
+            v1::WorkDelivery { lock_ms: lock_ms(queue.settings.lock), ..Default::default() };
         let why = format!("no partition of topic '{}' has a leader", queue.topic);
         let mut outcome = Err(BrokerError::NotReady { why }.into());
         for node in nodes {

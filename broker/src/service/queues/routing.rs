@@ -124,7 +124,9 @@ impl Service {
             Request::AwaitStarted(_) => partition()?.started().await?,
             Request::Settle(settle) => {
                 let worker = Worker::request(&settle.worker);
-                return self.settle_here(&*queue()?, call.partition, &worker, settle.settlements).await;
+                return self
+                    .settle_here(&*queue()?, call.partition, &worker, settle.settlements)
+                    .await;
             }
             Request::ListUnfinished(list) => {
                 let states: Vec<v1::QueueMessageState> = list.states().collect();

@@ -129,7 +129,8 @@ impl Service {
             let call = async move {
                 let sent: Vec<v1::QueueReceipt> = receipts(&settlements).collect();
                 let settle = SettleMessages { worker: worker.to_string(), settlements };
-                let response = self.call_partition(queue, partition, &Request::Settle(settle)).await;
+                let response =
+                    self.call_partition(queue, partition, &Request::Settle(settle)).await;
                 failures(sent.into_iter(), response)
             };
             calls.push(call.boxed());

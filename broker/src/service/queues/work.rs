@@ -15,6 +15,7 @@ use highwater_proto::v1;
 use tokio::sync::watch;
 
 use super::delivery::{EMPTY_BACKOFF, bytes_max, parse_wait, payload_bytes};
+use super::holdings::Holdings;
 use super::settle::{SettleFailure, by_partition, failures, receipts};
 use super::{invalid, worker_name};
 use crate::access::Principal;
@@ -27,8 +28,6 @@ use crate::service::quota_buckets::Limit;
 use crate::service::throttle::PrepaidQuota;
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a worker gets no messages, so that it becomes idle for one that must run alone.
-const DRAIN_MAX: Duration = Duration::from_secs(1);
 /// The stream is not read while this many settle requests, or receipts, await their commit.
 const PENDING_REQUESTS_MAX: usize = 1_024;
 const PENDING_RECEIPTS_MAX: usize = 4 * RECEIPTS_MAX;
@@ -72,51 +71,7 @@ struct Pull {
     prepaying: Option<BoxFuture<'static, Result<PrepaidQuota, BrokerError>>>,
 }
 
-/// An estimate of what the worker holds from this node. It only decides when a message that has
-/// crashed other workers is delivered.
-#[derive(Debug, Default)]
-struct Holdings {
-    count: usize,
-    /// When every lock will have expired, unless it is extended.
-    expires_at: Duration,
-    /// Whether the worker holds a message that must run alone.
-    is_alone: bool,
-    /// Until then, the worker gets messages only once it is idle.
-    drain_until: Duration,
-}
-
-impl Holdings {
-    fn is_empty(&self, now: Duration) -> bool {
-        self.count == 0 || now >= self.expires_at
-    }
-
-    fn may_receive(&self, now: Duration, is_busy_elsewhere: bool) -> bool {
-        match self.is_empty(now) {
-            true => !is_busy_elsewhere || now >= self.drain_until,
-            false => !self.is_alone && now >= self.drain_until,
-        }
-    }
-
-    fn delivered(&mut self, now: Duration, delivery: &v1::WorkDelivery) {
-        let (held, added) = (if self.is_empty(now) { 0 } else { self.count }, delivery.messages.len());
-        self.count = held + added;
-        if added > 0 {
-            self.expires_at = now + Duration::from_millis(delivery.lock_ms);
-        }
-        self.is_alone = delivery.must_drain && added > 0 && held == 0;
-        let waits = delivery.must_drain && !self.is_alone;
-        self.drain_until = if waits { now + DRAIN_MAX } else { Duration::ZERO };
-    }
-
-    fn settled(&mut self, now: Duration, lock: Duration, settlement: &v1::Settlement) {
-        match settlement.action() {
-            v1::SettleAction::Extend => self.expires_at = now + lock,
-            _ => self.count = self.count.saturating_sub(settlement.receipts.len()),
-        }
-    }
-}
-
-/// A worker's session on this node. Dropping it without [`Self::close`] counts as a broken stream.
+/// A worker's session on this node. Dropping it reports the worker as gone.
 pub(crate) struct WorkSession {
     service: Arc<Service>,
     principal: Principal,
@@ -215,7 +170,9 @@ impl WorkSession {
             }
             let sent: Vec<v1::QueueReceipt> = receipts(&settlements).collect();
             let part = self.service.settle_here(&self.queue, partition, &self.worker, settlements);
-            parts.push(part.map(|response| failures(sent.into_iter(), response.map_err(Into::into))));
+            parts.push(
+                part.map(|response| failures(sent.into_iter(), response.map_err(Into::into))),
+            );
         }
         let settled = futures::future::join_all(parts).map(move |failures| Settled {
             id,
@@ -227,14 +184,17 @@ impl WorkSession {
         Ok(())
     }
 
-    /// Finishes the pending settlements. Dropping the session then releases the worker's messages
-    /// without counting a failure.
-    pub(crate) async fn close(&mut self) {
+    /// Makes the end of the session release the worker's messages without counting a failure.
+    pub(crate) fn release_on_end(&mut self) {
+        self.disconnect = Disconnect::Clean;
+    }
+
+    /// Completes the pending requests.
+    pub(crate) async fn finish(&mut self) {
         self.expire_pull();
         while let Some(settled) = self.settling.next().await {
             self.report(settled);
         }
-        self.disconnect = Disconnect::Clean;
     }
 
     /// Waits for the next step. Safe to cancel.
@@ -320,7 +280,8 @@ impl WorkSession {
     async fn acquire(&mut self, prepaid: PrepaidQuota) -> Result<(), BrokerError> {
         let Some(mut pull) = self.pull.take() else { return Ok(()) };
         let (service, queue) = (Arc::clone(&self.service), Arc::clone(&self.queue));
-        let (memory, bytes_max) = service.reserve_delivery(&queue.topic, prepaid.cap(pull.bytes_max));
+        let (memory, bytes_max) =
+            service.reserve_delivery(&queue.topic, prepaid.cap(pull.bytes_max));
         let is_idle = !pull.is_busy_elsewhere && self.holdings.is_empty(service.clock.monotonic());
         let demand = Demand { count_max: pull.count_max, bytes_max, is_idle };
         let worker = self.worker.clone();
@@ -347,7 +308,7 @@ impl WorkSession {
     /// Delays the next announcement, which a worker that must drain would follow in vain.
     fn back_off_while_draining(&mut self) {
         let now = self.service.clock.monotonic();
-        if now < self.holdings.drain_until {
+        if self.holdings.is_draining(now) {
             self.resume_at = now + EMPTY_BACKOFF;
         }
     }
@@ -383,45 +344,7 @@ impl WorkSession {
 
 impl Drop for WorkSession {
     fn drop(&mut self) {
-        let how = std::mem::replace(&mut self.disconnect, Disconnect::Broken);
-        self.service.queues.disconnect(self.queue.id, &self.worker, how);
+        self.service.queues.disconnect(self.queue.id, &self.worker, self.disconnect);
         self.service.queue_workers.remove(self.queue.id, self.stream_id);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const LOCK: Duration = Duration::from_secs(30);
-
-    fn delivery(count: usize, must_drain: bool) -> v1::WorkDelivery {
-        v1::WorkDelivery { messages: vec![Default::default(); count], lock_ms: 30_000, must_drain }
-    }
-
-    fn settlement(action: v1::SettleAction) -> v1::Settlement {
-        let receipts = vec![Default::default()];
-        v1::Settlement { action: action.into(), receipts, ..Default::default() }
-    }
-
-    #[test]
-    fn message_that_runs_alone_blocks_others_until_it_is_settled_or_expires() {
-        let (mut holdings, start) = (Holdings::default(), Duration::ZERO);
-        holdings.delivered(start, &delivery(1, true));
-        assert!(!holdings.may_receive(LOCK / 2, false) && holdings.may_receive(LOCK, false));
-        holdings.settled(LOCK / 2, LOCK, &settlement(v1::SettleAction::Extend));
-        assert!(!holdings.may_receive(LOCK, false));
-        holdings.settled(LOCK, LOCK, &settlement(v1::SettleAction::Acknowledge));
-        assert!(holdings.may_receive(LOCK, true));
-    }
-
-    #[test]
-    fn busy_worker_drains_until_it_is_idle_but_not_forever() {
-        let (mut holdings, start) = (Holdings::default(), Duration::ZERO);
-        holdings.delivered(start, &delivery(1, false));
-        holdings.delivered(start, &delivery(0, true));
-        assert!(!holdings.may_receive(start, false) && holdings.may_receive(DRAIN_MAX, false));
-        holdings.settled(start, LOCK, &settlement(v1::SettleAction::Retry));
-        assert!(holdings.may_receive(start, false) && !holdings.may_receive(start, true));
     }
 }

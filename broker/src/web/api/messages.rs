@@ -168,14 +168,19 @@ impl AcknowledgeRequest {
 /// Returns one settlement for each distinct, well-formed receipt.
 fn settlements(requested: &[Requested]) -> Result<Vec<v1::Settlement>, HttpError> {
     if requested.len() > RECEIPTS_MAX {
-        return Err(HttpError::invalid("body", format!("may have at most {RECEIPTS_MAX} receipts")));
+        return Err(HttpError::invalid(
+            "body",
+            format!("may have at most {RECEIPTS_MAX} receipts"),
+        ));
     }
     let (mut seen, mut settlements) = (HashMap::new(), Vec::new());
     for Requested { action, list, item } in requested {
         let delay = item.delay.as_deref().map(|text| {
-            parse_duration(text).ok_or_else(|| HttpError::invalid("delay", "needs a unit, as in 30s"))
+            parse_duration(text)
+                .ok_or_else(|| HttpError::invalid("delay", "needs a unit, as in 30s"))
         });
-        let delay_ms = delay.transpose()?.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
+        let delay_ms =
+            delay.transpose()?.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
         if item.reason.is_some() && !matches!(action, SettleAction::Retry | SettleAction::Reject) {
             return Err(HttpError::invalid("reason", "applies only to a retry or a reject"));
         }

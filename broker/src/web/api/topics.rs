@@ -233,7 +233,9 @@ pub(super) async fn delete(
 }
 
 /// Returns the settings that are not null, as text.
-pub(super) fn settings(config: &BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, HttpError> {
+pub(super) fn settings(
+    config: &BTreeMap<String, Value>,
+) -> Result<BTreeMap<String, String>, HttpError> {
     let setting = |(key, value): (&String, &Value)| match value {
         Value::Null => None,
         Value::String(text) => Some(Ok((key.clone(), text.clone()))),

@@ -105,21 +105,30 @@ async fn unfinished(
 fn diagnosis(queue: &v1::Queue, state: QueuePartitionState, counts: &v1::QueueCounts) -> Markup {
     use QueuePartitionState as State;
     let (is_bad, text) = match state {
-        _ if queue.is_topic_deleted => {
-            (true, "The topic was deleted. To work on a new topic of that name, delete the queue and create it again.")
+        _ if queue.is_topic_deleted => (
+            true,
+            "The topic was deleted. To work on a new topic of that name, delete the queue and create it again.",
+        ),
+        State::LeaderMissing | State::Unspecified => (
+            true,
+            "A partition's leader did not respond, so it delivers nothing and the counts are incomplete.",
+        ),
+        State::Paused => {
+            (false, "The queue is paused. Workers can still finish the messages that they hold.")
         }
-        State::LeaderMissing | State::Unspecified => {
-            (true, "A partition's leader did not respond, so it delivers nothing and the counts are incomplete.")
-        }
-        State::Paused => (false, "The queue is paused. Workers can still finish the messages that they hold."),
-        State::TooManyUnacknowledged => {
-            (true, "A partition has reached unacked_max, and delivers no new message until one of those below is finished.")
-        }
+        State::TooManyUnacknowledged => (
+            true,
+            "A partition has reached unacked_max, and delivers no new message until one of those below is finished.",
+        ),
         State::NoWorkers => (true, "Messages are ready, but no worker is connected."),
-        State::BlockedByKeys => {
-            (false, "Ready messages wait for an earlier message with their key. Those earlier messages are listed below.")
-        }
-        State::WorkersReconnecting => (false, "A partition has a new leader, which is waiting for workers to report their locks."),
+        State::BlockedByKeys => (
+            false,
+            "Ready messages wait for an earlier message with their key. Those earlier messages are listed below.",
+        ),
+        State::WorkersReconnecting => (
+            false,
+            "A partition has a new leader, which is waiting for workers to report their locks.",
+        ),
         State::Flowing => (false, "Workers are receiving messages."),
         State::AllInFlight => (false, "Workers hold every message that can be delivered."),
         State::Delayed => (false, "The remaining messages wait for the end of their backoff."),

@@ -28,7 +28,12 @@ pub(super) const OUTCOMES: [(&str, &str); 8] = [
 ];
 
 /// Renders a form with one button. `message` is the partition and offset that it applies to.
-pub(super) fn button(queue: &str, action: &str, message: Option<(u32, i64)>, label: &str) -> Markup {
+pub(super) fn button(
+    queue: &str,
+    action: &str,
+    message: Option<(u32, i64)>,
+    label: &str,
+) -> Markup {
     html! {
         form method="post" action=(paths::queue(queue, "")) {
             input type="hidden" name="action" value=(action);
@@ -50,8 +55,11 @@ pub(super) async fn change(
     let fields = web.read_form(request, &["action", "partition", "offset", CONFIRMED]).await?;
     let (service, principal, queue) = (&web.service, &caller.principal, name.clone());
     let (partition, offset) = (fields.number("partition")?, fields.number("offset")?);
-    let selection =
-        Some(v1::QueueSelection { partition, offsets: Vec::from_iter(offset), all_stuck: offset.is_none() });
+    let selection = Some(v1::QueueSelection {
+        partition,
+        offsets: Vec::from_iter(offset),
+        all_stuck: offset.is_none(),
+    });
     let changed = |count: u64, outcome| if count > 0 { outcome } else { "unchanged" };
     let outcome = match (fields.text("action").unwrap_or_default(), partition.zip(offset)) {
         ("pause", _) => {
@@ -61,7 +69,8 @@ pub(super) async fn change(
         }
         ("resume", _) => {
             let unset = vec!["paused".to_owned()];
-            let request = v1::QueueServiceUpdateRequest { name: queue, unset, ..Default::default() };
+            let request =
+                v1::QueueServiceUpdateRequest { name: queue, unset, ..Default::default() };
             service.update_queue(principal, request).await.map(|_| "resumed")?
         }
         ("retry", _) => {
@@ -88,7 +97,12 @@ pub(super) async fn change(
     Ok(redirect(&paths::queue(&name, &format!("?done={outcome}"))))
 }
 
-fn ask_to_skip(web: &Web, caller: &Caller, name: &str, (partition, offset): (u32, i64)) -> Response {
+fn ask_to_skip(
+    web: &Web,
+    caller: &Caller,
+    name: &str,
+    (partition, offset): (u32, i64),
+) -> Response {
     let (title, page) = (format!("Skip message {partition}:{offset}?"), paths::queue(name, ""));
     let (partition, offset) = (partition.to_string(), offset.to_string());
     let question = Confirmation {
@@ -97,7 +111,12 @@ fn ask_to_skip(web: &Web, caller: &Caller, name: &str, (partition, offset): (u32
         },
         is_destructive: true,
         action: &page,
-        fields: &[("action", "skip"), ("partition", &partition), ("offset", &offset), (CONFIRMED, "skip")],
+        fields: &[
+            ("action", "skip"),
+            ("partition", &partition),
+            ("offset", &offset),
+            (CONFIRMED, "skip"),
+        ],
         button: "Skip message",
         cancel: &page,
     };

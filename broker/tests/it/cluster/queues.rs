@@ -20,7 +20,8 @@ async fn retried<T>(call: impl AsyncFn() -> Result<T, Status>) -> T {
         loop {
             match call().await {
                 Ok(response) => return response,
-                Err(status) if error_metadata(&status, "retriable").is_some_and(|it| it == "true") => {}
+                Err(status)
+                    if error_metadata(&status, "retriable").is_some_and(|it| it == "true") => {}
                 Err(status) => panic!("{status}"),
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -31,7 +32,8 @@ async fn retried<T>(call: impl AsyncFn() -> Result<T, Status>) -> T {
 
 /// Starts three nodes with a queue of one message in each partition. Returns each node's client.
 async fn start_three(partitions: u32) -> (ThreeNodes, Vec<Queue>) {
-    let three = ThreeNodes::start_with(|config| config.web.listen = Some("127.0.0.1:0".into())).await;
+    let three =
+        ThreeNodes::start_with(|config| config.web.listen = Some("127.0.0.1:0".into())).await;
     let clients = three.clients(0);
     clients.create_topic(TOPIC, partitions).await;
     let queues: Vec<Queue> = (0..3).map(|index| Queue::new(&three.clients(index))).collect();
@@ -54,7 +56,8 @@ async fn work_until(
         let (mut seen, mut held) = (BTreeSet::new(), Vec::new());
         loop {
             let summary = retried(async || receiver.list().await).await.pop();
-            if summary.is_some_and(|it| it.partitions_missing == 0 && expected(it.counts.unwrap())) {
+            if summary.is_some_and(|it| it.partitions_missing == 0 && expected(it.counts.unwrap()))
+            {
                 return seen;
             }
             held.extend(retried(async || receiver.receive(10, 100).await).await);
@@ -72,7 +75,8 @@ async fn work_until(
 async fn any_node_serves_every_unary_call() {
     let (three, queues) = start_three(3).await;
     let all = BTreeSet::from(["0", "1", "2"].map(String::from));
-    let rejected = work_until((&queues[0], &queues[2]), SettleAction::Reject, |it| it.dead_lettered == 3);
+    let rejected =
+        work_until((&queues[0], &queues[2]), SettleAction::Reject, |it| it.dead_lettered == 3);
     assert_eq!(rejected.await, all);
     retried(async || queues[1].redrive().await).await;
     queues[2].until_counts(|counts| counts.ready == 3).await;
@@ -80,14 +84,16 @@ async fn any_node_serves_every_unary_call() {
         queues[0].list_stuck(None, 0).await.is_ok_and(|page| page.messages.len() == 3)
     })
     .await;
-    let done = work_until((&queues[2], &queues[1]), SettleAction::Acknowledge, |it| it.acknowledged == 3);
+    let done =
+        work_until((&queues[2], &queues[1]), SettleAction::Acknowledge, |it| it.acknowledged == 3);
     assert_eq!(done.await, all);
     assert_eq!(retried(async || queues[0].seek(start()).await).await.len(), 3);
     queues[1].until_counts(|counts| counts.ready == 3).await;
 
     // HTTP receipts are valid on every node too.
     let post = async |index: usize, action: &str, body: String| {
-        let (address, path) = (three.brokers[index].web_addr().unwrap(), format!("/v1/queues/charges/{action}"));
+        let (address, path) =
+            (three.brokers[index].web_addr().unwrap(), format!("/v1/queues/charges/{action}"));
         send_request(address, "POST", &path, "host: localhost\r\n", &body).await.json()
     };
     let receipts = &std::sync::Mutex::new(Vec::new());
@@ -112,7 +118,8 @@ async fn streams_follow_a_leadership_transfer() {
     }
     for (index, worker) in workers.iter_mut().enumerate().take(2) {
         let to_node_id = three.brokers[index].node().id();
-        let transfer = v1::TransferLeadershipRequest { topic: TOPIC.into(), partition: 0, to_node_id };
+        let transfer =
+            v1::TransferLeadershipRequest { topic: TOPIC.into(), partition: 0, to_node_id };
         // Each leader in turn delivers the message, and takes it back.
         soon("a delivery by the new leader", async {
             loop {
@@ -120,7 +127,8 @@ async fn streams_follow_a_leadership_transfer() {
                 worker.pull(1, 200).await;
                 let messages = worker.delivery().await;
                 if !messages.is_empty() {
-                    retried(async || queues[2].try_settle(SettleAction::Release, &messages).await).await;
+                    retried(async || queues[2].try_settle(SettleAction::Release, &messages).await)
+                        .await;
                     if worker.partitions == [0] {
                         break;
                     }
@@ -137,14 +145,16 @@ async fn streams_follow_a_leadership_transfer() {
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledgements_and_definitions_survive_the_loss_of_a_node() {
     let (mut three, queues) = start_three(3).await;
-    work_until((&queues[0], &queues[0]), SettleAction::Acknowledge, |it| it.acknowledged == 3).await;
+    work_until((&queues[0], &queues[0]), SettleAction::Acknowledge, |it| it.acknowledged == 3)
+        .await;
     let mut worker = retried(async || queues[2].work(1).await).await;
     soon("stopping a node", three.brokers.remove(2).stop()).await;
     worker.end().await.unwrap_err();
     // A lost response may duplicate an event, so the test counts distinct values.
     for partition in 0..3 {
         let (topic, records) = (TOPIC.to_owned(), vec![record(&format!("later-{partition}"))]);
-        let request = v1::ProduceRequest { topic, partition: Some(partition), records, ..Default::default() };
+        let request =
+            v1::ProduceRequest { topic, partition: Some(partition), records, ..Default::default() };
         retried(async || three.clients(0).producer().produce(request.clone()).await).await;
     }
     let is_done = |it: v1::QueueCounts| it.acknowledged >= 6 && it.ready + it.in_flight == 0;

@@ -105,12 +105,18 @@ impl Queue {
     pub(crate) async fn until_counts(&self, condition: impl Fn(v1::QueueCounts) -> bool) {
         until("the queue's counts", || async {
             let listed = self.list().await.unwrap_or_default();
-            listed.first().is_some_and(|it| it.partitions_missing == 0 && condition(it.counts.unwrap()))
+            listed
+                .first()
+                .is_some_and(|it| it.partitions_missing == 0 && condition(it.counts.unwrap()))
         })
         .await;
     }
 
-    pub(crate) async fn update(&self, set: &[(&str, &str)], unset: &[&str]) -> Result<v1::Queue, Status> {
+    pub(crate) async fn update(
+        &self,
+        set: &[(&str, &str)],
+        unset: &[&str],
+    ) -> Result<v1::Queue, Status> {
         let request = v1::QueueServiceUpdateRequest {
             name: QUEUE.into(),
             set: map(set),
@@ -156,11 +162,16 @@ impl Queue {
         messages: &[v1::QueueMessage],
     ) -> Result<Vec<String>, Status> {
         let settlements = settlements(action, messages);
-        let request = v1::QueueServiceAcknowledgeRequest { queue: QUEUE.into(), queue_id: 0, settlements };
+        let request =
+            v1::QueueServiceAcknowledgeRequest { queue: QUEUE.into(), queue_id: 0, settlements };
         Ok(reasons(&self.grpc().acknowledge(self.request(request)).await?.into_inner().failures))
     }
 
-    pub(crate) async fn settle(&self, action: SettleAction, messages: &[v1::QueueMessage]) -> Vec<String> {
+    pub(crate) async fn settle(
+        &self,
+        action: SettleAction,
+        messages: &[v1::QueueMessage],
+    ) -> Vec<String> {
         self.try_settle(action, messages).await.unwrap()
     }
 
@@ -170,23 +181,29 @@ impl Queue {
         count_max: u32,
     ) -> Result<v1::QueueServiceListStuckResponse, Status> {
         let queue = QUEUE.into();
-        let request = v1::QueueServiceListStuckRequest { queue, after, count_max, ..Default::default() };
+        let request =
+            v1::QueueServiceListStuckRequest { queue, after, count_max, ..Default::default() };
         Ok(self.grpc().list_stuck(self.request(request)).await?.into_inner())
     }
 
     pub(crate) async fn seek(&self, at: v1::position::At) -> Result<Vec<v1::QueueOffset>, Status> {
-        let request =
-            v1::QueueServiceSeekRequest { queue: QUEUE.into(), partition: None, position: position(at) };
+        let request = v1::QueueServiceSeekRequest {
+            queue: QUEUE.into(),
+            partition: None,
+            position: position(at),
+        };
         Ok(self.grpc().seek(self.request(request)).await?.into_inner().floors)
     }
 
     pub(crate) async fn retry(&self, selection: v1::QueueSelection) -> Result<u64, Status> {
-        let request = v1::QueueServiceRetryRequest { queue: QUEUE.into(), selection: Some(selection) };
+        let request =
+            v1::QueueServiceRetryRequest { queue: QUEUE.into(), selection: Some(selection) };
         Ok(self.grpc().retry(self.request(request)).await?.into_inner().count)
     }
 
     pub(crate) async fn skip(&self, selection: v1::QueueSelection) -> Result<u64, Status> {
-        let request = v1::QueueServiceSkipRequest { queue: QUEUE.into(), selection: Some(selection) };
+        let request =
+            v1::QueueServiceSkipRequest { queue: QUEUE.into(), selection: Some(selection) };
         Ok(self.grpc().skip(self.request(request)).await?.into_inner().count)
     }
 
@@ -199,10 +216,11 @@ impl Queue {
     pub(crate) async fn work(&self, worker_id: u64) -> Result<Worker, Status> {
         let (sender, receiver) = mpsc::channel(16);
         let inbound = self.grpc().work(self.request(ReceiverStream::new(receiver))).await?;
-        let mut worker =
-            Worker { sender: Some(sender), inbound: inbound.into_inner(), partitions: Vec::new() };
-        let client = v1::ClientInfo { client_id: format!("worker-{worker_id}"), ..Default::default() };
-        let open = v1::WorkOpen { client: Some(client), queue: QUEUE.into(), queue_id: 0, worker_id };
+        let mut worker = Worker { sender, inbound: inbound.into_inner(), partitions: Vec::new() };
+        let client =
+            v1::ClientInfo { client_id: format!("worker-{worker_id}"), ..Default::default() };
+        let open =
+            v1::WorkOpen { client: Some(client), queue: QUEUE.into(), queue_id: 0, worker_id };
         worker.send(WorkRequest::Open(open)).await;
         assert!(matches!(worker.next().await?, Some(WorkResponse::Assignment(_))));
         Ok(worker)
@@ -213,7 +231,7 @@ impl Queue {
 #[derive(Debug)]
 pub(crate) struct Worker {
     inbound: Streaming<v1::WorkResponse>,
-    sender: Option<mpsc::Sender<v1::WorkRequest>>,
+    sender: mpsc::Sender<v1::WorkRequest>,
     /// The partitions of the latest assignment.
     pub(crate) partitions: Vec<u32>,
 }
@@ -221,7 +239,7 @@ pub(crate) struct Worker {
 impl Worker {
     async fn send(&self, message: WorkRequest) {
         // If the broker has ended the stream, the response half reports it.
-        let _ = self.sender.as_ref().unwrap().send(v1::WorkRequest { message: Some(message) }).await;
+        let _ = self.sender.send(v1::WorkRequest { message: Some(message) }).await;
     }
 
     /// Returns the next message, or `None` at the end of the stream.
@@ -246,7 +264,8 @@ impl Worker {
     }
 
     pub(crate) async fn pull(&self, count_max: u32, wait_ms_max: u32) {
-        self.send(WorkRequest::Pull(v1::WorkPull { count_max, wait_ms_max, ..Default::default() })).await;
+        self.send(WorkRequest::Pull(v1::WorkPull { count_max, wait_ms_max, ..Default::default() }))
+            .await;
     }
 
     pub(crate) async fn delivery(&mut self) -> Vec<v1::QueueMessage> {
@@ -277,13 +296,17 @@ impl Worker {
         .await
     }
 
-    pub(crate) async fn settle(&mut self, action: SettleAction, messages: &[v1::QueueMessage]) -> Vec<String> {
+    pub(crate) async fn settle(
+        &mut self,
+        action: SettleAction,
+        messages: &[v1::QueueMessage],
+    ) -> Vec<String> {
         self.send_settle(action, messages).await;
         self.settled().await
     }
 
-    pub(crate) fn half_close(&mut self) {
-        self.sender = None;
+    pub(crate) async fn close(&self) {
+        self.send(WorkRequest::Close(v1::WorkClose {})).await;
     }
 
     /// Waits for the end of the stream.

@@ -23,7 +23,8 @@ async fn messages_are_announced_and_each_pull_gets_one_response() {
     }
     let _idle = queue.work(3).await.unwrap();
     let described = queue.get().await.unwrap();
-    let workers: Vec<_> = described.workers.iter().map(|it| (it.name.as_str(), it.in_flight)).collect();
+    let workers: Vec<_> =
+        described.workers.iter().map(|it| (it.name.as_str(), it.in_flight)).collect();
     assert_eq!(workers, [("worker-1", 2), ("worker-2", 1), ("worker-3", 0)]);
     assert_eq!(described.partitions[0].state(), QueuePartitionState::AllInFlight);
 
@@ -35,20 +36,19 @@ async fn messages_are_announced_and_each_pull_gets_one_response() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clean_shutdown_counts_no_failure_but_a_failed_stream_does() {
+async fn clean_shutdown_counts_no_failure_but_a_cancelled_stream_does() {
     let (_broker, clients, queue) = start(1, &[]).await;
     clients.publish(TOPIC, 0, &["done", "held"]).await;
     let mut leaving = queue.work(1).await.unwrap();
     let messages = leaving.take(2).await;
     leaving.send_settle(SettleAction::Acknowledge, &messages[..1]).await;
-    leaving.half_close();
+    leaving.close().await;
     assert!(leaving.settled().await.is_empty());
     leaving.end().await.unwrap();
 
     let mut failing = queue.work(2).await.unwrap();
     assert_eq!(delivered(&failing.take(2).await), ["held 1"]);
-    failing.pull(1, 60_001).await;
-    assert_invalid(failing.end().await, "wait_ms_max");
+    drop(failing);
     assert_eq!(delivered(&queue.work(3).await.unwrap().take(2).await), ["held 2"]);
 }
 
@@ -68,9 +68,12 @@ async fn pulls_take_turns_among_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stream_needs_a_known_queue_and_a_worker_id() {
+async fn invalid_requests_end_the_stream() {
     let (_broker, _, queue) = start(1, &[]).await;
     assert_invalid(queue.work(0).await, "worker_id");
+    let mut worker = queue.work(1).await.unwrap();
+    worker.pull(1, 60_001).await;
+    assert_invalid(worker.end().await, "wait_ms_max");
     queue.delete().await.unwrap();
     assert_eq!(reason(&queue.work(1).await.unwrap_err()), "UNKNOWN_QUEUE");
 }

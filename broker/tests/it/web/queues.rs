@@ -108,12 +108,16 @@ async fn mistakes_are_problems_and_definitions_can_be_changed() {
         let response = site.send_json("POST", &format!("{CHARGES}/{path}"), &body).await;
         assert_eq!(response.reason(), (400, "INVALID_ARGUMENT".into()), "{path} {body}");
     }
-    let taken = site.send_json("POST", QUEUES, &json!({ "name": "charges", "topic": "orders" })).await;
+    let taken =
+        site.send_json("POST", QUEUES, &json!({ "name": "charges", "topic": "orders" })).await;
     assert_eq!(taken.reason(), (409, "QUEUE_EXISTS".into()));
     let patch = json!({ "settings": { "lock": null, "paused": true } });
     assert_eq!(site.send_json("PATCH", CHARGES, &patch).await.code, 200);
     let settings = &site.page_of(QUEUES).await["queues"][0]["settings"];
-    assert_eq!(["lock", "paused", "max_deliveries"].map(|key| &settings[key]), ["30s", "true", "3"]);
+    assert_eq!(
+        ["lock", "paused", "max_deliveries"].map(|key| &settings[key]),
+        ["30s", "true", "3"]
+    );
     assert_eq!(site.send_request("DELETE", CHARGES, "", "").await.code, 204);
     let gone = site.send_json("POST", ACKNOWLEDGE, &json!({})).await;
     assert_eq!(gone.reason(), (404, "UNKNOWN_QUEUE".into()));

@@ -28,7 +28,9 @@ async fn page_names_the_message_that_blocks_its_key_and_skips_it_after_a_questio
     })
     .await;
     let page = text(&site.page(PAGE).await);
-    for part in ["Stuck messages: 1", "0:0 &lt;i&gt;7 stuck 1", "card &lt;b&gt;declined", "worker-1"] {
+    for part in
+        ["Stuck messages: 1", "0:0 &lt;i&gt;7 stuck 1", "card &lt;b&gt;declined", "worker-1"]
+    {
         assert!(page.contains(part), "{part} is not in {page}");
     }
     let skip = "action=skip&partition=0&offset=0";

@@ -1,0 +1,94 @@
+//! Keeps a message that has crashed other workers apart from everything else that a stream delivers.
+
+use std::time::Duration;
+
+use highwater_proto::v1;
+
+/// How long a worker gets no messages, so that it becomes idle for one that must run alone.
+const DRAIN_MAX: Duration = Duration::from_secs(1);
+
+/// An estimate of what the worker holds from this node. It only decides when a message that has
+/// crashed other workers is delivered.
+#[derive(Debug, Default)]
+pub(super) struct Holdings {
+    count: usize,
+    /// When every lock will have expired, unless it is extended.
+    expires_at: Duration,
+    /// Whether the worker holds a message that must run alone.
+    is_alone: bool,
+    /// Until then, the worker gets messages only once it is idle.
+    drain_until: Duration,
+}
+
+impl Holdings {
+    pub(super) fn is_empty(&self, now: Duration) -> bool {
+        self.count == 0 || now >= self.expires_at
+    }
+
+    pub(super) fn is_draining(&self, now: Duration) -> bool {
+        now < self.drain_until
+    }
+
+    pub(super) fn may_receive(&self, now: Duration, is_busy_elsewhere: bool) -> bool {
+        match self.is_empty(now) {
+            true => !is_busy_elsewhere || !self.is_draining(now),
+            false => !self.is_alone && !self.is_draining(now),
+        }
+    }
+
+    pub(super) fn delivered(&mut self, now: Duration, delivery: &v1::WorkDelivery) {
+        let (held, added) =
+            (if self.is_empty(now) { 0 } else { self.count }, delivery.messages.len());
+        self.count = held + added;
+        if added > 0 {
+            self.expires_at = now + Duration::from_millis(delivery.lock_ms);
+        }
+        self.is_alone = delivery.must_drain && added > 0 && held == 0;
+        let waits = delivery.must_drain && !self.is_alone;
+        self.drain_until = if waits { now + DRAIN_MAX } else { Duration::ZERO };
+    }
+
+    pub(super) fn settled(&mut self, now: Duration, lock: Duration, settlement: &v1::Settlement) {
+        match settlement.action() {
+            v1::SettleAction::Extend => self.expires_at = now + lock,
+            _ => self.count = self.count.saturating_sub(settlement.receipts.len()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LOCK: Duration = Duration::from_secs(30);
+
+    fn delivery(count: usize, must_drain: bool) -> v1::WorkDelivery {
+        v1::WorkDelivery { messages: vec![Default::default(); count], lock_ms: 30_000, must_drain }
+    }
+
+    fn settlement(action: v1::SettleAction) -> v1::Settlement {
+        let receipts = vec![Default::default()];
+        v1::Settlement { action: action.into(), receipts, ..Default::default() }
+    }
+
+    #[test]
+    fn message_that_runs_alone_blocks_others_until_it_is_settled_or_expires() {
+        let (mut holdings, start) = (Holdings::default(), Duration::ZERO);
+        holdings.delivered(start, &delivery(1, true));
+        assert!(!holdings.may_receive(LOCK / 2, false) && holdings.may_receive(LOCK, false));
+        holdings.settled(LOCK / 2, LOCK, &settlement(v1::SettleAction::Extend));
+        assert!(!holdings.may_receive(LOCK, false));
+        holdings.settled(LOCK, LOCK, &settlement(v1::SettleAction::Acknowledge));
+        assert!(holdings.may_receive(LOCK, true));
+    }
+
+    #[test]
+    fn busy_worker_drains_until_it_is_idle_but_not_forever() {
+        let (mut holdings, start) = (Holdings::default(), Duration::ZERO);
+        holdings.delivered(start, &delivery(1, false));
+        holdings.delivered(start, &delivery(0, true));
+        assert!(!holdings.may_receive(start, false) && holdings.may_receive(DRAIN_MAX, false));
+        holdings.settled(start, LOCK, &settlement(v1::SettleAction::Retry));
+        assert!(holdings.may_receive(start, false) && !holdings.may_receive(start, true));
+    }
+}

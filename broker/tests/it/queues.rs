@@ -30,7 +30,9 @@ async fn queue_is_created_listed_changed_and_deleted() {
 
     let taken = queue.create(&[]).await.unwrap_err();
     assert_eq!((taken.code(), reason(&taken)), (Code::AlreadyExists, "QUEUE_EXISTS".into()));
-    let create = async |request| queue.grpc().create(request).await.unwrap().into_inner();
+    let create = async |request: v1::QueueServiceCreateRequest| {
+        queue.grpc().create(request).await.unwrap().into_inner()
+    };
     let found =
         create(v1::QueueServiceCreateRequest { if_not_exists: true, ..creation(&[]) }).await;
     assert_eq!((found.is_new, found.queue.as_ref()), (false, Some(&first)));

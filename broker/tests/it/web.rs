@@ -8,8 +8,8 @@ pub(crate) mod console;
 mod filters;
 mod origins;
 mod partitions;
-mod schedules;
 mod queues;
+mod schedules;
 mod traces;
 
 use std::net::SocketAddr;

@@ -37,7 +37,9 @@ async fn start_three(partitions: u32) -> (ThreeNodes, Vec<Queue>) {
     let clients = three.clients(0);
     clients.create_topic(TOPIC, partitions).await;
     let queues: Vec<Queue> = (0..3).map(|index| Queue::new(&three.clients(index))).collect();
-    let request = v1::QueueServiceCreateRequest { if_not_exists: true, ..creation(&[]) };
+    // A delivery whose response is lost must come back within the test.
+    let request =
+        v1::QueueServiceCreateRequest { if_not_exists: true, ..creation(&[("lock", "5s")]) };
     retried(async || queues[1].grpc().create(request.clone()).await).await;
     for partition in 0..partitions {
         clients.publish(TOPIC, partition, &[&partition.to_string()]).await;

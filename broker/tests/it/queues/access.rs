@@ -10,6 +10,7 @@ use super::client::*;
 use crate::access::SecuredBroker;
 use crate::data_access::{http, kafka_as, new_key, with_key};
 use crate::harness::*;
+use crate::kafka::text;
 use crate::quotas::{assert_held_until, named};
 use crate::topic_acls::kafka;
 
@@ -169,7 +170,7 @@ async fn kafka_clients_do_not_see_rules_on_queues() {
         .with_resource_type_filter(ANY)
         .with_resource_name_filter(None)
         .with_pattern_type_filter(ANY)
-        .with_principal_filter(Some("User:shop".into()))
+        .with_principal_filter(Some(text("User:shop")))
         .with_host_filter(None)
         .with_operation(ANY)
         .with_permission_type(ANY);

@@ -27,7 +27,7 @@ pub(crate) fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
 
 /// Requests a queue whose locks outlast any test, unless `settings` has another.
 pub(crate) fn creation(settings: &[(&str, &str)]) -> v1::QueueServiceCreateRequest {
-    let settings = map(&[&[("lock", "1h")], settings].concat());
+    let settings = map(&[&[("lock", "1h")][..], settings].concat());
     let (name, topic) = (QUEUE.into(), TOPIC.into());
     v1::QueueServiceCreateRequest { name, topic, settings, ..Default::default() }
 }

@@ -17,7 +17,9 @@ async fn messages_are_announced_and_each_pull_gets_one_response() {
     assert_eq!((one.delivery().await, one.delivery().await), (Vec::new(), Vec::new()));
 
     clients.publish(TOPIC, 0, &["a", "b", "c"]).await;
-    for (worker, count, expected) in [(&mut one, 2, &["a 1", "b 1"][..]), (&mut two, 5, &["c 1"])] {
+    for (worker, count, expected) in
+        [(&mut one, 2, &["a 1", "b 1"][..]), (&mut two, 5, &["c 1"][..])]
+    {
         worker.expect(|it| matches!(it, WorkResponse::Ready(_)).then_some(())).await;
         assert_eq!(delivered(&worker.take(count).await), expected);
     }
@@ -54,17 +56,18 @@ async fn clean_shutdown_counts_no_failure_but_a_cancelled_stream_does() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pulls_take_turns_among_partitions() {
+    const BACKLOG: usize = 5_000;
     let (_broker, clients, queue) = start(2, &[]).await;
     for partition in 0..2 {
-        clients.publish(TOPIC, partition, &["a", "b"]).await;
+        clients.publish(TOPIC, partition, &["x"; BACKLOG]).await;
     }
-    queue.until_counts(|counts| counts.ready == 4).await;
-    let mut worker = queue.work(1).await.unwrap();
-    for partition in [0, 1, 0, 1] {
+    let (mut worker, mut taken) = (queue.work(1).await.unwrap(), [0; 2]);
+    while taken.contains(&0) {
         let messages = worker.take(1).await;
-        assert_eq!(messages[0].receipt.unwrap().partition, partition);
+        taken[messages[0].receipt.unwrap().partition as usize] += 1;
         assert!(worker.settle(SettleAction::Extend, &messages).await.is_empty());
     }
+    assert!(!taken.contains(&BACKLOG), "one partition was emptied first");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -35,7 +35,12 @@ fn records(messages: &[v1::QueueMessage]) -> impl Iterator<Item = &v1::FetchedRe
     messages.iter().filter_map(|message| message.record.as_ref())
 }
 
-/// The size of the messages' keys, values and headers, which quotas and byte limits count.
+/// The memory of the messages' records, which byte limits count. It exceeds their encoded size.
+pub(super) fn held_bytes(messages: &[v1::QueueMessage]) -> usize {
+    records(messages).map(memory_bytes).sum()
+}
+
+/// The size of the messages' keys, values and headers, which quotas and metrics count.
 pub(super) fn payload_bytes(messages: &[v1::QueueMessage]) -> usize {
     let overhead = |record: &v1::FetchedRecord| {
         size_of::<v1::FetchedRecord>() + record.headers.len() * size_of::<v1::Header>()
@@ -73,8 +78,8 @@ impl Service {
             delivery
                 .messages
                 .extend(acquired.messages.into_iter().map(|it| to_wire(partition, it)));
-            let bytes = payload_bytes(&delivery.messages[taken_before..]);
-            self.count_delivered(queue, partition, &delivery.messages[taken_before..], bytes);
+            let bytes = held_bytes(&delivery.messages[taken_before..]);
+            self.count_delivered(queue, partition, &delivery.messages[taken_before..]);
             (delivery.lock_ms, delivery.must_drain) = (lock_ms(acquired.lock), acquired.must_drain);
             demand = Demand {
                 count_max: demand.count_max.saturating_sub(count),
@@ -88,17 +93,16 @@ impl Service {
         Ok(delivery)
     }
 
-    fn count_delivered(
-        &self,
-        queue: &QueueView,
-        partition: u32,
-        messages: &[v1::QueueMessage],
-        bytes: usize,
-    ) {
+    fn count_delivered(&self, queue: &QueueView, partition: u32, messages: &[v1::QueueMessage]) {
         let repeated = messages.iter().filter(|message| message.delivery_count > 1).count();
         self.metrics.queue_delivered(messages.len() as u64, repeated as u64);
         if let Ok((_, replica)) = self.node.route(&queue.topic, &queue.topic_id, partition) {
-            self.count_fetched(&queue.topic, &replica, messages.len() as u64, bytes as u64);
+            self.count_fetched(
+                &queue.topic,
+                &replica,
+                messages.len() as u64,
+                payload_bytes(messages) as u64,
+            );
         }
     }
 
@@ -120,7 +124,7 @@ impl Service {
         mut memory: Reservation,
         messages: &[v1::QueueMessage],
     ) -> Result<Reservation, BrokerError> {
-        let bytes = payload_bytes(messages);
+        let bytes = held_bytes(messages);
         if bytes <= UNRESERVED_BYTES_MAX {
             return Ok(Reservation::default());
         }

@@ -25,7 +25,6 @@ use crate::service::{CallError, Service};
 const PAGE_MAX: usize = 1_000;
 const STUCK_PAGE_DEFAULT: usize = 100;
 const WORKERS_MAX: usize = 1_000;
-const KEY_BYTES_MAX: usize = 256;
 /// How long a node waits for the partitions that it leads.
 const PARTITIONS_WAIT_MAX: Duration = Duration::from_secs(2);
 /// How long a request waits for another node.
@@ -281,10 +280,8 @@ impl Service {
         }
         page.messages.truncate(count_max);
         // Keys are content, and errors often quote it.
-        let may_read = self.is_allowed(principal, Operation::READ, Resource::Topic(&queue.topic));
-        for message in &mut page.messages {
-            message.key.iter_mut().for_each(|key| key.truncate(KEY_BYTES_MAX));
-            if !may_read {
+        if !self.is_allowed(principal, Operation::READ, Resource::Topic(&queue.topic)) {
+            for message in &mut page.messages {
                 (message.key, message.reason) = (None, String::new());
             }
         }

@@ -9,7 +9,7 @@ use highwater_proto::internal::call_queue_request::Request;
 use highwater_proto::queue::RECEIPTS_MAX;
 use highwater_proto::v1;
 
-use super::delivery::{EMPTY_BACKOFF, bytes_max, lock_ms, parse_wait, payload_bytes};
+use super::delivery::{EMPTY_BACKOFF, bytes_max, held_bytes, lock_ms, parse_wait, payload_bytes};
 use super::routing::call_for;
 use super::{count_or, worker_name};
 use crate::access::{Principal, Resource, Right};
@@ -109,7 +109,7 @@ impl Service {
             if delivery.messages.is_empty() {
                 continue;
             }
-            let bytes = payload_bytes(&delivery.messages) as u64;
+            let bytes = held_bytes(&delivery.messages) as u64;
             demand.count_max = demand.count_max.saturating_sub(delivery.messages.len() as u64);
             demand.bytes_max = demand.bytes_max.saturating_sub(bytes);
             demand.is_idle = false;

@@ -68,7 +68,7 @@ static KEYS: [Key; 8] = [
     Key {
         name: DELIVERY_LIMIT,
         default: "5",
-        kind: Kind::Number(1..=1_000),
+        kind: Kind::Number(1..=i16::MAX as u32),
         description: "How often a record is delivered at most.",
     },
     Key {
@@ -235,9 +235,10 @@ impl GroupConfig {
         OffsetReset::parse(self.value(OFFSET_RESET)).unwrap_or(OffsetReset::Latest)
     }
 
-    /// Returns the settings of a queue that the group creates.
-    pub(crate) fn queue_settings(&self) -> BTreeMap<String, String> {
-        let mut settings = self.queue_settings_for(Self::key_names());
+    /// Returns the settings with which a group creates a queue. The metadata group adds the keys that
+    /// are set at that moment, so that it misses no concurrent change.
+    pub(crate) fn default_queue_settings() -> BTreeMap<String, String> {
+        let mut settings = Self::default().queue_settings_for(Self::key_names());
         settings.insert("backoff".to_owned(), "0s".to_owned());
         settings
     }

@@ -103,6 +103,13 @@ pub(super) const APIS: &[Api] = &[
     api(68, "Kafka/ConsumerGroupHeartbeat", 0, 1, 0),
     api(69, "Kafka/ConsumerGroupDescribe", 0, 1, 0),
     api(75, "Kafka/DescribeTopicPartitions", 0, 0, 0),
+    api(76, "Kafka/ShareGroupHeartbeat", 1, 1, 0),
+    api(77, "Kafka/ShareGroupDescribe", 1, 1, 0),
+    api(78, "Kafka/ShareFetch", 1, 2, 0),
+    api(79, "Kafka/ShareAcknowledge", 1, 2, 0),
+    api(90, "Kafka/DescribeShareGroupOffsets", 0, 1, 0),
+    api(91, "Kafka/AlterShareGroupOffsets", 0, 0, 0),
+    api(92, "Kafka/DeleteShareGroupOffsets", 0, 0, 0),
 ];
 
 /// Returns the API with this key.

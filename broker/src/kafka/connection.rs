@@ -97,6 +97,7 @@ impl Connection {
                 in_flight,
                 sequences: Default::default(),
                 software: Default::default(),
+                share: Default::default(),
             }),
             socket,
             buffer: BytesMut::new(),
@@ -479,6 +480,14 @@ async fn dispatch(kafka: &Kafka, client: &Client, mut request: Request) -> Respo
         65 => kafka.describe_transactions(body, out_ref).await?,
         66 => kafka.list_transactions(version, body, out_ref).await?,
         75 => kafka.describe_topic_partitions(body, out_ref).await?,
+        // The large futures are boxed, so that they do not enlarge that of every request.
+        76 => Box::pin(kafka.share_group_heartbeat(&client_id, body, out_ref)).await?,
+        77 => kafka.describe_share_groups(body, out_ref).await?,
+        78 => Box::pin(kafka.share_fetch(version, &client.share, body, out_ref)).await?,
+        79 => kafka.share_acknowledge(version, body, out_ref).await?,
+        90 => Box::pin(kafka.describe_share_group_offsets(version, body, out_ref)).await?,
+        91 => Box::pin(kafka.alter_share_group_offsets(body, out_ref)).await?,
+        92 => kafka.delete_share_group_offsets(body, out_ref).await?,
         _ => return Err(UNSUPPORTED_API),
     }
     out.tags();

@@ -49,7 +49,7 @@ const INVALID_TRANSACTION_TIMEOUT: i16 = 50;
 pub(super) const CONCURRENT_TRANSACTIONS: i16 = 51;
 pub(super) const TRANSACTIONAL_ID_AUTHORIZATION_FAILED: i16 = 53;
 pub(super) const OPERATION_NOT_ATTEMPTED: i16 = 55;
-const KAFKA_STORAGE_ERROR: i16 = 56;
+pub(super) const KAFKA_STORAGE_ERROR: i16 = 56;
 const NON_EMPTY_GROUP: i16 = 68;
 pub(super) const GROUP_ID_NOT_FOUND: i16 = 69;
 pub(super) const FETCH_SESSION_ID_NOT_FOUND: i16 = 70;
@@ -82,7 +82,11 @@ const STALE_MEMBER_EPOCH: i16 = 113;
 pub(super) const MISMATCHED_ENDPOINT_TYPE: i16 = 114;
 pub(super) const UNSUPPORTED_ENDPOINT_TYPE: i16 = 115;
 pub(super) const TRANSACTION_ABORTABLE: i16 = 120;
+pub(super) const INVALID_RECORD_STATE: i16 = 121;
+pub(super) const SHARE_SESSION_NOT_FOUND: i16 = 122;
+pub(super) const INVALID_SHARE_SESSION_EPOCH: i16 = 123;
 pub(super) const INVALID_REGULAR_EXPRESSION: i16 = 128;
+pub(super) const SHARE_SESSION_LIMIT_REACHED: i16 = 133;
 
 /// The first version of Produce that knows `TRANSACTION_ABORTABLE`.
 const PRODUCE_ABORTABLE_VERSION: i16 = 11;
@@ -131,8 +135,8 @@ pub(super) fn code_for_cluster(error: &BrokerError) -> i16 {
 
 fn code_for_reason(reason: &str) -> i16 {
     match reason {
-        "UNKNOWN_TOPIC" | "UNKNOWN_PARTITION" => UNKNOWN_TOPIC_OR_PARTITION,
-        "TOPIC_ID_MISMATCH" => UNKNOWN_TOPIC_ID,
+        "UNKNOWN_TOPIC" | "UNKNOWN_PARTITION" | "UNKNOWN_QUEUE" => UNKNOWN_TOPIC_OR_PARTITION,
+        "TOPIC_ID_MISMATCH" | "QUEUE_TOPIC_DELETED" => UNKNOWN_TOPIC_ID,
         "NOT_LEADER" | "NOT_READY" => NOT_LEADER_OR_FOLLOWER,
         // The client retries, and an idempotent producer's retry is deduplicated.
         "OUTCOME_UNKNOWN" | "TIMEOUT" => REQUEST_TIMED_OUT,
@@ -278,7 +282,7 @@ pub(super) fn code_for_classic(error: &ClassicError) -> i16 {
     }
 }
 
-/// Returns the code for a rejected ConsumerGroupHeartbeat (KIP-848).
+/// Returns the code for a rejected ConsumerGroupHeartbeat (KIP-848) or ShareGroupHeartbeat.
 pub(super) fn code_for_member(error: &MemberError) -> i16 {
     match error {
         MemberError::Unknown => UNKNOWN_MEMBER_ID,

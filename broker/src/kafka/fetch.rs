@@ -18,11 +18,11 @@ use crate::service::{
 /// The first version that identifies topics by ID.
 const FIRST_TOPIC_ID_VERSION: i16 = 13;
 /// The response size limit, which is Kafka's default.
-const BYTES_MAX: u64 = 55 << 20;
+pub(super) const BYTES_MAX: u64 = 55 << 20;
 /// The tagged field that reports where the client's log diverges from ours (KIP-595).
 const DIVERGING_EPOCH_TAG: u32 = 0;
 /// The upper bound on a request's `max_wait_ms`.
-const WAIT_MS_MAX: i32 = 60_000;
+pub(super) const WAIT_MS_MAX: i32 = 60_000;
 /// The session epochs of a request that lists all its partitions (KIP-227).
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;

@@ -27,6 +27,7 @@ mod rejection_log;
 mod request;
 mod sasl;
 mod sequences;
+mod share;
 mod software;
 mod throttle;
 mod topic_key;
@@ -51,7 +52,7 @@ use crate::net::{
     Certificates, ConnectionLimits, ConnectionSlot, InFlight, ProtocolStart, accept_clients,
     serve_each,
 };
-use crate::service::{NodeId, NodeView, PublishCache, QueuePosition, Service};
+use crate::service::{NodeId, NodeView, PublishCache, QueuePosition, Service, ShareConnection};
 use connection::Connection;
 use rejection_log::RejectionLog;
 
@@ -96,6 +97,8 @@ struct Client {
     in_flight: Arc<InFlight>,
     sequences: sequences::Sequences,
     software: Mutex<software::ClientSoftware>,
+    /// Ends the connection's share sessions when it closes.
+    share: ShareConnection,
 }
 
 /// Serves a Kafka listener until `closing` is set.

@@ -38,6 +38,7 @@ const WRITE_TXN_MARKERS: i16 = 27;
 const OFFSET_DELETE: i16 = 47;
 const DESCRIBE_QUORUM: i16 = 55;
 const CONSUMER_GROUP_HEARTBEAT: i16 = 68;
+const SHARE_GROUP_HEARTBEAT: i16 = 76;
 
 /// The position of `throttle_time_ms` in a flexible ApiVersions response, where the features follow
 /// it: after the frame length, the correlation ID, the error code, and the list of APIs.
@@ -67,6 +68,7 @@ pub(super) fn request_wait_max(api: &Api) -> Option<Duration> {
         LEAVE_GROUP,
         SYNC_GROUP,
         CONSUMER_GROUP_HEARTBEAT,
+        SHARE_GROUP_HEARTBEAT,
     ];
     membership.contains(&api.key).then_some(MEMBERSHIP_WAIT_MAX)
 }

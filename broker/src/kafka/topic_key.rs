@@ -7,6 +7,7 @@ use uuid::Uuid;
 use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::service::TopicIdError;
+pub(super) use crate::service::partition_number;
 
 /// The longest topic name that is read. It exceeds every valid name, so that a mistake still gets
 /// an error code.
@@ -27,11 +28,6 @@ pub(super) fn read_topic_partitions(
 ) -> Result<(String, Vec<i32>), ProtocolError> {
     let topic = (read_topic_name(body)?, body.list(Reader::i32)?);
     body.tags().map(|()| topic)
-}
-
-/// Converts a partition number. A negative one becomes one that no topic has.
-pub(super) fn partition_number(index: i32) -> u32 {
-    u32::try_from(index).unwrap_or(u32::MAX)
 }
 
 impl TopicKey {

@@ -14,18 +14,20 @@ use crate::error::BrokerError;
 const HIGHWATER_VERSION: &str = "highwater.version";
 
 /// Kafka's features that are always on, with their levels.
-const FIXED: [(&str, i16); 3] = [
+const FIXED: [(&str, i16); 4] = [
     // The consumer group protocol of KIP-848.
     ("group.version", 1),
     // 4.1-IV1. Consoles derive the broker's release from it, and thereby choose admin requests.
     ("metadata.version", 27),
+    // Share groups (KIP-932).
+    ("share.version", 1),
     // The transaction protocol of KIP-890. Clients without it use the first one.
     ("transaction.version", 2),
 ];
 
 /// Kafka's features that are always off.
-const ABSENT: [&str; 4] =
-    ["eligible.leader.replicas.version", "kraft.version", "share.version", "streams.version"];
+const ABSENT: [&str; 3] =
+    ["eligible.leader.replicas.version", "kraft.version", "streams.version"];
 
 /// A feature that this node supports.
 #[derive(Debug, PartialEq, Eq)]

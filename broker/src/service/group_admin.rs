@@ -129,15 +129,15 @@ impl Service {
         Ok(self.visible_reports(principal, described).await)
     }
 
-    /// Deletes an empty group with its offsets in all topics. As in Kafka, DELETE on the group
-    /// suffices.
+    /// Deletes an empty group with its offsets in all topics, or a share group with its own queues.
+    /// As in Kafka, DELETE on the group suffices.
     pub(crate) async fn delete_group(
         &self,
         principal: &Principal,
         group: &str,
     ) -> Result<(), BrokerError> {
         self.authorize_admin(principal, Operation::DELETE, Resource::Group(group)).await?;
-        self.groups.delete(group).await
+        self.delete_group_here(group).await
     }
 
     /// Like [`Self::delete_group`], wherever the coordinator is.

@@ -78,6 +78,7 @@ mod scan;
 mod schedules;
 mod scrape;
 mod sessions;
+mod share;
 mod size_limits;
 mod statistics;
 pub(crate) mod subscription;
@@ -143,6 +144,11 @@ pub(crate) use reassignments::{MovingTopic, Reassignment};
 pub(crate) use responders::ResponderSession;
 pub(crate) use scan::{Page, PageBounds, ScanDirection};
 pub(crate) use sessions::NewSession;
+pub(crate) use share::{
+    Acknowledgement, PartitionAcknowledgements, ShareConnection, ShareFetchBounds, ShareOffset,
+    ShareOutcome, SharePartition, SharePartitionError, SharePartitionOutcome, ShareRequest,
+    ShareSessionError, ShareTopicOffsets,
+};
 pub(crate) use statistics::{
     ClientStatistics, GroupStatistics, NodeStatistics, SAMPLE_INTERVAL, Statistics, Throughput,
     TopicOrder,
@@ -418,6 +424,11 @@ pub(crate) fn acks(number: i32) -> Result<v1::Acks, BrokerError> {
 /// Converts an offset to its wire type. Offsets are below `i64::MAX` by construction.
 pub(crate) fn wire_offset(offset: u64) -> i64 {
     i64::try_from(offset).unwrap_or(i64::MAX)
+}
+
+/// Converts Kafka's partition index. A negative one becomes one that no topic has.
+pub(crate) fn partition_number(index: i32) -> u32 {
+    u32::try_from(index).unwrap_or(u32::MAX)
 }
 
 /// Rejects a change to an internal topic.

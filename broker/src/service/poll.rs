@@ -25,7 +25,7 @@ use crate::replica::{AbortedTransaction, EpochEnd, PartitionHandle, Source, Visi
 const WARM_RECORDS: u64 = 10_000;
 /// The longest wait for a quota. Then the response is empty, so that the client does not time out,
 /// and heartbeats on the same connection get through.
-const QUOTA_WAIT_MAX: Duration = Duration::from_secs(1);
+pub(super) const QUOTA_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The position and size limit for reading one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -206,7 +206,7 @@ pub(crate) async fn call(channel: Channel, path: &str, key: Option<&str>) -> Res
 }
 
 /// Methods open to every authenticated caller. They return only what the caller may see.
-const OPEN_TO_ALL: [&str; 13] = [
+const OPEN_TO_ALL: [&str; 14] = [
     "AccessService/Explain",
     "AccessService/GetAuth",
     "ClusterService/GetCluster",
@@ -218,6 +218,7 @@ const OPEN_TO_ALL: [&str; 13] = [
     "QueueService/List",
     "RegistryService/Renew",
     "ScheduleService/List",
+    "ShareGroupService/List",
     "TopicService/List",
     "TopicService/ListOptions",
     "TransactionService/List",

@@ -3,7 +3,7 @@
 use super::super::commands::{Command, ResponseSender};
 use super::super::consumer_protocol::{JOIN_EPOCH, LEAVE_EPOCH, MemberError, TopicFilter};
 use super::super::coordinator::{
-    Groups, check_group_name, check_member, check_name, truncate_client_id,
+    Groups, check_group_name, check_member_id, check_name, truncate_client_id,
 };
 use super::{DescribedShareGroup, ShareHeartbeat, ShareHeartbeatResponse};
 use crate::coordinator::call;
@@ -70,7 +70,7 @@ impl Groups {
 }
 
 fn check_heartbeat(request: &ShareHeartbeat) -> Result<(), BrokerError> {
-    check_member(&request.member_id, "")?;
+    check_member_id(&request.member_id)?;
     request.rack.iter().try_for_each(|rack| check_name("rack_id", rack))?;
     let has_topics = request.topics.as_ref().is_some_and(|topics| !topics.is_empty());
     let (field, why) = match request.epoch {

@@ -469,8 +469,7 @@ impl NodeService {
         request: Request<v1::GroupServiceDeleteRequest>,
     ) -> Result<Response<v1::GroupServiceDeleteResponse>, Status> {
         self.check(&request)?;
-        let groups = self.context.internals_for_node().groups;
-        let deleted = groups.delete(&request.get_ref().group).await;
+        let deleted = self.context.delete_group_here(&request.get_ref().group).await;
         respond(deleted.map(|()| v1::GroupServiceDeleteResponse {}))
     }
 

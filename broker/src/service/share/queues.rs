@@ -1,0 +1,71 @@
+//! Finds and creates the queue through which a share group reads a topic.
+
+use std::sync::Arc;
+
+use highwater_proto::v1::{self, position};
+
+use crate::cluster::group_config::OffsetReset;
+use crate::cluster::{GroupConfig, QueueView, TopicView};
+use crate::error::QueueErrorKind;
+use crate::service::{CallError, Service, SharedView};
+
+fn own_queue_name(group: &str, topic: &TopicView) -> String {
+    format!("{group}:{}", topic.name)
+}
+
+/// Returns the queue `GROUP:TOPIC`, which belongs to the group and is deleted with it.
+pub(super) fn own_queue(view: &SharedView, group: &str, topic: &TopicView) -> Option<Arc<QueueView>> {
+    queue_named(view, &own_queue_name(group, topic), topic)
+}
+
+/// Returns the topic's queue that is named like the group, or else the group's own.
+pub(super) fn find_queue(view: &SharedView, group: &str, topic: &TopicView) -> Option<Arc<QueueView>> {
+    // A group that is named `OTHER:TOPIC` must not reach the queue of the group `OTHER`.
+    let native = queue_named(view, group, topic).filter(|queue| queue.share_group().is_none());
+    native.or_else(|| own_queue(view, group, topic))
+}
+
+fn queue_named(view: &SharedView, name: &str, topic: &TopicView) -> Option<Arc<QueueView>> {
+    view.queues.get(name).filter(|queue| queue.topic_id == topic.id).cloned()
+}
+
+impl Service {
+    /// Returns the group's queue of a topic, and creates it on first use.
+    pub(super) async fn ensure_share_queue(
+        &self,
+        group: &str,
+        topic: &TopicView,
+    ) -> Result<Arc<QueueView>, CallError> {
+        let find = || find_queue(&self.node.shared_view(), group, topic);
+        if let Some(queue) = find() {
+            return Ok(queue);
+        }
+        // The group's configuration, or a queue of its name, may just have been created through
+        // another node. Missing it would skip records for good.
+        self.node.confirm_metadata().await?;
+        if let Some(queue) = find() {
+            return Ok(queue);
+        }
+        let config = self.node.shared_view().group_config(group);
+        let start = match config.offset_reset() {
+            OffsetReset::Earliest => position::At::Start(position::Start {}),
+            OffsetReset::Latest => position::At::End(position::End {}),
+            OffsetReset::ByDuration(age) => {
+                let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
+                position::At::TimestampMs(self.clock.wall_ms().saturating_sub(age_ms).max(0))
+            }
+        };
+        let name = own_queue_name(group, topic);
+        let request = v1::QueueServiceCreateRequest {
+            name: name.clone(),
+            topic: topic.name.clone(),
+            settings: GroupConfig::default_queue_settings(),
+            start: Some(v1::Position { at: Some(start) }),
+            if_not_exists: true,
+            ..Default::default()
+        };
+        // Boxed, so that this rare path does not enlarge the future of every request.
+        Box::pin(self.create_queue_unchecked(&self.node, request)).await?;
+        Ok(find().ok_or_else(|| QueueErrorKind::unknown(&name))?)
+    }
+}

@@ -10,7 +10,7 @@ kafka_node_java_options=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC)
 kafka_port_offset=5
 declare -A kafka_node_pid=()
 
-# Fetches broker and tools from Maven, once.
+# Fetches broker and tools from Maven, once. A caller that sets `kafka_release` must also set its own `kafka_folder`.
 install_kafka() {
     local tool
     for tool in java mvn; do command -v "$tool" >/dev/null || die "'$tool' is needed (Java 17)"; done
@@ -18,7 +18,8 @@ install_kafka() {
     mkdir -p "$kafka_folder"
     cp "$root/scripts/kafka-server.d/pom.xml" "$kafka_folder"
     say "fetching Kafka ..."
-    (cd "$kafka_folder" && mvn --quiet --batch-mode dependency:copy-dependencies -DoutputDirectory=lib) || die "Maven failed"
+    (cd "$kafka_folder" && mvn --quiet --batch-mode dependency:copy-dependencies -DoutputDirectory=lib \
+        ${kafka_release:+"-Dkafka.version=$kafka_release"}) || die "Maven failed"
     touch "$kafka_folder/done"
 }
 

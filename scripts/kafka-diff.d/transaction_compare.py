@@ -1,4 +1,4 @@
-"""Compares two brokers' responses to one sequence of transactional requests."""
+"""Compares two brokers' responses to one sequence of requests."""
 
 from collections import Counter
 from collections.abc import Sequence

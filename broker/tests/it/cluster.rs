@@ -42,6 +42,7 @@ mod restore;
 mod revocation;
 mod rolling_replacement;
 mod services;
+mod share_groups;
 mod stale_end_offset;
 mod startup_messages;
 mod tls;

@@ -11,6 +11,7 @@ pub(crate) mod quorum;
 mod raw_versions;
 mod responses;
 pub(crate) mod sasl;
+pub(crate) mod share_groups;
 pub(crate) mod topic_settings;
 pub(crate) mod transactions;
 pub(crate) mod versions;

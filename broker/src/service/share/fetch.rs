@@ -185,7 +185,8 @@ impl Service {
         if fetch.records > 0 {
             self.metrics.fetched(fetch.records as u64, fetch.bytes);
         }
-        let throttle = fetch.throttle.delay_for_debt().await;
+        // A debt delays only the next request, because these records' locks are already running.
+        let throttle = fetch.throttle;
         Ok(ShareOutcome { throttle, ..self.share_outcome(&group, &topics, fetch.partitions, settled) })
     }
 

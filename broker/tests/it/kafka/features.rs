@@ -29,12 +29,13 @@ async fn only_supported_features_are_reported() {
             [
                 ("group.version", 1, 1),
                 ("metadata.version", 27, 27),
+                ("share.version", 1, 1),
                 ("transaction.version", 2, 2),
                 ("highwater.version", 1, level)
             ]
         );
         let finalized = response.finalized_features.iter().map(|it| it.max_version_level);
-        assert_eq!(finalized.collect::<Vec<_>>(), [1, 27, 2, level]);
+        assert_eq!(finalized.collect::<Vec<_>>(), [1, 27, 1, 2, level]);
         assert_eq!(response.finalized_features_epoch, i64::from(level));
     }
 }
@@ -46,9 +47,10 @@ async fn update_succeeds_only_if_the_feature_already_has_that_level() {
     for (feature, level, code, why) in [
         ("group.version", 1, 0, ""),
         ("transaction.version", 2, 0, ""),
-        ("share.version", 0, 0, ""),
+        ("share.version", 1, 0, ""),
+        ("streams.version", 0, 0, ""),
         ("group.version", 0, INVALID_UPDATE_VERSION, "fixed at 1"),
-        ("share.version", 1, INVALID_UPDATE_VERSION, "does not support"),
+        ("streams.version", 1, INVALID_UPDATE_VERSION, "does not support"),
         ("nothing", 0, INVALID_UPDATE_VERSION, "no such feature"),
         ("highwater.version", 5, INVALID_UPDATE_VERSION, "rises automatically"),
     ] {

@@ -4,9 +4,13 @@
 use highwater_client::{Client, Quota};
 use highwater_proto::batch::{BatchBuilder, Compression};
 use highwater_testing::free_address;
+use kafka_protocol::messages::ShareFetchResponse;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
+use super::share_groups::member::{PATIENT, deliveries};
+use super::transactions::client::KafkaClient;
+use super::transactions::producer::GROUP;
 use super::versions::offered;
 use super::*;
 use crate::cluster::processes::Process;
@@ -66,8 +70,15 @@ const NULL: i16 = -1;
 const NOT_THROTTLED: i32 = 0;
 const NO_REPLICA: i32 = -1;
 const NO_TAGS: i8 = 0;
+const COMPACT_NULL: i8 = 0;
+const COMPACT_EMPTY: i8 = 1;
 const COMPACT_ONE: i8 = 2;
 const TIMESTAMP_MS: i64 = 1_700_000_000_000;
+
+/// The end of a request's header, and the fields that identify a share session.
+fn share_session(epoch: i32) -> Vec<u8> {
+    fields![NO_TAGS, compact(GROUP), compact("member"), epoch]
+}
 
 fn message(magic: i8, offset: i64, value: &str) -> Vec<u8> {
     let timestamp = (magic == 1).then_some(TIMESTAMP_MS + offset);
@@ -147,6 +158,9 @@ impl Fixture {
             (ApiKey::DescribeAcls | ApiKey::CreateAcls | ApiKey::DeleteAcls, 0) => {
                 self.acls().await
             }
+            (ApiKey::ShareFetch, 2) => self.share_fetch().await,
+            (ApiKey::ShareAcknowledge, 2) => self.share_acknowledge().await,
+            (ApiKey::DescribeShareGroupOffsets, 1) => self.share_offsets().await,
             (ApiKey::DescribeConfigs, 0) => {
                 let (topic, no, yes) = (fields![2_i8, "orders"], 0_i8, 1_i8);
                 let response = self.conn.raw(key, 0, fields![1, topic, 1, "cleanup.policy"]).await;
@@ -248,6 +262,49 @@ impl Fixture {
             let response = self.conn.raw(ApiKey::DeleteTopics, 0, fields![1, "made", 30_000]).await;
             assert_eq!(response, fields![1, "made", code]);
         }
+    }
+
+    /// Returns partition 0 of "orders" as a list of topics, with these fields in the partition.
+    fn share_topics(&self, partition: Vec<u8>) -> Vec<u8> {
+        fields![COMPACT_ONE, self.topic_id, COMPACT_ONE, 0, partition, NO_TAGS, NO_TAGS]
+    }
+
+    /// Acquires exactly two records of the batch (KIP-1206). The next two methods continue from here.
+    async fn share_fetch(&mut self) {
+        let client = KafkaClient::new(vec![self.broker.broker.kafka_addr().unwrap()]);
+        assert_eq!(client.configure_group(&PATIENT).await, OK);
+        let (session, limits) = (share_session(0), fields![30_000, 1, 1 << 20, 2, 2]);
+        let (record_limit, is_renew_ack) = (1_i8, 0_i8);
+        let topics = self.share_topics(fields![COMPACT_EMPTY]);
+        let request =
+            fields![session, limits, record_limit, is_renew_ack, topics, COMPACT_EMPTY, NO_TAGS];
+        let response = self.conn.raw(ApiKey::ShareFetch, 2, request).await;
+        // The response has the fields of version 1.
+        let response = ShareFetchResponse::decode(&mut &response[1..], 1).unwrap();
+        assert_eq!(deliveries(&response), [(0, 1), (1, 1)]);
+    }
+
+    /// Renews the lock of one record (KIP-1222), and accepts the other.
+    async fn share_acknowledge(&mut self) {
+        let (is_renew_ack, types) = (1_i8, fields![COMPACT_ONE + 1, 4_i8, 1_i8]);
+        let topics = self.share_topics(fields![COMPACT_ONE, 0_i64, 1_i64, types, NO_TAGS]);
+        let request = fields![share_session(1), is_renew_ack, topics, NO_TAGS];
+        let response = self.conn.raw(ApiKey::ShareAcknowledge, 2, request).await;
+        let topics = self.share_topics(fields![OK, COMPACT_NULL, -1, -1, NO_TAGS]);
+        let head = fields![NO_TAGS, NOT_THROTTLED, OK, COMPACT_NULL, 3_600_000];
+        assert_eq!(response, fields![head, topics, COMPACT_EMPTY, NO_TAGS]);
+    }
+
+    /// The lag (KIP-1226) omits the accepted record above the start offset.
+    async fn share_offsets(&mut self) {
+        let request = fields![NO_TAGS, COMPACT_ONE, compact(GROUP), COMPACT_NULL, NO_TAGS, NO_TAGS];
+        let response = self.conn.raw(ApiKey::DescribeShareGroupOffsets, 1, request).await;
+        let (start_offset, lag, no_error) = (0_i64, 2_i64, fields![OK, COMPACT_NULL, NO_TAGS]);
+        let topic = fields![compact("orders"), self.topic_id, COMPACT_ONE, 0, start_offset];
+        let head = fields![NO_TAGS, NOT_THROTTLED, COMPACT_ONE, compact(GROUP), COMPACT_ONE, topic];
+        // The leader epoch lies between the two parts.
+        let tail = fields![lag, no_error, NO_TAGS, no_error, NO_TAGS];
+        assert_eq!((&response[..head.len()], &response[head.len() + 4..]), (&head[..], &tail[..]));
     }
 
     async fn acls(&mut self) {

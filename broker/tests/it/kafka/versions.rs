@@ -345,7 +345,7 @@ pub(crate) fn request(key: ApiKey, version: i16, id: Uuid) -> RequestKind {
                 ConsumerGroupDescribeRequest::default().with_group_ids(groups),
             )
         }
-        other => transactions::request(other),
+        other => share_groups::request(other, id).unwrap_or_else(|| transactions::request(other)),
     }
 }
 

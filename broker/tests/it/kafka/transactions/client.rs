@@ -83,6 +83,22 @@ calls! {
         OK => it.topics[0].partitions[0].error_code,
         code => code,
     };
+    ListGroupsRequest, COORDINATOR_RETRIES, |it| it.error_code;
+    DeleteGroupsRequest, COORDINATOR_RETRIES, |it| it.results[0].error_code;
+    DescribeConfigsRequest, COORDINATOR_RETRIES, |it| it.results[0].error_code;
+    IncrementalAlterConfigsRequest, COORDINATOR_RETRIES, |it| it.responses[0].error_code;
+    ShareGroupHeartbeatRequest, COORDINATOR_RETRIES, |it| it.error_code;
+    ShareGroupDescribeRequest, COORDINATOR_RETRIES, |it| it.groups[0].error_code;
+    ShareFetchRequest, &[], |it| it.error_code;
+    ShareAcknowledgeRequest, &[], |it| it.error_code;
+    DescribeShareGroupOffsetsRequest, PARTITION_RETRIES, |it| {
+        let group = &it.groups[0];
+        group.topics.first().map_or(group.error_code, |topic| topic.partitions[0].error_code)
+    };
+    AlterShareGroupOffsetsRequest, COORDINATOR_RETRIES,
+        |it| it.responses.first().map_or(it.error_code, |topic| topic.partitions[0].error_code);
+    DeleteShareGroupOffsetsRequest, COORDINATOR_RETRIES,
+        |it| it.responses.first().map_or(it.error_code, |topic| topic.error_code);
     ProduceRequest, PARTITION_RETRIES, |it| it.responses[0].partition_responses[0].error_code;
     FetchRequest, PARTITION_RETRIES, |it| it.responses[0].partitions[0].error_code;
     ListOffsetsRequest, PARTITION_RETRIES, |it| it.topics[0].partitions[0].error_code;

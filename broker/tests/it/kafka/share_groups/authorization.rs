@@ -1,0 +1,97 @@
+//! Permissions and quotas of share groups.
+
+use highwater_client::{NewTopic, Quota};
+
+use super::*;
+use crate::access::SecuredBroker;
+use crate::data_access::{kafka_as, new_key, with_key};
+
+const GROUP_AUTHORIZATION_FAILED: i16 = 30;
+
+struct Secured {
+    secured: SecuredBroker,
+    topic_id: Uuid,
+}
+
+impl Secured {
+    /// Starts a broker whose topic has two large records, each in a batch of its own.
+    async fn start() -> Self {
+        let secured = SecuredBroker::start().await;
+        let topic = secured.local.admin().create_topic(NewTopic::new(TOPIC)).await.unwrap();
+        let producer = secured.local.producer(TOPIC).build();
+        for _ in 0..2 {
+            producer.send("x".repeat(10_000)).await.unwrap().await.unwrap();
+        }
+        let started = Self { secured, topic_id: Uuid::parse_str(&topic.id).unwrap() };
+        assert_eq!(started.client("ada").configure_group(&PATIENT).await, OK);
+        started
+    }
+
+    fn client(&self, user: &'static str) -> KafkaClient {
+        let mut client = KafkaClient::new(vec![self.secured.broker.broker.kafka_addr().unwrap()]);
+        client.user = Some(user);
+        client
+    }
+
+    async fn join(&self, user: &'static str) -> ShareMember {
+        let conn = kafka_as(&self.secured, user).await;
+        ShareMember::join(&self.client(user), conn, user, self.topic_id).await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_needs_consume_on_the_group_and_on_the_topic() {
+    let node = Secured::start().await;
+    node.secured.user("outsider", &["consume topic orders"]).await;
+    node.secured.user("blind", &["consume group billing"]).await;
+    node.secured.user("viewer", &["consume group billing", "see topic orders"]).await;
+    node.secured.user("worker", &["consume group billing", "consume topic orders"]).await;
+    let join = heartbeat_request("m", 0);
+    node.client("outsider").expect(1, &join, GROUP_AUTHORIZATION_FAILED).await;
+    node.client("blind").expect(1, &join, TOPIC_AUTHORIZATION_FAILED).await;
+
+    let mut viewer = node.join("viewer").await;
+    let partition = viewer.fetch(0, 1).await.responses.remove(0).partitions.remove(0);
+    assert_eq!(partition.error_code, TOPIC_AUTHORIZATION_FAILED);
+    assert_eq!(node.client("ada").share_start_offset().await, -1, "no queue was created");
+    assert_eq!(node.join("worker").await.take(1).await, [(0, 1)]);
+    assert_eq!(viewer.acknowledge(&[(0, 0, ACCEPT)]).await, TOPIC_AUTHORIZATION_FAILED);
+
+    let blind = node.client("blind");
+    let described = blind.expect(1, &describe_request(), OK).await;
+    let offsets = blind.expect(0, &offsets_request(None), OK).await;
+    assert!(!format!("{described:?} {offsets:?}").contains(TOPIC), "{described:?} {offsets:?}");
+    blind.expect(0, &offsets_request(Some(TOPIC)), TOPIC_AUTHORIZATION_FAILED).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn group_permissions_neither_write_to_a_topic_nor_move_a_native_queue() {
+    let node = Secured::start().await;
+    let permissions = ["admin group billing", "consume group billing", "consume topic orders"];
+    node.secured.user("owner", &permissions).await;
+    let owner = node.client("owner");
+    assert_eq!(owner.configure_group(&[(LOCK, "60000")]).await, OK);
+    let dead_letters = [("errors.deadletterqueue.topic.name", "salaries")];
+    assert_eq!(owner.configure_group(&dead_letters).await, GROUP_AUTHORIZATION_FAILED);
+
+    let (name, topic) = (GROUP.into(), TOPIC.into());
+    let request = v1::QueueServiceCreateRequest { name, topic, ..Default::default() };
+    let request = with_key(&new_key(&node.secured, "ada").await, request);
+    QueueServiceClient::new(node.secured.broker.clients().channel()).create(request).await.unwrap();
+    owner.expect(0, &alter_request(1), TOPIC_AUTHORIZATION_FAILED).await;
+    assert_eq!(node.join("owner").await.take(1).await, [(0, 1)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_over_its_quota_locks_nothing() {
+    let node = Secured::start().await;
+    node.secured.user("worker", &["consume group billing", "consume topic orders"]).await;
+    let mut quota = Quota::new("worker");
+    quota.consume_bytes_per_s = Some(1);
+    node.secured.local.admin().set_quota(&quota).await.unwrap();
+    let mut worker = node.join("worker").await;
+    assert_eq!(worker.take(1).await, [(0, 1)]);
+    let throttled = worker.fetch(0, 10).await;
+    assert!(throttled.throttle_time_ms > 0 && deliveries(&throttled).is_empty(), "{throttled:?}");
+    assert_eq!(node.join("ada").await.take(1).await, [(1, 1)]);
+}

@@ -1,0 +1,193 @@
+//! Locks, acknowledgements and sessions.
+
+use highwater_proto::batch::BatchView;
+
+use super::*;
+use crate::kafka::transactions::producer::{ABORT, COMMIT, Producer, Protocol};
+
+const UNKNOWN_TOPIC_ID: i16 = 100;
+const SHARE_SESSION_NOT_FOUND: i16 = 122;
+const INVALID_SHARE_SESSION_EPOCH: i16 = 123;
+/// Longer than a test waits for a response, so a fetch that waits fails the test.
+const FOR_EVER_MS: i32 = 60_000;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_released_records_return_and_at_most_five_times() {
+    let fixture = Fixture::start().await;
+    fixture.publish(0, &["accepted", "rejected", "released"]).await;
+    let mut member = fixture.join("a").await;
+    assert_eq!(member.take(1).await, [(0, 1), (1, 1), (2, 1)], "the whole batch");
+    assert_eq!(member.acknowledge(&[(0, 0, ACCEPT), (1, 1, REJECT), (2, 2, RELEASE)]).await, OK);
+    for count in 2..=5 {
+        assert_eq!(member.take(1).await, [(2, count)]);
+        assert_eq!(member.acknowledge(&[(2, 2, RELEASE)]).await, OK);
+    }
+    fixture.publish(0, &["next"]).await;
+    assert_eq!(member.take(1).await, [(3, 1)]);
+    let request = member.session.fetch_request(0, 1, &[(3, 3, ACCEPT)]);
+    assert_eq!(member.send(&request).await.responses[0].partitions[0].acknowledge_error_code, OK);
+    assert_eq!(fixture.client.share_start_offset().await, 4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_can_acknowledge_only_its_own_records() {
+    let fixture = Fixture::start().await;
+    fixture.publish(0, &["first"]).await;
+    fixture.publish(0, &["second"]).await;
+    let (mut one, mut two) = (fixture.join("a").await, fixture.join("b").await);
+    assert_eq!((one.take(1).await, two.take(1).await), (vec![(0, 1)], vec![(1, 1)]));
+    for range in [(1, 1, ACCEPT), (0, 1, REJECT), (0, i64::MAX, ACCEPT), (9, 9, ACCEPT)] {
+        assert_eq!(one.acknowledge(&[range]).await, INVALID_RECORD_STATE, "{range:?}");
+    }
+    for range in [(1, 0, ACCEPT), (-1, 0, ACCEPT), (0, 0, 4)] {
+        assert_eq!(one.acknowledge(&[range]).await, INVALID_REQUEST, "{range:?}");
+    }
+    assert_eq!(one.acknowledge(&[(0, 0, RELEASE)]).await, OK, "the failures changed nothing");
+    assert_eq!(two.take(1).await, [(0, 2)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_connection_counts_a_delivery_but_a_closed_session_does_not() {
+    let fixture = Fixture::start().await;
+    fixture.publish(0, &["job"]).await;
+    let mut member = fixture.join("a").await;
+    assert_eq!(member.take(1).await, [(0, 1)]);
+    member.close(&[]).await;
+    assert_eq!(member.take(1).await, [(0, 1)]);
+    drop(member);
+    assert_eq!(fixture.join("b").await.take(1).await, [(0, 2)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn record_goes_to_another_member_when_its_lock_expires() {
+    let fixture = Fixture::start().await;
+    fixture.configure(LOCK, "100").await;
+    fixture.publish(0, &["job"]).await;
+    let (mut one, mut two) = (fixture.join("a").await, fixture.join("b").await);
+    assert_eq!(one.take(1).await, [(0, 1)]);
+    assert_eq!(two.take(1).await, [(0, 2)]);
+    assert_eq!(one.acknowledge(&[(0, 0, ACCEPT)]).await, INVALID_RECORD_STATE);
+    fixture.configure(LOCK, "7000").await;
+    assert_eq!(one.fetch(0, 1).await.acquisition_lock_timeout_ms, 7_000, "the queue was changed");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn session_checks_its_epochs_and_remembers_its_partitions() {
+    let fixture = Fixture::start().await;
+    let mut member = fixture.join("a").await;
+    let accept = [(0, 0, ACCEPT)];
+    let fetch = member.session.fetch_request(0, 1, &accept);
+    let acknowledge = member.session.acknowledge_request(&accept);
+    assert_eq!(member.send(&fetch).await.error_code, INVALID_REQUEST);
+    assert_eq!(member.send(&acknowledge).await.error_code, INVALID_SHARE_SESSION_EPOCH);
+    for epoch in [1, -1] {
+        let fetch = fetch.clone().with_share_session_epoch(epoch);
+        assert_eq!(member.send(&fetch).await.error_code, SHARE_SESSION_NOT_FOUND);
+    }
+    assert_eq!(member.fetch(0, 1).await.error_code, OK);
+    let skipping = fetch.clone().with_share_session_epoch(2);
+    assert_eq!(member.send(&skipping).await.error_code, INVALID_SHARE_SESSION_EPOCH);
+
+    let (response, ()) = tokio::join!(member.fetch(FOR_EVER_MS, 1), fixture.publish(0, &["a"]));
+    assert_eq!(deliveries(&response), [(0, 1)]);
+    let records = response.responses[0].partitions[0].records.clone().unwrap();
+    assert_eq!(BatchView::parse(records).unwrap().header().record_count, 1);
+
+    fixture.publish(0, &["b"]).await;
+    let forgotten = share_fetch_request::ForgottenTopic::default().with_topic_id(fixture.topic_id);
+    let mut request = member.session.fetch_request(FOR_EVER_MS, 1, &[]);
+    request.forgotten_topics_data.push(forgotten.with_partitions(vec![0]));
+    assert_eq!(member.send(&request).await.responses, []);
+    assert_eq!(member.acknowledge(&accept).await, OK, "the record is still held");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unknown_partitions_fail_alone_and_known_ones_take_turns() {
+    let fixture = Fixture::start().await;
+    for partition in [0, 0, 0, 0, 0, 0, 1] {
+        fixture.publish(partition, &["job"]).await;
+    }
+    let mut member = fixture.join("a").await;
+    let mut request = member.session.fetch_request(0, 1, &[]);
+    let unknown_topic = request.topics[0].clone().with_topic_id(Uuid::max());
+    let others = [1, 7, -1].map(|it| request.topics[0].partitions[0].clone().with_partition_index(it));
+    request.topics[0].partitions.extend(others);
+    request.topics.push(unknown_topic);
+    let mut served = Vec::new();
+    for _ in 0..5 {
+        let response = member.send(&request).await;
+        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let (failed, read): (Vec<_>, Vec<_>) = partitions.partition(|it| it.error_code != OK);
+        let codes: Vec<_> = failed.iter().map(|it| (it.partition_index, it.error_code)).collect();
+        assert_eq!(codes, [(-1, 3), (7, 3), (0, UNKNOWN_TOPIC_ID)]);
+        served.extend(read.iter().map(|it| it.partition_index));
+        request = member.session.fetch_request(0, 1, &[]);
+    }
+    assert!(served.contains(&0) && served.contains(&1), "{served:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fetch_waits_for_min_bytes() {
+    let fixture = Fixture::start().await;
+    let value = "v".repeat(1_000);
+    fixture.publish(0, &[&value]).await;
+    let mut member = fixture.join("a").await;
+    let request = member.session.fetch_request(FOR_EVER_MS, 100, &[]).with_min_bytes(3_000);
+    let publish = async {
+        fixture.publish(0, &[&value]).await;
+        fixture.publish(0, &[&value]).await;
+    };
+    let (response, ()) = tokio::join!(member.send(&request), publish);
+    assert_eq!(deliveries(&response), [(0, 1), (1, 1), (2, 1)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn isolation_level_decides_whether_aborted_records_are_delivered() {
+    for (level, expected) in
+        [("read_uncommitted", &[(0, 1), (2, 1)][..]), ("read_committed", &[(2, 1)])]
+    {
+        let fixture = Fixture::start().await;
+        fixture.configure("share.isolation.level", level).await;
+        let mut producer = Producer::init(&fixture.client, "shop", Protocol::Tv2).await;
+        for outcome in [ABORT, COMMIT] {
+            producer.write(0, "job").await;
+            producer.end(outcome).await;
+        }
+        assert_eq!(fixture.join("a").await.take(expected.len()).await, expected, "{level}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rejected_record_goes_to_the_named_dead_letter_topic() {
+    let fixture = Fixture::start().await;
+    fixture.broker.clients().create_topic("failed", 1).await;
+    fixture.configure("errors.deadletterqueue.topic.name", "failed").await;
+    fixture.publish(0, &["bad"]).await;
+    let mut member = fixture.join("a").await;
+    member.take(1).await;
+    assert_eq!(member.acknowledge(&[(0, 0, REJECT)]).await, OK);
+    let response = member.conn.fetch("failed", 0, FOR_EVER_MS).await;
+    let letter = response.responses[0].partitions[0].records.clone().unwrap();
+    let letter = String::from_utf8_lossy(&letter);
+    for header in ["topic", "partition", "offset", "group", "delivery.count", "message"] {
+        assert!(letter.contains(&format!("__dlq.errors.{header}")), "{header}: {letter}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn group_uses_the_native_queue_of_its_name_and_never_deletes_it() {
+    let fixture = Fixture::start().await;
+    create_native_queue(&fixture.broker.clients(), &[("order", "partition"), ("lock", "2h")]).await;
+    fixture.publish(0, &["first", "second"]).await;
+    let mut member = fixture.join("a").await;
+    assert_eq!(member.take(1).await, [(0, 1)]);
+    let blocked = member.fetch(0, 10).await;
+    assert_eq!((deliveries(&blocked), blocked.acquisition_lock_timeout_ms), (vec![], 7_200_000));
+    assert_eq!(member.acknowledge(&[(0, 0, ACCEPT)]).await, OK);
+    assert_eq!(member.take(1).await, [(1, 1)]);
+    member.leave(&fixture.client).await;
+    fixture.client.expect(0, &delete_offsets_request(), INVALID_REQUEST).await;
+    let delete = DeleteGroupsRequest::default().with_groups_names(vec![group_id()]);
+    fixture.client.expect(2, &delete, OK).await;
+    assert_eq!(fixture.queue_names().await, [GROUP]);
+}

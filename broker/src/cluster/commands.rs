@@ -12,7 +12,7 @@ use highwater_proto::internal::{
 };
 use prost::Message;
 
-use super::group_config::SHARE_GROUPS_LEVEL;
+use super::group_config::GROUP_CONFIG_LEVEL;
 use super::log_history::LOG_HISTORY_LEVEL;
 use super::metadata::{CHECKED_COMMANDS_LEVEL, REJECTED_TOPICS_LEVEL, REQUEST_EXPIRED};
 use super::names::check_topic_name;
@@ -449,7 +449,7 @@ fn needed_level(command: &Command) -> u32 {
         Command::ChangeAccess(_) => 4,
         Command::ForgetTopics(_) => 5,
         Command::SetReplicationRates(_) => THROTTLE_LEVEL,
-        Command::SetGroupConfig(_) => SHARE_GROUPS_LEVEL,
+        Command::SetGroupConfig(_) => GROUP_CONFIG_LEVEL,
         Command::RecordRecovery(_) => LOG_HISTORY_LEVEL,
         Command::EditAccess(_) => CHECKED_COMMANDS_LEVEL,
         Command::RejectTopic(_) => REJECTED_TOPICS_LEVEL,

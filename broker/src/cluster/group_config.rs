@@ -20,8 +20,8 @@ use super::topic_config::{Setting, ValueKind};
 use crate::error::{Argument, BrokerError};
 use crate::internal_topics::is_internal;
 
-/// The feature level from which share groups and their configuration are stored.
-pub(crate) const SHARE_GROUPS_LEVEL: u32 = 6;
+/// The feature level from which the configuration of groups is stored.
+pub(super) const GROUP_CONFIG_LEVEL: u32 = 6;
 
 pub(crate) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const OFFSET_RESET: &str = "share.auto.offset.reset";
@@ -244,15 +244,15 @@ impl GroupConfig {
     }
 
     /// Returns the queue settings that follow from these keys.
-    pub(super) fn queue_settings_for<'a>(
+    pub(super) fn queue_settings_for(
         &self,
-        keys: impl Iterator<Item = &'a str>,
+        keys: impl Iterator<Item = impl AsRef<str>>,
     ) -> BTreeMap<String, String> {
         let mut settings = BTreeMap::new();
         let mut set = |name: &str, value: &str| settings.insert(name.to_owned(), value.to_owned());
         for key in keys {
-            let value = self.value(key);
-            match key {
+            let value = self.value(key.as_ref());
+            match key.as_ref() {
                 LOCK_DURATION => set("lock", &format!("{}ms", self.lock().as_millis())),
                 DELIVERY_LIMIT => set("max_deliveries", value),
                 RECORD_LOCKS => set("unacked_max", value),

@@ -38,7 +38,9 @@ pub(crate) use commands::{
 pub(crate) use consumer_protocol::{
     HeartbeatRequest, HeartbeatResponse, JoinRejection, MemberError, member_epoch,
 };
-pub(crate) use coordinator::{Groups, MemberConnection, check_group_name, check_member_id, check_partition_count};
+pub(crate) use coordinator::{
+    Groups, MemberConnection, check_group_name, check_member_id, check_partition_count,
+};
 pub(crate) use dead_letters::{dead_letter_topic_of, is_dead_letter_topic, requeue_group_of};
 pub(crate) use engine::{
     Assignor, JoinSpec, MemberProtocol, OwnedPartition, RemovalReason, TopicPartition,

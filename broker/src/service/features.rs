@@ -26,8 +26,7 @@ const FIXED: [(&str, i16); 4] = [
 ];
 
 /// Kafka's features that are always off.
-const ABSENT: [&str; 3] =
-    ["eligible.leader.replicas.version", "kraft.version", "streams.version"];
+const ABSENT: [&str; 3] = ["eligible.leader.replicas.version", "kraft.version", "streams.version"];
 
 /// A feature that this node supports.
 #[derive(Debug, PartialEq, Eq)]

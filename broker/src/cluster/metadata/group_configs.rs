@@ -5,8 +5,9 @@ use std::sync::Arc;
 use highwater_proto::internal::{MetadataOutcome, SetGroupConfig};
 
 use super::Metadata;
-use super::checks::invalid;
+use super::queues::outcome;
 use crate::cluster::group_config::GroupConfig;
+use crate::cluster::queues::QueueView;
 use crate::error::{Argument, BrokerError};
 use crate::shared_map::SharedMap;
 
@@ -15,25 +16,48 @@ const GROUP_CONFIGS_MAX: usize = if cfg!(test) { 2 } else { 10_000 };
 
 impl Metadata {
     pub(super) fn set_group_config(&mut self, change: &SetGroupConfig) -> MetadataOutcome {
-        let current = self.group_configs.get(&change.group);
-        let is_full = current.is_none() && self.group_configs.len() >= GROUP_CONFIGS_MAX;
-        let changed = match current.cloned().unwrap_or_default().changed(change) {
-            Ok(changed) => changed,
-            Err(BrokerError::InvalidArgument { field, why }) => return invalid(&field, &why),
-            Err(error) => return invalid(Argument::TopicConfig.name(), &error.to_string()),
-        };
-        if changed.0.is_empty() {
-            self.group_configs.remove(&change.group);
-        } else if is_full {
+        outcome(self.change_group_config(change))
+    }
+
+    /// Changes nothing unless the group and all its queues accept the change.
+    fn change_group_config(&mut self, change: &SetGroupConfig) -> Result<(), BrokerError> {
+        let group = change.group.as_str();
+        let current = self.group_configs.get(group);
+        let changed = current.cloned().unwrap_or_default().changed(change)?;
+        let is_new = current.is_none() && !changed.0.is_empty();
+        if is_new && self.group_configs.len() >= GROUP_CONFIGS_MAX {
             let why = format!(
                 "at most {GROUP_CONFIGS_MAX} groups can be configured; delete the keys of unused ones"
             );
-            return invalid(Argument::TopicConfig.name(), &why);
-        } else {
-            self.group_configs.insert(change.group.clone(), changed.clone());
+            return Err(invalid_config(why));
         }
-        MetadataOutcome::default()
+        let settings = changed.queue_settings_for(change.set.keys().chain(&change.unset));
+        let own = self.queues.values().filter(|queue| queue.share_group() == Some(group));
+        let updated = own.map(|queue| {
+            let rejected = |error| invalid_config(format!("queue '{}': {error}", queue.name));
+            queue.updated(&settings, &[]).map_err(rejected)
+        });
+        for queue in updated.collect::<Result<Vec<_>, _>>()? {
+            self.queues.insert(queue);
+        }
+        match changed.0.is_empty() {
+            true => drop(self.group_configs.remove(group)),
+            false => self.group_configs.insert(group.to_owned(), changed),
+        }
+        Ok(())
     }
+
+    /// Applies the keys that are set for a share group to its new queue.
+    pub(super) fn with_group_config(&self, queue: QueueView) -> Result<QueueView, BrokerError> {
+        match queue.share_group().and_then(|group| self.group_configs.get(group)) {
+            Some(config) => queue.updated(&config.queue_settings_for(config.0.keys()), &[]),
+            None => Ok(queue),
+        }
+    }
+}
+
+fn invalid_config(why: String) -> BrokerError {
+    BrokerError::InvalidArgument { field: Argument::TopicConfig.name().to_owned(), why }
 }
 
 pub(super) fn to_image(configs: &SharedMap<String, GroupConfig>) -> Vec<SetGroupConfig> {
@@ -47,4 +71,83 @@ pub(super) fn to_image(configs: &SharedMap<String, GroupConfig>) -> Vec<SetGroup
 
 pub(super) fn from_image(image: Vec<SetGroupConfig>) -> SharedMap<String, GroupConfig> {
     image.into_iter().map(|it| (it.group, GroupConfig(Arc::new(it.set)))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_proto::internal::QueueImage;
+    use highwater_proto::internal::metadata_command::Command;
+
+    use super::super::MetadataMachine;
+    use super::super::tests::{apply, create, machine};
+    use super::*;
+    use crate::cluster::group_config::DEAD_LETTER_TOPIC;
+    use crate::replica::StateMachine;
+
+    const LIMIT: &str = "share.delivery.count.limit";
+
+    fn set(group: &str, key: &str, value: &str) -> Command {
+        let set = [(key.into(), value.into())].into();
+        Command::SetGroupConfig(SetGroupConfig { group: group.into(), set, unset: Vec::new() })
+    }
+
+    fn unset(group: &str) -> Command {
+        let (group, unset) = (group.into(), vec![LIMIT.into()]);
+        Command::SetGroupConfig(SetGroupConfig { group, unset, ..Default::default() })
+    }
+
+    fn queue(name: &str) -> Command {
+        let (name, topic, topic_id) = (name.into(), "t".into(), "t-id".into());
+        let settings = GroupConfig::default_queue_settings();
+        Command::CreateQueue(QueueImage { name, topic, topic_id, settings, ..Default::default() })
+    }
+
+    #[test]
+    fn configuration_reaches_the_groups_own_queues_whichever_comes_first() {
+        let mut machine = machine();
+        let limits = |machine: &MetadataMachine| {
+            ["g:t", "g", "h:t"]
+                .map(|it| machine.state.queues.get(it).unwrap().settings.max_deliveries)
+        };
+        let commands = [
+            create("t", "t-id", &[1]),
+            set("g", LIMIT, "7"),
+            queue("g:t"),
+            queue("g"),
+            queue("h:t"),
+        ];
+        for (index, command) in (6..).zip(commands) {
+            assert_eq!(apply(&mut machine, index, command).reason, "");
+        }
+        assert_eq!(limits(&machine), [7, 5, 5]);
+        apply(&mut machine, 11, set("h", LIMIT, "2"));
+        apply(&mut machine, 12, unset("g"));
+        assert_eq!(limits(&machine), [5, 5, 2]);
+
+        let before = machine.state.group_configs.get("h").cloned();
+        assert_eq!(apply(&mut machine, 13, set("h", DEAD_LETTER_TOPIC, "t")).field, "config");
+        machine.restore(13, &machine.image()).unwrap();
+        assert_eq!(machine.state.group_configs.get("h").cloned(), before);
+    }
+
+    #[test]
+    fn only_names_with_keys_count_towards_the_limit() {
+        let mut machine = machine();
+        let steps = [
+            (set("a", LIMIT, "1"), true),
+            (set("b", LIMIT, "1"), true),
+            (set("c", LIMIT, "1"), false),
+            (set("b", LIMIT, "2"), true),
+            (unset("c"), true),
+            (unset("a"), true),
+            (set("c", LIMIT, "1"), true),
+        ];
+        for (index, (command, is_accepted)) in (6..).zip(steps) {
+            assert_eq!(
+                apply(&mut machine, index, command).reason.is_empty(),
+                is_accepted,
+                "{index}"
+            );
+        }
+    }
 }

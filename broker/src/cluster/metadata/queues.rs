@@ -25,7 +25,7 @@ impl Metadata {
             return Err(QueueErrorKind::exists(&existing.name, &existing.topic));
         }
         self.queues.check_room(&image.topic_id)?;
-        self.queues.insert(QueueView::new(image)?);
+        self.queues.insert(self.with_group_config(QueueView::new(image)?)?);
         Ok(())
     }
 
@@ -55,7 +55,7 @@ impl Metadata {
 }
 
 /// Encodes a command's result. `commands::outcome_to_result` decodes it.
-fn outcome(result: Result<(), BrokerError>) -> MetadataOutcome {
+pub(super) fn outcome(result: Result<(), BrokerError>) -> MetadataOutcome {
     let Err(error) = result else { return MetadataOutcome::default() };
     match (&error, CapacityLimit::from_error(&error)) {
         (BrokerError::InvalidArgument { field, why }, _) => checks::invalid(field, why),

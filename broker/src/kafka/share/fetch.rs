@@ -262,7 +262,9 @@ impl Kafka {
             group: request.group_id,
             member_id: request.member_id,
             session_epoch: request.share_session_epoch,
-            acknowledgements: acknowledged.map(|it| it.acknowledgements(request.is_renew_ack)).collect(),
+            acknowledgements: acknowledged
+                .map(|it| it.acknowledgements(request.is_renew_ack))
+                .collect(),
         };
         let changes = (&added[..], &request.forgotten_partitions[..]);
         let connection = (connection, &self.session.fetch_position);
@@ -281,14 +283,19 @@ impl Kafka {
             group: request.group_id,
             member_id: request.member_id,
             session_epoch: request.share_session_epoch,
-            acknowledgements: partitions.map(|it| it.acknowledgements(request.is_renew_ack)).collect(),
+            acknowledgements: partitions
+                .map(|it| it.acknowledgements(request.is_renew_ack))
+                .collect(),
         };
         let outcome = self.service.share_acknowledge(&self.caller, common).await;
         self.session_response(outcome).write_acknowledge(version, out);
         Ok(())
     }
 
-    fn session_response(&self, outcome: Result<ShareOutcome, ShareSessionError>) -> SessionResponse {
+    fn session_response(
+        &self,
+        outcome: Result<ShareOutcome, ShareSessionError>,
+    ) -> SessionResponse {
         let ShareOutcome { lock, partitions, throttle } = match outcome {
             Ok(outcome) => outcome,
             Err(error) => {

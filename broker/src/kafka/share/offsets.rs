@@ -235,7 +235,8 @@ impl Kafka {
         let AlterRequest { group_id, topics } = AlterRequest::read(body)?;
         let altered = self.service.alter_share_offsets(&self.caller, &group_id, topics).await;
         let (topics, error) = split(altered, group_error);
-        AlterResponse { error, topics: self.response_topics(topics, AlteredPartition::new) }.write(out);
+        AlterResponse { error, topics: self.response_topics(topics, AlteredPartition::new) }
+            .write(out);
         Ok(())
     }
 

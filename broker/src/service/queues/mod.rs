@@ -30,7 +30,7 @@ use crate::error::{BrokerError, QueueErrorKind};
 
 impl Service {
     /// Returns the view, if the cluster supports queues.
-    fn queues_view(&self) -> Result<Arc<SharedView>, BrokerError> {
+    pub(super) fn queues_view(&self) -> Result<Arc<SharedView>, BrokerError> {
         let view = self.node.shared_member_view()?;
         require_level(QUEUES_LEVEL, view.feature_level)?;
         Ok(view)

@@ -85,7 +85,7 @@ impl Service {
         self.authorize(principal, Right::Consume, Resource::Group(&request.group))?;
         check_group_name(&request.group)?;
         check_member_id(&request.member_id)?;
-        self.share_view().map(drop)
+        self.queues_view().map(drop)
     }
 
     pub(super) fn share_topics<'a>(
@@ -127,7 +127,8 @@ impl Service {
                 return Ok(future::ok(()).boxed());
             }
             let queue = find_queue(&view, group, &topic).ok_or(SharePartitionError::NotHeld)?;
-            let settled = self.queues.partition(&queue, number)?.settle_ranges(&holder.worker, ranges);
+            let settled =
+                self.queues.partition(&queue, number)?.settle_ranges(&holder.worker, ranges);
             Ok(async { settled.await?.then_some(()).ok_or(SharePartitionError::NotHeld) }.boxed())
         };
         let pending = acknowledgements.into_iter().map(|(partition, ranges)| {

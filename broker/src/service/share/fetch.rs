@@ -121,7 +121,8 @@ impl Fetch<'_> {
         outcome.acquired.extend(ranges);
         if !is_first {
             // A redelivery may precede the earlier records, or share a batch with them.
-            let base_offset = |batch: &Bytes| BatchHeader::read(batch).ok().map(|it| it.base_offset);
+            let base_offset =
+                |batch: &Bytes| BatchHeader::read(batch).ok().map(|it| it.base_offset);
             outcome.batches.sort_by_key(base_offset);
             outcome.batches.dedup_by_key(|batch| base_offset(batch));
             outcome.acquired.sort_by_key(|range| range.offsets.start);
@@ -187,7 +188,10 @@ impl Service {
         }
         // A debt delays only the next request, because these records' locks are already running.
         let throttle = fetch.throttle;
-        Ok(ShareOutcome { throttle, ..self.share_outcome(&group, &topics, fetch.partitions, settled) })
+        Ok(ShareOutcome {
+            throttle,
+            ..self.share_outcome(&group, &topics, fetch.partitions, settled)
+        })
     }
 
     async fn open_sources(
@@ -275,7 +279,8 @@ impl Service {
         }
         let (principal, before) = (fetch.principal, fetch.bytes);
         let space_left = fetch.bounds.bytes_max.saturating_sub(before);
-        let prepaid = self.prepay_read_within(principal, space_left, QUOTA_WAIT_MAX, position).await;
+        let prepaid =
+            self.prepay_read_within(principal, space_left, QUOTA_WAIT_MAX, position).await;
         let Some(prepaid) = prepaid else {
             let remaining = self.overdraw(principal, Limit::ConsumeBytes, 0);
             fetch.throttle = Throttle { waited: QUOTA_WAIT_MAX, remaining };
@@ -321,7 +326,8 @@ impl Service {
             is_idle: fetch.records == 0,
         };
         let worker = &fetch.session.holder.worker;
-        let acquired = source.handle.acquire_batches(worker, demand, fetch.bounds.is_strict).await?;
+        let acquired =
+            source.handle.acquire_batches(worker, demand, fetch.bounds.is_strict).await?;
         if !acquired.messages.ranges.is_empty() {
             let respond_by = self.clock.monotonic() + acquired.lock / LOCK_FRACTION;
             fetch.deadline = fetch.deadline.min(respond_by);

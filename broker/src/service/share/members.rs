@@ -32,7 +32,7 @@ impl Service {
             self.authorize(principal, Right::See, Resource::Topic(topic))
                 .map_err(|_| MemberError::HiddenTopic)?;
         }
-        self.share_view()?;
+        self.queues_view()?;
         let (service, caller) = (Arc::clone(self), principal.clone());
         let is_visible = memoize(move |topic| service.may_see(&caller, Resource::Topic(topic)));
         let response = self.groups.share_heartbeat(request, Box::new(is_visible)).await?;

@@ -19,8 +19,7 @@ pub(crate) use self::fetch::{ShareFetchBounds, ShareOutcome, SharePartitionOutco
 pub(crate) use self::offsets::{ShareOffset, ShareTopicOffsets};
 pub(crate) use self::sessions::ShareConnection;
 pub(super) use self::sessions::ShareSessions;
-use super::{CallError, Service, SharedView, TopicIdError, partition_number};
-use crate::cluster::group_config::SHARE_GROUPS_LEVEL;
+use super::{CallError, TopicIdError, partition_number};
 use crate::error::BrokerError;
 
 /// A partition, as share sessions identify it.
@@ -78,17 +77,5 @@ impl From<BrokerError> for SharePartitionError {
 impl SharePartitionError {
     fn is_not_leader(&self) -> bool {
         matches!(self, Self::Call(error) if error.is_not_leader())
-    }
-}
-
-impl Service {
-    /// Returns the current view, if the cluster supports share groups.
-    fn share_view(&self) -> Result<Arc<SharedView>, BrokerError> {
-        let view = self.node.shared_member_view()?;
-        if view.feature_level < SHARE_GROUPS_LEVEL {
-            let why = "share groups are available once all nodes are upgraded".to_owned();
-            return Err(BrokerError::NotReady { why });
-        }
-        Ok(view)
     }
 }

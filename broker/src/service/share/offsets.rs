@@ -58,7 +58,7 @@ impl Service {
     ) -> Result<Vec<ShareTopicOffsets<Option<ShareOffset>>>, BrokerError> {
         self.authorize(principal, Right::See, Resource::Group(group))?;
         check_group_name(group)?;
-        let view = self.share_view()?;
+        let view = self.queues_view()?;
         let topics = topics.unwrap_or_else(|| {
             let mut topics = topics_of(&view, group);
             topics.retain(|topic, _| self.may_see(principal, Resource::Topic(topic)));
@@ -95,7 +95,7 @@ impl Service {
         topics: Vec<(String, Vec<(i32, i64)>)>,
     ) -> Result<Vec<ShareTopicOffsets<()>>, BrokerError> {
         self.authorize(principal, Right::Consume, Resource::Group(group))?;
-        self.share_view()?;
+        self.queues_view()?;
         let may_create = true;
         self.groups.check_share_group_is_empty(group, may_create).await?;
         let mut results = Vec::with_capacity(topics.len());
@@ -141,7 +141,8 @@ impl Service {
         partition: u32,
         offset: i64,
     ) -> Result<(), CallError> {
-        let seek = |at| self.seek_queue_unchecked(queue, Some(partition), v1::Position { at: Some(at) });
+        let seek =
+            |at| self.seek_queue_unchecked(queue, Some(partition), v1::Position { at: Some(at) });
         match seek(position::At::Offset(offset)).await {
             Err(error) if offset >= 0 && error.log_start_above(offset).is_some() => {
                 seek(position::At::Start(position::Start {})).await.map(drop)
@@ -158,7 +159,8 @@ impl Service {
         group: &str,
         topics: &[String],
     ) -> Result<Vec<Result<(), SharePartitionError>>, BrokerError> {
-        let node = self.authorize_admin(principal, Operation::DELETE, Resource::Group(group)).await?;
+        let node =
+            self.authorize_admin(principal, Operation::DELETE, Resource::Group(group)).await?;
         let may_create = false;
         self.groups.check_share_group_is_empty(group, may_create).await?;
         // A queue may just have been created through another node.
@@ -210,6 +212,7 @@ fn share_offset(
         return Err(BrokerError::NotLeader { leader: None }.into());
     };
     let counts = described.counts.unwrap_or_default();
-    let lag = counts.ready + counts.in_flight + counts.delayed + counts.dead_lettering + counts.stuck;
+    let lag =
+        counts.ready + counts.in_flight + counts.delayed + counts.dead_lettering + counts.stuck;
     Ok(ShareOffset { start_offset: described.ack_floor, leader_epoch: *leader_epoch, lag })
 }

@@ -14,12 +14,20 @@ fn own_queue_name(group: &str, topic: &TopicView) -> String {
 }
 
 /// Returns the queue `GROUP:TOPIC`, which belongs to the group and is deleted with it.
-pub(super) fn own_queue(view: &SharedView, group: &str, topic: &TopicView) -> Option<Arc<QueueView>> {
+pub(super) fn own_queue(
+    view: &SharedView,
+    group: &str,
+    topic: &TopicView,
+) -> Option<Arc<QueueView>> {
     queue_named(view, &own_queue_name(group, topic), topic)
 }
 
 /// Returns the topic's queue that is named like the group, or else the group's own.
-pub(super) fn find_queue(view: &SharedView, group: &str, topic: &TopicView) -> Option<Arc<QueueView>> {
+pub(super) fn find_queue(
+    view: &SharedView,
+    group: &str,
+    topic: &TopicView,
+) -> Option<Arc<QueueView>> {
     // A group that is named `OTHER:TOPIC` must not reach the queue of the group `OTHER`.
     let native = queue_named(view, group, topic).filter(|queue| queue.share_group().is_none());
     native.or_else(|| own_queue(view, group, topic))

@@ -71,7 +71,11 @@ struct Session<H> {
 impl<H: Clone> Session<H> {
     fn handle(&self) -> SessionHandle<H> {
         let SessionHandle { holder, ended, partitions } = &self.handle;
-        SessionHandle { holder: holder.clone(), ended: ended.clone(), partitions: Arc::clone(partitions) }
+        SessionHandle {
+            holder: holder.clone(),
+            ended: ended.clone(),
+            partitions: Arc::clone(partitions),
+        }
     }
 }
 
@@ -182,7 +186,11 @@ pub(in crate::service) struct ShareSessions {
 
 impl ShareSessions {
     pub(in crate::service) fn new(queues: Queues) -> Self {
-        Self { table: Arc::new(Mutex::new(Table::new())), queues, next_connection: AtomicU64::new(0) }
+        Self {
+            table: Arc::new(Mutex::new(Table::new())),
+            queues,
+            next_connection: AtomicU64::new(0),
+        }
     }
 
     pub(super) fn open(
@@ -277,6 +285,9 @@ mod tests {
         assert!(opens("c", 1, 0) && !opens("d", 2, 0), "sessions of the node");
         assert!(opens("a", 0, 4), "a replacement needs no room");
         let added: Vec<_> = partitions([7]);
-        assert!(matches!(table.advance(&key("b"), 1, &added, &[]), Err(ShareSessionError::Full(_))));
+        assert!(matches!(
+            table.advance(&key("b"), 1, &added, &[]),
+            Err(ShareSessionError::Full(_))
+        ));
     }
 }

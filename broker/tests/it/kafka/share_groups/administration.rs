@@ -57,7 +57,10 @@ async fn name_belongs_to_one_type_of_group_at_a_time() {
     let fixture = Fixture::start().await;
     let mut member = fixture.join("a").await;
     assert_eq!(member.conn.join(GROUP, "").await.error_code, INCONSISTENT_GROUP_PROTOCOL);
-    assert_eq!(commit_without_joining(&mut member.conn, GROUP, Default::default()).await, GROUP_ID_NOT_FOUND);
+    assert_eq!(
+        commit_without_joining(&mut member.conn, GROUP, Default::default()).await,
+        GROUP_ID_NOT_FOUND
+    );
     fixture.client.expect(2, &delete_request(), NON_EMPTY_GROUP).await;
     member.leave(&fixture.client).await;
     fixture.client.expect(2, &delete_request(), OK).await;
@@ -76,7 +79,10 @@ async fn configuration_is_validated_as_a_whole_and_described_with_its_source() {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(GROUP_RESOURCE)
         .with_resource_name(text(GROUP))
-        .with_configuration_keys(Some(vec![text(OFFSET_RESET), text("share.delivery.count.limit")]));
+        .with_configuration_keys(Some(vec![
+            text(OFFSET_RESET),
+            text("share.delivery.count.limit"),
+        ]));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let configs = client.expect(4, &request, OK).await.results.remove(0).configs;
     let values = configs.iter().map(|it| (it.value.as_deref().unwrap(), it.config_source));

@@ -110,7 +110,8 @@ async fn unknown_partitions_fail_alone_and_known_ones_take_turns() {
     let mut member = fixture.join("a").await;
     let mut request = member.session.fetch_request(0, 1, &[]);
     let unknown_topic = request.topics[0].clone().with_topic_id(Uuid::max());
-    let others = [1, 7, -1].map(|it| request.topics[0].partitions[0].clone().with_partition_index(it));
+    let others =
+        [1, 7, -1].map(|it| request.topics[0].partitions[0].clone().with_partition_index(it));
     request.topics[0].partitions.extend(others);
     request.topics.push(unknown_topic);
     let mut served = Vec::new();

@@ -96,7 +96,8 @@ impl KafkaClient {
             .with_resource_type(GROUP_RESOURCE)
             .with_resource_name(text(GROUP))
             .with_configs(configs.collect());
-        self.code(1, &IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).await
+        self.code(1, &IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))
+            .await
     }
 
     /// Returns the group's start offset in partition 0.
@@ -134,8 +135,10 @@ impl Session {
         records_max: i32,
         acknowledged: &[Acknowledged],
     ) -> ShareFetchRequest {
-        let partition = share_fetch_request::FetchPartition::default()
-            .with_acknowledgement_batches(acknowledgement_batches!(share_fetch_request, acknowledged));
+        let partition =
+            share_fetch_request::FetchPartition::default().with_acknowledgement_batches(
+                acknowledgement_batches!(share_fetch_request, acknowledged),
+            );
         let topic = share_fetch_request::FetchTopic::default().with_topic_id(self.topic_id);
         let is_listed = self.epoch == 0 || !acknowledged.is_empty();
         ShareFetchRequest::default()
@@ -168,7 +171,9 @@ impl Session {
 pub(crate) fn deliveries(response: &ShareFetchResponse) -> Vec<Delivery> {
     let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
     let ranges = partitions.flat_map(|partition| &partition.acquired_records);
-    ranges.flat_map(|it| (it.first_offset..=it.last_offset).map(|at| (at, it.delivery_count))).collect()
+    ranges
+        .flat_map(|it| (it.first_offset..=it.last_offset).map(|at| (at, it.delivery_count)))
+        .collect()
 }
 
 /// A member with its session on one node.

@@ -191,7 +191,7 @@ impl QueuePartition {
         demand: Demand,
         content: Content,
     ) -> Result<(Content, Acquired<Vec<Delivery>>), BrokerError> {
-        let resources = self.leader.resources(self.id).await?;
+        let resources = self.resources().await?;
         let mut reader = resources.reader.lock().await;
         reader.set_visibility(self.call(|queue| queue.visibility()).await?);
         let mut collected = Collected { demand, offsets: Vec::new(), bytes: 0, content };

@@ -195,28 +195,35 @@ impl Leader {
                 Ok(called) => return Ok(called),
                 Err(returned) => call = returned,
             }
-            self.wait_until_started(id).await?;
+            self.wait_until_started(id, 0).await?;
         }
     }
 
-    pub(super) async fn wait_until_started(&self, id: QueueId) -> Result<(), BrokerError> {
+    /// Waits until a queue accepts requests, with settings at least as recent as `metadata_index`.
+    pub(super) async fn wait_until_started(
+        &self,
+        id: QueueId,
+        metadata_index: u64,
+    ) -> Result<Arc<Resources>, BrokerError> {
         let mut progress = self.progress.subscribe();
+        let current = |running: &mut Running| {
+            let is_current = running.machine.metadata_index() >= metadata_index;
+            running.resources.get(&id).filter(|_| is_current).cloned()
+        };
         let started = async {
-            while self.try_call(id, |_| ())?.is_err() {
+            loop {
+                if self.try_call(id, |_| ())?.is_ok()
+                    && let Some(resources) = self.with_running(current)?.flatten()
+                {
+                    return Ok(resources);
+                }
                 progress.changed().await.map_err(|_| self.not_leader())?;
             }
-            Ok(())
         };
         tokio::time::timeout(START_TIMEOUT, started).await.unwrap_or_else(|_| {
             let why = format!("partition {} has not started the queue yet", self.partition);
             Err(BrokerError::NotReady { why })
         })
-    }
-
-    pub(super) async fn resources(&self, id: QueueId) -> Result<Arc<Resources>, BrokerError> {
-        self.call(id, |_| ()).await?;
-        let found = self.with_running(|running| running.resources.get(&id).cloned())?;
-        found.flatten().ok_or_else(|| self.not_leader())
     }
 
     /// Waits until the machine has applied an entry, and with it all earlier ones.

@@ -93,7 +93,8 @@ impl Queues {
             QueueErrorKind::TopicDeleted
                 .error(format!("the topic '{topic}' of queue '{name}' was deleted"))
         })?;
-        Ok(QueuePartition::new(self.leader(topic, partition)?, queue))
+        let leader = self.leader(topic, partition)?;
+        Ok(QueuePartition { leader, id: queue.id, metadata_index: view.metadata_index })
     }
 
     /// Returns a receiver of the partitions on this node in which a queue has ready messages. It

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use highwater_proto::v1;
 
-use super::leader::{Called, Leader};
+use super::leader::{Called, Leader, Resources};
 use super::machine::{Action, Outcome, Queue, Selection, Settlement, Worker};
-use crate::cluster::{QueueId, QueueView};
+use crate::cluster::QueueId;
 use crate::error::BrokerError;
 
 /// A listed message shows at most this much of its key.
@@ -26,11 +26,14 @@ const REPORT_WAIT_MAX: Duration = Duration::from_millis(250);
 pub(crate) struct QueuePartition {
     pub(super) leader: Arc<Leader>,
     pub(super) id: QueueId,
+    /// The metadata that the caller has seen.
+    pub(super) metadata_index: u64,
 }
 
 impl QueuePartition {
-    pub(super) fn new(leader: Arc<Leader>, queue: &QueueView) -> Self {
-        Self { leader, id: queue.id }
+    /// Waits for the settings that the caller has seen, so that an update applies to its next request.
+    pub(super) async fn resources(&self) -> Result<Arc<Resources>, BrokerError> {
+        self.leader.wait_until_started(self.id, self.metadata_index).await
     }
 
     pub(super) async fn call<T>(
@@ -53,7 +56,7 @@ impl QueuePartition {
 
     /// Waits until the queue's starting offset is committed.
     pub(crate) async fn started(&self) -> Result<(), BrokerError> {
-        self.leader.wait_until_started(self.id).await
+        self.resources().await.map(drop)
     }
 
     /// Applies the actions before it returns, unless the queue is still starting. The future has one
@@ -84,7 +87,7 @@ impl QueuePartition {
         stores_nothing: bool,
         call: impl FnOnce(&mut Queue) -> T + Send + 'static,
     ) -> BoxFuture<'static, Result<T, BrokerError>> {
-        let (Self { leader, id }, attempt) = (self.clone(), self.leader.try_call(self.id, call));
+        let (Self { leader, id, .. }, attempt) = (self.clone(), self.leader.try_call(self.id, call));
         Box::pin(async move {
             let Called { value, awaited_entry } = match attempt? {
                 Ok(called) => called,
@@ -111,7 +114,7 @@ impl QueuePartition {
         &self,
         with_details: bool,
     ) -> Result<(v1::QueuePartition, Vec<v1::QueueWorker>), BrokerError> {
-        let has_streams = self.leader.resources(self.id).await?.readiness.receiver_count() > 0;
+        let has_streams = self.resources().await?.readiness.receiver_count() > 0;
         let (mut described, workers) =
             self.report(|queue| (queue.describe(has_streams), queue.workers())).await?;
         described.partition = self.leader.partition;

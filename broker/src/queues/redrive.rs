@@ -60,7 +60,7 @@ impl QueuePartition {
         count_max: u32,
         republish: bool,
     ) -> Result<v1::QueueServiceRedriveResponse, BrokerError> {
-        let (leader, resources) = (&self.leader, self.leader.resources(self.id).await?);
+        let (leader, resources) = (&self.leader, self.resources().await?);
         let _exclusive = resources.redrive.lock().await;
         let read =
             |it: &mut Queue| (it.definition().clone(), it.relay_route(), it.redriven().cloned());

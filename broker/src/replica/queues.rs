@@ -277,3 +277,50 @@ impl QueueState {
         state
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Any change, including those that no leader would write.
+    fn change() -> impl Strategy<Value = QueueChange> {
+        let number = || prop_oneof![20 => 0..12_u64, 1 => Just(u64::MAX)];
+        let offsets = || prop::collection::vec(number(), 0..5);
+        let failed = (number(), 0..3_u32, "x{0,3}").prop_map(|(offset, failures, reason)| {
+            FailedMessage { offset, failures, reason, ..FailedMessage::default() }
+        });
+        let seek = prop::option::weighted(0.1, number());
+        let parts = (seek, prop::collection::vec(failed, 0..3), offsets(), offsets());
+        parts.prop_map(|(seek_offset, failed, expired, acknowledged)| QueueChange {
+            seek_offset,
+            failed,
+            expired,
+            acknowledged,
+            ..QueueChange::default()
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn a_checkpoint_restores_the_state_after_any_changes(
+            changes in prop::collection::vec(change(), 0..12)
+        ) {
+            let mut states = QueueStates::default();
+            let start = QueueChange { start_offset: Some(2), ..QueueChange::default() };
+            for (time_ms, change) in (0..).zip([start].into_iter().chain(changes)) {
+                let entry = QueuesEntry { changes: [(1, change)].into(), ..QueuesEntry::default() };
+                states.apply(entry, time_ms);
+                prop_assert_eq!(&QueueStates::from_proto(&states.to_proto().unwrap()), &states);
+                let queue = &states.by_id[&1];
+                prop_assert_eq!(queue.finished_count(), u64::MAX - queue.unfinished(0..u64::MAX).len());
+            }
+        }
+    }
+
+    #[test]
+    fn a_partition_that_never_had_a_queue_stores_nothing() {
+        assert_eq!(QueueStates::default().to_proto(), None);
+    }
+}

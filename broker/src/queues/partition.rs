@@ -87,7 +87,8 @@ impl QueuePartition {
         stores_nothing: bool,
         call: impl FnOnce(&mut Queue) -> T + Send + 'static,
     ) -> BoxFuture<'static, Result<T, BrokerError>> {
-        let (Self { leader, id, .. }, attempt) = (self.clone(), self.leader.try_call(self.id, call));
+        let (Self { leader, id, .. }, attempt) =
+            (self.clone(), self.leader.try_call(self.id, call));
         Box::pin(async move {
             let Called { value, awaited_entry } = match attempt? {
                 Ok(called) => called,

@@ -4,6 +4,7 @@
 mod fixture;
 mod kafka;
 mod native;
+mod queues;
 mod web;
 
 use futures::StreamExt;

@@ -2,6 +2,7 @@
 
 mod access;
 pub(crate) mod client;
+mod log;
 mod work;
 
 use highwater_proto::v1::{self, QueueMessageState, QueuePartitionState, SettleAction, position};

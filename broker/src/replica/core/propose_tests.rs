@@ -1,9 +1,12 @@
 //! Tests of the limits on proposals: uncommitted bytes with `Acks::Leader`, and feature levels.
 
+use highwater_proto::internal::QueuesEntry;
 use highwater_proto::v1::Acks;
+use prost::Message as _;
 
 use super::test_group::Group;
-use super::{CoreResponse, EARLY_ACK_BYTES_MAX};
+use super::{CoreResponse, EARLY_ACK_BYTES_MAX, ProposalBody};
+use crate::replica::queues::QUEUES_ENTRY_LEVEL;
 
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -50,4 +53,23 @@ fn proposal_above_the_feature_level_is_rejected() {
     leader(&mut group, 1);
     let fine = group.publish_bytes(1, Acks::Leader, 10);
     assert!(group.is_acknowledged(fine));
+}
+
+#[test]
+fn changes_to_queues_need_their_feature_level_and_their_leader_epoch() {
+    let mut group = Group::new();
+    let term = group.core(1).view().term;
+    for (level, leader_epoch, expected) in [
+        (QUEUES_ENTRY_LEVEL - 1, term, Err("NOT_READY")),
+        (QUEUES_ENTRY_LEVEL, term - 1, Err("NOT_LEADER")),
+        (QUEUES_ENTRY_LEVEL, term, Ok(())),
+    ] {
+        group.call(1, |core, _| core.set_feature_level(level));
+        let entry =
+            QueuesEntry { metadata_index: 1, ..QueuesEntry::default() }.encode_to_vec().into();
+        let token = group.propose(1, ProposalBody::Queues { entry, leader_epoch });
+        group.run(|group| group.responses.contains_key(&token));
+        assert_eq!(group.responses[&token].as_ref().map(drop).map_err(|it| it.reason()), expected);
+    }
+    assert_eq!(group.core(1).queue_states().metadata_index, 1);
 }

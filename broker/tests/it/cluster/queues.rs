@@ -164,3 +164,29 @@ async fn acknowledgements_and_definitions_survive_the_loss_of_a_node() {
     assert!(later.iter().eq(["later-0", "later-1", "later-2"]), "{later:?}");
     three.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transfer_hands_off_the_locks() {
+    let (three, queues) = start_three(1).await;
+    // An election loses a lock that nobody reports, so the test repeats until none interferes.
+    soon("a lock that survives a transfer", async {
+        let mut granted_by = 0;
+        for broker in three.brokers.iter().cycle() {
+            let messages = retried(async || queues[0].receive(1, 200).await).await;
+            let partition = retried(async || queues[0].get().await).await.partitions.remove(0);
+            let is_locked = partition.counts.is_some_and(|counts| counts.in_flight == 1);
+            if !messages.is_empty() || granted_by == 0 {
+                granted_by = partition.leader_node_id;
+            } else if is_locked && partition.leader_node_id != granted_by {
+                break;
+            }
+            if is_locked {
+                let (topic, to_node_id) = (TOPIC.into(), broker.node().id());
+                let transfer = v1::TransferLeadershipRequest { topic, partition: 0, to_node_id };
+                let _ = three.clients(0).cluster().transfer_leadership(transfer).await;
+            }
+        }
+    })
+    .await;
+    three.stop().await;
+}

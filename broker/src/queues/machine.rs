@@ -35,7 +35,7 @@ pub(super) use self::dead_letters::{Intent, Letter, RelayResult, RelayStep};
 pub(super) use self::deliver::{Delivery, Next};
 use self::hand_off::HandOff;
 pub(crate) use self::messages::{
-    Action, Disconnect, Outcome, Receipt, Selection, Settlement, Worker, WorkerKind,
+    Action, Disconnect, Outcome, Receipt, Selection, Settlement, Worker,
 };
 pub(super) use self::operator::Reopening;
 pub(super) use self::queue::Queue;

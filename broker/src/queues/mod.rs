@@ -23,10 +23,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-pub(crate) use self::acquire::{Acquired, AcquiredRange, Batches, Demand, Message};
+pub(crate) use self::acquire::{AcquiredRange, Demand, Message};
 use self::leader::Leader;
 pub(crate) use self::machine::{
-    Action, Disconnect, Outcome, Receipt, Selection, Settlement, Worker, WorkerKind,
+    Action, Disconnect, Outcome, Receipt, Selection, Settlement, Worker,
 };
 pub(crate) use self::partition::QueuePartition;
 use crate::cluster::peer::PeerCalls;

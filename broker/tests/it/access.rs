@@ -206,7 +206,7 @@ pub(crate) async fn call(channel: Channel, path: &str, key: Option<&str>) -> Res
 }
 
 /// Methods open to every authenticated caller. They return only what the caller may see.
-const OPEN_TO_ALL: [&str; 14] = [
+const OPEN_TO_ALL: &[&str] = &[
     "AccessService/Explain",
     "AccessService/GetAuth",
     "ClusterService/GetCluster",

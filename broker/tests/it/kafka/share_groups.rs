@@ -14,7 +14,7 @@ use uuid::Uuid;
 use self::member::*;
 use super::transactions::client::*;
 use super::transactions::producer::{GROUP, TOPIC};
-use super::{KafkaConnection, text, topic_name};
+use super::{KafkaConnection, text};
 use crate::harness::*;
 
 /// A broker whose topic has three partitions, and whose group has [`PATIENT`] settings.

@@ -27,6 +27,9 @@ use crate::refresher::{MetadataUpdate, Refresher, earliest};
 /// and holds nothing.
 const TICK: Duration = Duration::from_millis(25);
 const IDLE_TICK: Duration = Duration::from_millis(500);
+/// While this many settle requests await their commit, further settlements collect until a response
+/// or the next tick. A fast consumer would otherwise send one request for each message.
+const PIPELINED_REQUESTS_MAX: usize = 16;
 /// How long pulls pause so that the consumer becomes idle for a message that must run alone.
 const DRAIN_MAX: Duration = Duration::from_secs(1);
 /// How long to wait for the brokers to end the streams, once everything is settled.
@@ -138,8 +141,11 @@ impl Driver {
             let now = env.now();
             if now >= self.next_tick {
                 self.tick(now);
+                self.send_actions(now);
+            } else if self.locks.requests_in_flight() < PIPELINED_REQUESTS_MAX {
+                self.send_actions(now);
             }
-            self.send_requests(now);
+            self.pull(now);
             let is_overdue = self.closing.as_ref().is_some_and(|(deadline, _)| now >= *deadline);
             if is_overdue || self.has_no_work() {
                 break;
@@ -310,11 +316,15 @@ impl Driver {
         self.drain.take_if(|drain| *drain <= Drain::Until(now) || self.locks.is_empty());
     }
 
-    fn send_requests(&mut self, now: Instant) {
+    fn send_actions(&mut self, now: Instant) {
         let nodes = &self.nodes;
         for (stream, settle) in self.locks.take_requests(now, |partition| nodes.route(partition)) {
             nodes.send(stream, Request::Settle(settle));
         }
+    }
+
+    /// Requests messages for the spare capacity, or ends the stream if it has reached its limit.
+    fn pull(&mut self, now: Instant) {
         let is_empty = self.settings.stops_when_empty
             && self.locks.is_empty()
             && self.nodes.are_exhausted()

@@ -154,6 +154,11 @@ impl Locks {
         self.locks.is_empty()
     }
 
+    /// Returns the number of requests that await a response.
+    pub(super) fn requests_in_flight(&self) -> usize {
+        self.requests.len()
+    }
+
     /// Returns when the oldest request without a response was sent.
     pub(super) fn oldest_request(&self) -> Option<Instant> {
         self.requests.values().next().map(|request| request.sent_at)

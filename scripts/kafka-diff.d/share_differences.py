@@ -2,4 +2,25 @@
 
 from transaction_compare import Intended
 
-INTENDED: list[Intended] = []
+INTENDED = [
+    Intended(
+        "DeleteShareGroupOffsets again.*.topic_id",
+        kafka=(None,),
+        highwater=("topic",),
+        reason="a topic's ID is reported beside an error too",
+    ),
+    Intended(
+        "ShareFetch of about [13], after [1-4] deliveries.*.acquired_records",
+        kafka=(),
+        highwater=(),
+        reason="a redelivery is rounded up to a stored batch, not to the records that were first acquired together",
+        changes_state=True,
+    ),
+    Intended(
+        "ShareFetch of *, after [34] deliveries.*.acquired_records",
+        kafka=(),
+        highwater=(),
+        reason="Kafka shrinks responses from the fourth delivery on; Highwater isolates only records whose workers were lost",
+        changes_state=True,
+    ),
+]

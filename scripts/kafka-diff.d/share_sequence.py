@@ -10,7 +10,7 @@ import time
 import uuid
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from itertools import groupby
+from itertools import cycle, groupby
 from typing import Any
 
 from acl_cluster import TIMEOUT_MS, Message, new_topic, until
@@ -22,6 +22,7 @@ STEPS = 40
 ACCEPT, RELEASE, REJECT, RENEW = 1, 2, 3, 4
 GROUP_RESOURCE = 32
 CONFIG = {"share.auto.offset.reset": "earliest", "share.record.lock.duration.ms": "60000"}
+DELIVERY_LIMIT = 5
 FETCH_WAIT_MS = 100
 # No response shows that Kafka has noticed a closed connection.
 DISCONNECT_WAIT_S = 0.5
@@ -66,8 +67,22 @@ class Member:
     held: set[int] = field(default_factory=set)
 
 
+def connect(address: str) -> Connection:
+    """Starts with ApiVersions as clients do, because Highwater closes a connection that stays silent."""
+    connection = Connection(address)
+    connection.send("ApiVersions", 0, {})
+    connection.receive()
+    return connection
+
+
 def acknowledgement(first: int, last: int, *types: int) -> Message:
     return {"first_offset": first, "last_offset": last, "acknowledge_types": list(types)}
+
+
+def released_offsets(batches: list[Message]) -> Iterator[int]:
+    for it in batches:
+        offsets = range(it["first_offset"], it["last_offset"] + 1)
+        yield from (offset for offset, kind in zip(offsets, cycle(it["acknowledge_types"])) if kind == RELEASE)
 
 
 def acquired_offsets(partition: Message) -> dict[int, int]:
@@ -90,12 +105,15 @@ class Sequence:
 
     def __init__(self, address: str, seed: int) -> None:
         self.address = address
-        self.admin = Connection(address)
+        self.admin = connect(address)
         self.random = random.Random(seed)
         self.topic = self.group = f"shares-{seed}"
-        self.members = [Member(name, Connection(address)) for name in ("ann", "bob", "cat")]
+        self.members = [Member(name, connect(address)) for name in ("ann", "bob", "cat")]
         self.topic_id = uuid.UUID(int=0)
         self.end_offset = 0
+        # The last delivery count of every offset, and the offsets that wait for another delivery.
+        self.counts: dict[int, int] = {}
+        self.released: set[int] = set()
         self.steps: list[Step] = []
 
     def call(self, api: str, connection: Connection | None = None, **fields: object) -> Message:
@@ -196,7 +214,7 @@ class Sequence:
         member.epoch = 0
         # Kafka keeps a partition's old state in memory until the members' connections have closed.
         member.connection.close()
-        member.connection = Connection(self.address)
+        member.connection = connect(self.address)
 
     def send_heartbeat(self, member: Member) -> None:
         situation, sender, epoch = self.random.choice(
@@ -218,11 +236,15 @@ class Sequence:
         response = self.call(api, member.connection, topics=topics, **fields)
         if response["error_code"] == 0:
             member.session_epoch = epoch + 1
+            self.released.update(at for at in released_offsets(batches) if self.counts[at] < DELIVERY_LIMIT)
         # A broker may omit a partition about which it has nothing to report.
         for topic in response["responses"]:
             for partition in topic["partitions"]:
                 if partition.get("acquired_records"):
-                    member.held.update(acquired_offsets(partition))
+                    acquired = acquired_offsets(partition)
+                    member.held.update(acquired)
+                    self.counts.update(acquired)
+                    self.released.difference_update(acquired)
                 elif not batches and not partition["error_code"]:
                     response["responses"] = []
         return response
@@ -258,8 +280,9 @@ class Sequence:
         # A released record might or might not be ready in time for the same response.
         batches = self.choose_held(member, (ACCEPT, REJECT)) if self.random.random() < 0.3 else []
         records_max, mode = self.random.choice((1, 3, 500)), self.random.randrange(2)
-        response = self.send_fetch(member, member.session_epoch, batches, records_max, mode)
-        self.record("ShareFetch", f"of {'exactly ' * mode}{records_max}", response)
+        deliveries = max((self.counts[offset] for offset in self.released), default=0)
+        situation = f"of {'exactly' if mode else 'about'} {records_max}, after {deliveries} deliveries"
+        self.record("ShareFetch", situation, self.send_fetch(member, member.session_epoch, batches, records_max, mode))
 
     def send_acknowledge(self, member: Member, situation: str, batches: list[Message], **fields: object) -> None:
         situation = situation if member.session_epoch else "without a session"

@@ -9,13 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_proto::internal::SetGroupConfig;
-use highwater_proto::internal::metadata_command::Command;
 use highwater_proto::typed::excerpt;
 
-use super::commands::command;
 use super::names::check_topic_name;
-use super::node::Node;
-use super::shared_view::SharedView;
 use super::topic_config::{Setting, ValueKind};
 use crate::error::{Argument, BrokerError};
 use crate::internal_topics::is_internal;
@@ -283,20 +279,6 @@ impl GroupConfig {
             description: key.description,
         };
         KEYS.iter().map(setting).collect()
-    }
-}
-
-impl SharedView {
-    /// Returns the configuration for a group's name, whether or not the group exists.
-    pub(crate) fn group_config(&self, group: &str) -> GroupConfig {
-        self.group_configs.get(group).cloned().unwrap_or_default()
-    }
-}
-
-impl Node {
-    /// Changes a group's configuration, and with it the settings of the group's queues.
-    pub(crate) async fn set_group_config(&self, change: SetGroupConfig) -> Result<(), BrokerError> {
-        self.propose_metadata(command(Command::SetGroupConfig(change))).await.map(drop)
     }
 }
 

@@ -43,6 +43,7 @@ pub mod peer;
 mod peers;
 mod placement;
 mod pull;
+mod queue_commands;
 mod queue_settings;
 mod queues;
 mod quorum;

@@ -3,17 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_proto::internal::metadata_command::Command;
-use highwater_proto::internal::{DeleteQueue, QueueImage, UpdateQueue};
+use highwater_proto::internal::QueueImage;
 use highwater_proto::typed::excerpt;
 use highwater_proto::v1::{self, position::At};
 
-use super::commands::command;
 use super::names::{ILLEGAL_CHARACTER_MESSAGE, is_legal};
-use super::node::Node;
 use super::queue_settings::QueueSettings;
-use super::shared_view::SharedView;
-use super::view::TopicView;
 use crate::error::{BrokerError, CapacityLimit};
 use crate::shared_map::SharedMap;
 
@@ -223,35 +218,6 @@ impl QueueCatalog {
             catalog.insert(QueueView::with_settings(image, settings));
         }
         catalog
-    }
-}
-
-impl SharedView {
-    /// Returns a queue's topic, or `None` if it was deleted.
-    pub(crate) fn topic_of(&self, queue: &QueueView) -> Option<&Arc<TopicView>> {
-        self.topics.get(&queue.topic).filter(|topic| topic.id == queue.topic_id)
-    }
-}
-
-impl Node {
-    /// Stores a new queue's definition. Its partitions' leaders then start it.
-    pub(crate) async fn create_queue(&self, queue: &QueueView) -> Result<(), BrokerError> {
-        self.propose_metadata(command(Command::CreateQueue(queue.to_image()))).await.map(drop)
-    }
-
-    pub(crate) async fn update_queue(
-        &self,
-        queue: &QueueView,
-        set: BTreeMap<String, String>,
-        unset: Vec<String>,
-    ) -> Result<(), BrokerError> {
-        let update = UpdateQueue { name: queue.name.clone(), id: queue.id, set, unset };
-        self.propose_metadata(command(Command::UpdateQueue(update))).await.map(drop)
-    }
-
-    pub(crate) async fn delete_queue(&self, queue: &QueueView) -> Result<(), BrokerError> {
-        let delete = DeleteQueue { name: queue.name.clone(), id: queue.id };
-        self.propose_metadata(command(Command::DeleteQueue(delete))).await.map(drop)
     }
 }
 

@@ -13,10 +13,10 @@ use super::group_config::GroupConfig;
 use super::leadership::Leaders;
 use super::log_history::LogHistory;
 use super::metadata::Metadata;
-use super::queues::QueueCatalog;
+use super::queues::{QueueCatalog, QueueView};
 use super::registry::Registry;
 use super::topics::Topics;
-use super::view::{ClusterView, NodeView, PartitionView};
+use super::view::{ClusterView, NodeView, PartitionView, TopicView};
 use super::{GroupId, NodeId};
 use crate::access::Access;
 use crate::shared_map::SharedMap;
@@ -79,6 +79,16 @@ impl SharedView {
     /// Looks up a partition by its topic's name and its number.
     pub(crate) fn placement(&self, topic: &str, partition: u32) -> Option<&PartitionView> {
         self.topics.get(topic)?.partitions.get(usize::try_from(partition).ok()?)
+    }
+
+    /// Returns a queue's topic, or `None` if it was deleted.
+    pub(crate) fn topic_of(&self, queue: &QueueView) -> Option<&Arc<TopicView>> {
+        self.topics.get(&queue.topic).filter(|topic| topic.id == queue.topic_id)
+    }
+
+    /// Returns the configuration for a group's name, whether or not the group exists.
+    pub(crate) fn group_config(&self, group: &str) -> GroupConfig {
+        self.group_configs.get(group).cloned().unwrap_or_default()
     }
 
     /// Returns how many partitions a node leads.
@@ -146,7 +156,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::cluster::TopicView;
 
     /// Builds one of ten topics, each with two consecutive groups, starting at group 1.
     fn topic(number: u64) -> TopicView {

@@ -6,6 +6,7 @@
 use highwater_storage::SegmentInfo;
 
 use super::core::UnstableTransaction;
+use super::queues::QueueDemands;
 
 /// The longest that retention waits for a transaction, unless the node is configured otherwise.
 pub(crate) const TRANSACTION_WAIT_MS_DEFAULT: u32 = 3_600_000;
@@ -22,15 +23,6 @@ pub(super) struct RetentionSegment {
 
 /// A queue with `retention=hold` keeps records for this multiple of the topic's retention.
 const HOLD_FACTOR: u8 = 2;
-
-/// How a partition's queues change its retention.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct QueueDemands {
-    /// The first offset that a queue with `retention=hold` still needs.
-    pub(super) held_from: Option<u64>,
-    /// If a queue has `retention=acknowledged`: the offset that all queues have passed.
-    pub(super) passed_to: Option<u64>,
-}
 
 /// Everything that needs the log, whatever the retention settings.
 #[derive(Debug)]

@@ -109,6 +109,6 @@ pub use members::{Members, Step};
 pub(crate) use offset_set::OffsetSet;
 pub use partition_reader::Stored;
 pub(crate) use producers::RELAY_PRODUCER_IDS;
-pub(crate) use queue_handle::TransferNotice;
+pub(crate) use published::TransferNotice;
 pub(crate) use queues::{QueueState, QueueStates, limits as queue_limits};
 pub(crate) use visibility::{Visibility, Visible};

@@ -5,16 +5,18 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::compaction_policy::CompactionTriggers;
 use super::core::{Quarantine, ReplicaView, UnstableTransaction};
 use super::members::{Follower, Members};
 use super::options::PartitionSettings;
 use super::partition_reader::PartitionReader;
-use super::queue_handle::TransferNotice;
 use crate::locks::RankedLock;
 use crate::metrics::TopicTraffic;
+
+/// Announces a leadership transfer, which starts once the sender is used or dropped.
+pub(crate) type TransferNotice = oneshot::Sender<()>;
 
 /// The state shared between a replica's worker and its handles.
 #[derive(Debug)]

@@ -9,14 +9,12 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::core::{ProposalBody, ReplicaView};
 use super::handle::{AppendTicket, PartitionHandle};
 use super::input::{Input, MaySync, Queue};
+use super::published::TransferNotice;
 use super::queues::QueueStates;
 use crate::error::BrokerError;
 
 /// The longest that a leadership transfer waits for the queues to hand off their locks.
 const HAND_OFF_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// Announces a leadership transfer, which starts once the sender is used or dropped.
-pub(crate) type TransferNotice = oneshot::Sender<()>;
 
 impl PartitionHandle {
     /// Queues changes to the partition's queues, only while this replica leads in `leader_epoch`.

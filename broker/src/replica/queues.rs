@@ -12,12 +12,20 @@ use highwater_proto::internal::{
 };
 use prost::Message as _;
 
-use super::deletion::QueueDemands;
 use super::envelope::MalformedEntry;
 use super::offset_set::OffsetSet;
 
 /// The feature level that the `Queues` entry requires.
 pub(crate) const QUEUES_ENTRY_LEVEL: u32 = 6;
+
+/// How a partition's queues change its retention.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct QueueDemands {
+    /// The first offset that a queue with `retention=hold` still needs.
+    pub(super) held_from: Option<u64>,
+    /// If a queue has `retention=acknowledged`: the offset that all queues have passed.
+    pub(super) passed_to: Option<u64>,
+}
 
 /// The limits that bound the state's size.
 pub(crate) mod limits {

@@ -8,7 +8,8 @@ use std::sync::atomic::Ordering;
 use highwater_storage::{LogReader, SegmentInfo, StorageError};
 
 use super::PartitionHandle;
-use super::deletion::{self, Demands, QueueDemands, RetentionSegment};
+use super::deletion::{self, Demands, RetentionSegment};
+use super::queues::QueueDemands;
 use super::retention::compacted_time_ms;
 use crate::error::BrokerError;
 

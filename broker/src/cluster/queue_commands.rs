@@ -1,0 +1,38 @@
+//! Proposes changes to queues, and to the share groups' configuration that their queues follow.
+
+use std::collections::BTreeMap;
+
+use highwater_proto::internal::metadata_command::Command;
+use highwater_proto::internal::{DeleteQueue, SetGroupConfig, UpdateQueue};
+
+use super::commands::command;
+use super::node::Node;
+use super::queues::QueueView;
+use crate::error::BrokerError;
+
+impl Node {
+    /// Stores a new queue's definition. Its partitions' leaders then start it.
+    pub(crate) async fn create_queue(&self, queue: &QueueView) -> Result<(), BrokerError> {
+        self.propose_metadata(command(Command::CreateQueue(queue.to_image()))).await.map(drop)
+    }
+
+    pub(crate) async fn update_queue(
+        &self,
+        queue: &QueueView,
+        set: BTreeMap<String, String>,
+        unset: Vec<String>,
+    ) -> Result<(), BrokerError> {
+        let update = UpdateQueue { name: queue.name.clone(), id: queue.id, set, unset };
+        self.propose_metadata(command(Command::UpdateQueue(update))).await.map(drop)
+    }
+
+    pub(crate) async fn delete_queue(&self, queue: &QueueView) -> Result<(), BrokerError> {
+        let delete = DeleteQueue { name: queue.name.clone(), id: queue.id };
+        self.propose_metadata(command(Command::DeleteQueue(delete))).await.map(drop)
+    }
+
+    /// Changes a group's configuration, and with it the settings of the group's queues.
+    pub(crate) async fn set_group_config(&self, change: SetGroupConfig) -> Result<(), BrokerError> {
+        self.propose_metadata(command(Command::SetGroupConfig(change))).await.map(drop)
+    }
+}

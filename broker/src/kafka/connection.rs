@@ -483,7 +483,7 @@ async fn dispatch(kafka: &Kafka, client: &Client, mut request: Request) -> Respo
         // The large futures are boxed, so that they do not enlarge that of every request.
         76 => Box::pin(kafka.share_group_heartbeat(&client_id, body, out_ref)).await?,
         77 => kafka.describe_share_groups(body, out_ref).await?,
-        78 => Box::pin(kafka.share_fetch(version, &client.share, body, out_ref)).await?,
+        78 => Box::pin(kafka.share_fetch(version, client, body, out_ref)).await?,
         79 => kafka.share_acknowledge(version, body, out_ref).await?,
         90 => Box::pin(kafka.describe_share_group_offsets(version, body, out_ref)).await?,
         91 => Box::pin(kafka.alter_share_group_offsets(body, out_ref)).await?,

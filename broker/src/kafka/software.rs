@@ -10,6 +10,8 @@ const LIBRDKAFKA_OFFSET_STORED: i64 = -1_000;
 pub(super) enum ClientSoftware {
     /// librdkafka, or one of its bindings.
     Librdkafka,
+    /// Kafka's own `kafka-clients`.
+    Java,
     #[default]
     Other,
 }
@@ -21,7 +23,20 @@ impl ClientSoftware {
         let is_librdkafka = name.starts_with("confluent-kafka")
             || name.contains("rdkafka")
             || version.contains("rdkafka");
-        Ok(if is_librdkafka { Self::Librdkafka } else { Self::Other })
+        Ok(match name.as_str() {
+            _ if is_librdkafka => Self::Librdkafka,
+            "apache-kafka-java" => Self::Java,
+            _ => Self::Other,
+        })
+    }
+
+    /// Whether a share consumer that fetches again before its first acknowledgement does so by
+    /// accident.
+    ///
+    /// Java's does if a `poll` begins while it handles a response. The first one is slow, because
+    /// it loads classes. The further records would stay locked in its buffer during a long job.
+    pub(super) fn prefetches_by_accident(self) -> bool {
+        self == Self::Java
     }
 
     /// Returns the offset to send with `UNSTABLE_OFFSET_COMMIT`.
@@ -31,7 +46,7 @@ impl ClientSoftware {
     pub(super) fn unstable_offset(self) -> i64 {
         match self {
             Self::Librdkafka => LIBRDKAFKA_OFFSET_STORED,
-            Self::Other => -1,
+            Self::Java | Self::Other => -1,
         }
     }
 }

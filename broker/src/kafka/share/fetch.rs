@@ -7,14 +7,15 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::super::fetch::{BYTES_MAX, WAIT_MS_MAX};
+use super::super::software::ClientSoftware;
 use super::super::throttle::throttle_time_ms;
 use super::super::wire::{ProtocolError, Reader, Writer};
-use super::super::{Kafka, errors, wire_id};
+use super::super::{Client, Kafka, errors, wire_id};
 use super::acknowledgements::{RequestPartition, read_partitions};
 use super::{ErrorField, wire_millis};
 use crate::error::BrokerError;
 use crate::service::{
-    NodeId, ShareConnection, ShareFetchBounds, ShareOutcome, SharePartition, SharePartitionError,
+    NodeId, ShareFetchBounds, ShareOutcome, SharePartition, SharePartitionError,
     SharePartitionOutcome, ShareRequest, ShareSessionError, wire_offset,
 };
 
@@ -68,7 +69,7 @@ impl FetchRequest {
         })
     }
 
-    fn bounds(&self) -> Result<ShareFetchBounds, BrokerError> {
+    fn bounds(&self, software: ClientSoftware) -> Result<ShareFetchBounds, BrokerError> {
         let invalid = |field: &str, why: &str| {
             Err(BrokerError::InvalidArgument { field: field.to_owned(), why: why.to_owned() })
         };
@@ -87,6 +88,7 @@ impl FetchRequest {
             bytes_max: unsigned(self.max_bytes).min(BYTES_MAX),
             records_max: usize::try_from(self.max_records).unwrap_or(0),
             is_strict: self.share_acquire_mode == RECORD_LIMIT,
+            awaits_first_acknowledgement: software.prefetches_by_accident(),
         })
     }
 }
@@ -241,21 +243,22 @@ impl Kafka {
     pub(in crate::kafka) async fn share_fetch(
         &self,
         version: i16,
-        connection: &ShareConnection,
+        client: &Client,
         body: &mut Reader,
         out: &mut Writer,
     ) -> Result<(), ProtocolError> {
         let request = FetchRequest::read(version, body)?;
-        self.session_response(self.run_share_fetch(request, connection).await).write_fetch(out);
+        self.session_response(self.run_share_fetch(request, client).await).write_fetch(out);
         Ok(())
     }
 
     async fn run_share_fetch(
         &self,
         request: FetchRequest,
-        connection: &ShareConnection,
+        client: &Client,
     ) -> Result<ShareOutcome, ShareSessionError> {
-        let bounds = request.bounds()?;
+        let software = *client.software.lock();
+        let bounds = request.bounds(software)?;
         let added: Vec<SharePartition> = request.partitions.iter().map(|it| it.partition).collect();
         let acknowledged = request.partitions.iter().filter(|it| it.has_acknowledgements());
         let common = ShareRequest {
@@ -267,7 +270,7 @@ impl Kafka {
                 .collect(),
         };
         let changes = (&added[..], &request.forgotten_partitions[..]);
-        let connection = (connection, &self.session.fetch_position);
+        let connection = (&client.share, &self.session.fetch_position);
         self.service.share_fetch(&self.caller, common, changes, bounds, connection).await
     }
 

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::fetch::ShareOutcome;
 use super::queues::find_queue;
-use super::sessions::Holder;
+use super::sessions::{FirstDelivery, Holder};
 use super::{SharePartition, SharePartitionError, ShareSessionError};
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::TopicView;
@@ -114,6 +114,9 @@ impl Service {
         topics: &ShareTopics,
         acknowledgements: Vec<(SharePartition, PartitionAcknowledgements)>,
     ) -> impl Future<Output = Vec<(SharePartition, Settled)>> + Send + use<> {
+        if !acknowledgements.is_empty() {
+            *holder.first_delivery.lock() = FirstDelivery::Acknowledged;
+        }
         let view = self.node.shared_view();
         let settle = |partition: SharePartition,
                       ranges: PartitionAcknowledgements|

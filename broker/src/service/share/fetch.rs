@@ -39,6 +39,9 @@ pub(crate) struct ShareFetchBounds {
     pub(crate) records_max: usize,
     /// Whether `records_max` holds exactly. Otherwise the rest of the last batch is locked too.
     pub(crate) is_strict: bool,
+    /// Whether the session gets nothing more while its first records are locked and it has
+    /// acknowledged none.
+    pub(crate) awaits_first_acknowledgement: bool,
 }
 
 /// The result of a request in a share session.
@@ -178,7 +181,13 @@ impl Service {
         let acknowledged = acknowledgements.iter().map(|(partition, _)| partition);
         let topics = self.share_topics(principal, wanted.iter().chain(acknowledged));
         let settled = self.settle_shared(&group, &session.holder, &topics, acknowledgements);
+        let is_held_back = bounds.awaits_first_acknowledgement
+            && session.holder.first_delivery.lock().is_outstanding(self.clock.monotonic());
         let filled = async {
+            if is_held_back {
+                _ = tokio::time::timeout(bounds.wait, session.ended.cancelled()).await;
+                return;
+            }
             let sources = self.open_sources(&mut fetch, &topics, wanted).await;
             self.fill_share_fetch(&mut fetch, &sources, position).await;
         };
@@ -329,8 +338,9 @@ impl Service {
         let acquired =
             source.handle.acquire_batches(worker, demand, fetch.bounds.is_strict).await?;
         if !acquired.messages.ranges.is_empty() {
-            let respond_by = self.clock.monotonic() + acquired.lock / LOCK_FRACTION;
-            fetch.deadline = fetch.deadline.min(respond_by);
+            let now = self.clock.monotonic();
+            fetch.deadline = fetch.deadline.min(now + acquired.lock / LOCK_FRACTION);
+            fetch.session.holder.first_delivery.lock().record(now + acquired.lock);
             fetch.add(source.partition, acquired.messages.batches, acquired.messages.ranges);
         }
         Ok(acquired.must_drain)

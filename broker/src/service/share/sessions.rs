@@ -6,6 +6,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -27,6 +28,27 @@ const PARTITIONS_MAX: usize = if cfg!(test) { 6 } else { 1_000_000 };
 /// A group, and a member's ID.
 type SessionKey = (String, String);
 
+/// What has become of the first records that a member received.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum FirstDelivery {
+    #[default]
+    Pending,
+    LockedUntil(Duration),
+    Acknowledged,
+}
+
+impl FirstDelivery {
+    pub(super) fn record(&mut self, locked_until: Duration) {
+        if let Self::Pending = self {
+            *self = Self::LockedUntil(locked_until);
+        }
+    }
+
+    pub(super) fn is_outstanding(self, now: Duration) -> bool {
+        matches!(self, Self::LockedUntil(until) if now < until)
+    }
+}
+
 /// The holder of a member's records on this node. Dropping it releases them, so that happens only
 /// once the session and all its requests have ended.
 pub(super) struct Holder {
@@ -36,6 +58,7 @@ pub(super) struct Holder {
     used: Mutex<BTreeSet<QueueId>>,
     /// Whether the member has closed the session itself. Its deliveries then do not count.
     is_clean: AtomicBool,
+    pub(super) first_delivery: Mutex<FirstDelivery>,
 }
 
 impl Holder {
@@ -203,10 +226,14 @@ impl ShareSessions {
             (Arc::clone(&self.table), self.next_connection.fetch_add(1, Ordering::Relaxed))
         });
         let worker = Worker::member(&key.1);
-        self.table.lock().open(key, *connection, partitions, || {
+        let session = self.table.lock().open(key, *connection, partitions, || {
             let (queues, is_clean) = (self.queues.clone(), AtomicBool::new(false));
-            Arc::new(Holder { worker, queues, used: Mutex::default(), is_clean })
-        })
+            let (used, first_delivery) = Default::default();
+            Arc::new(Holder { worker, queues, used, is_clean, first_delivery })
+        })?;
+        // The response with the earlier session's first records may have been lost.
+        *session.holder.first_delivery.lock() = FirstDelivery::Pending;
+        Ok(session)
     }
 
     /// Continues a session, or closes it if `epoch` is the final one.

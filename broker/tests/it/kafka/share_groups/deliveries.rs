@@ -128,6 +128,21 @@ async fn unknown_partitions_fail_alone_and_known_ones_take_turns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn java_client_gets_more_records_only_after_its_first_acknowledgement() {
+    let fixture = Fixture::start().await;
+    for value in ["first", "second", "third"] {
+        fixture.publish(0, &[value]).await;
+    }
+    let mut member = fixture.join("a").await;
+    let java = ApiVersionsRequest::default().with_client_software_name(text("apache-kafka-java"));
+    member.conn.send_request(ApiKey::ApiVersions, 3, java.into()).await;
+    assert_eq!(member.take(1).await, [(0, 1)]);
+    assert_eq!(deliveries(&member.fetch(0, 1).await), []);
+    assert_eq!(member.acknowledge(&[(0, 0, ACCEPT)]).await, OK);
+    assert_eq!((member.take(1).await, member.take(1).await), (vec![(1, 1)], vec![(2, 1)]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn fetch_waits_for_min_bytes() {
     let fixture = Fixture::start().await;
     let value = "v".repeat(1_000);

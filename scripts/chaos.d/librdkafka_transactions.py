@@ -35,24 +35,17 @@ COPY_INTERVAL_S = 0.3
 
 
 class NeedsNewProducer(Exception):
-    """The producer has met a weakness of librdkafka or its protocol, which no broker can remedy."""
+    """The producer has met a weakness of version 1 of the protocol, which no broker can remedy."""
 
 
-def retry(call: Callable[[float], object]) -> None:
-    """Repeats `call`, which takes a timeout, after retriable errors.
-
-    librdkafka can stop making progress after it has lost all brokers. Its transaction has timed out
-    by the deadline, and a fault in the cluster would stop the next producer too.
-    """
-    deadline = time.monotonic() + 2 * TRANSACTION_TIMEOUT_S
-    while (remaining_s := deadline - time.monotonic()) > 0:
+def retry(call: Callable[[], object]) -> None:
+    while True:
         try:
-            call(remaining_s)
+            call()
             return
         except KafkaException as error:
             if not error.args[0].retriable():
                 raise
-    raise NeedsNewProducer("a call has not completed within twice the transaction's timeout")
 
 
 class TransactionalProducer:
@@ -106,6 +99,9 @@ class Worker:
             "reconnect.backoff.max.ms": 1000,
             "socket.timeout.ms": REQUEST_TIMEOUT_S * 1000,
             "socket.connection.setup.timeout.ms": 3000,
+            # After a rebootstrap, send_offsets_to_transaction waits forever for the closed handle
+            # of the group's coordinator, which librdkafka 2.16 keeps in its cache.
+            "metadata.recovery.strategy": "none",
         }
         self.history = (folder / f"{name}.history").open("wb", buffering=0)
 

@@ -1,4 +1,4 @@
-//! Schedules, and the [`Admin`] calls that list and cancel them. `producer/schedule.rs` creates them.
+//! Schedules, and the [`Admin`] calls that list and cancel them. A producer creates them.
 
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -79,8 +79,8 @@ impl<M> QueuedWrite<M> {
     }
 }
 
-/// Encodes records as batches, which belong to the transaction of `producer` if there is one. Each
-/// comes with the offset that it must get, if the layout fixes that.
+/// Encodes records as batches, which belong to the transaction of `producer` if there is one.
+/// Each comes with the offset that it must get, if the layout fixes that.
 pub(super) fn encode_batches(
     records: impl IntoIterator<Item = EncodedRecord>,
     timestamp_ms: i64,

@@ -7,6 +7,7 @@ use std::time::Duration;
 use highwater_proto::batch::{BatchBuilder, BatchLimits, Compression, sequence_add};
 
 use crate::cluster::GroupId;
+use crate::replica::RELAY_EPOCH;
 
 /// The maximum number of records in an intent.
 pub(crate) const INTENT_RECORDS_MAX: usize = 1_000;
@@ -33,7 +34,7 @@ impl<T> Route<T> {
         let mut builder = BatchBuilder::new(compression);
         builder.set_topic_limits(BatchLimits::CEILING);
         // A new epoch would reset the sequence numbers, and so defeat deduplication.
-        builder.set_producer(self.producer_id, 0, self.first_sequence);
+        builder.set_producer(self.producer_id, RELAY_EPOCH, self.first_sequence);
         builder
     }
 }

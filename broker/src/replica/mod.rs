@@ -100,5 +100,5 @@ pub(crate) use marker::{
 pub(crate) use members::{Follower, ReplicaPosition};
 pub use members::{Members, Step};
 pub use partition_reader::Stored;
-pub(crate) use producers::RELAY_PRODUCER_IDS;
+pub(crate) use producers::{RELAY_EPOCH, RELAY_PRODUCER_IDS, is_relay};
 pub(crate) use visibility::{Visibility, Visible};

@@ -18,8 +18,17 @@ pub(crate) const BATCHES_REMEMBERED: usize = 5;
 pub(crate) const PRODUCERS_MAX: usize = 10_000;
 /// The producer IDs of the broker's relays, which may repeat a batch after any length of time.
 pub(crate) const RELAY_PRODUCER_IDS: Range<i64> = (1 << 61)..(1 << 62);
+/// The epoch of every relay. No client can fence it, and one that has made up a large producer ID
+/// remains an ordinary producer.
+pub(crate) const RELAY_EPOCH: i16 = i16::MAX;
 /// Maximum relays per partition, which leaves room for other producers.
 const RELAYS_MAX: usize = PRODUCERS_MAX / 2;
+
+/// Whether a producer is one of the broker's relays.
+#[inline]
+pub(crate) fn is_relay(producer_id: i64, epoch: i16) -> bool {
+    epoch == RELAY_EPOCH && RELAY_PRODUCER_IDS.contains(&producer_id)
+}
 
 /// Producers by id.
 ///
@@ -69,8 +78,8 @@ impl Producers {
         let known = self.staged.get(&producer_id).or_else(|| self.by_id.get(&producer_id));
         let Some(known) = known else {
             return match header.base_sequence {
-                0 if RELAY_PRODUCER_IDS.contains(&producer_id)
-                    && self.by_id.range(RELAY_PRODUCER_IDS).count() >= RELAYS_MAX =>
+                0 if is_relay(producer_id, header.producer_epoch)
+                    && self.relays() >= RELAYS_MAX =>
                 {
                     let limit = RELAYS_MAX.to_string();
                     Err(BrokerError::Overloaded { what: "relays of the partition", limit })
@@ -151,13 +160,19 @@ impl Producers {
             self.evicted_id_max.get_or_insert(-1);
         }
         while self.by_id.len() > PRODUCERS_MAX {
-            let is_evictable = |id: i64| !RELAY_PRODUCER_IDS.contains(&id) && !is_pinned(id);
+            let is_evictable = |id: i64| {
+                !self.by_id.get(&id).is_some_and(|it| is_relay(id, it.epoch)) && !is_pinned(id)
+            };
             let oldest = self.by_last_index.iter().find(|(_, id)| is_evictable(**id));
             let Some((&index, &evicted)) = oldest else { break };
             self.by_last_index.remove(&index);
             self.by_id.remove(&evicted);
             self.evicted_id_max = self.evicted_id_max.max(Some(evicted));
         }
+    }
+
+    fn relays(&self) -> usize {
+        self.by_id.range(RELAY_PRODUCER_IDS).filter(|(id, it)| is_relay(**id, it.epoch)).count()
     }
 
     pub(crate) fn ids(&self) -> impl Iterator<Item = i64> {
@@ -352,12 +367,14 @@ mod tests {
     #[test]
     fn a_relay_is_never_evicted() {
         let mut producers = Producers::default();
-        let relayed = header(RELAY_PRODUCER_IDS.start + 7, 0, 0, 1);
+        let relayed = header(RELAY_PRODUCER_IDS.start + 7, RELAY_EPOCH, 0, 1);
+        let made_up = header(RELAY_PRODUCER_IDS.start + 8, 0, 0, 1);
         record(&mut producers, &relayed, (1, 2, 0, 5));
+        record(&mut producers, &made_up, (2, 2, 0, 5));
         for n in 0..PRODUCERS_MAX as u64 {
             record(&mut producers, &header(n.cast_signed(), 0, 0, 1), (10 + n, 2, 1 + n, 5));
         }
-        assert!(producers.may_have_evicted(0));
+        assert!(producers.check(&made_up).unwrap().is_none());
         assert!(producers.check(&relayed).unwrap().is_some());
     }
 

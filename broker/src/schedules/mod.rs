@@ -1,5 +1,5 @@
-//! Scheduled publishing: records wait in `__scheduled`, and the relay moves each into its topic when
-//! it is due. docs/adr/0050-schedules.md explains the design.
+//! Scheduled publishing: records wait in `__scheduled`, and the relay moves each into its topic
+//! when it is due. docs/adr/0050-schedules.md explains the design.
 //!
 //! [`machine`] holds the rules, and [`shard`] runs them on the leader of each partition.
 //! [`Schedules`] is the handle through which `service/` reaches those coordinators on any node.

@@ -87,7 +87,7 @@ impl Drop for Shard {
 impl StateMachine for Shard {
     type Command = Command;
 
-    /// A deposed coordinator can only repeat a stored intent, so only responses need a confirmation.
+    /// A deposed coordinator can only repeat a stored intent, so only responses need a check.
     const LEADERSHIP_LEASE: Duration = Duration::MAX;
 
     /// Schedules must still be cancellable on a full disk, and reach targets on other disks.

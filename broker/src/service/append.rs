@@ -26,8 +26,8 @@ use crate::cluster::topic_config::{TimestampPolicy, TopicConfig};
 use crate::error::BrokerError;
 use crate::net::{InFlight, InFlightPermit};
 use crate::replica::{
-    AppendTicket, Appended, Conditions, FirstSequence, MaySync, PartitionHandle,
-    RELAY_PRODUCER_IDS, stamp_idempotency_key,
+    AppendTicket, Appended, Conditions, FirstSequence, MaySync, PartitionHandle, is_relay,
+    stamp_idempotency_key,
 };
 use crate::traces;
 use crate::transactions::QueuedAppend;
@@ -222,8 +222,8 @@ impl Service {
                 None => (validation.await?, MaySync::No),
             }
         };
-        if RELAY_PRODUCER_IDS.contains(&header.producer_id) {
-            let why = "is reserved for the broker".to_owned();
+        if is_relay(header.producer_id, header.producer_epoch) {
+            let why = "is reserved for the broker in this epoch".to_owned();
             return Err(BrokerError::InvalidArgument { field: "producer_id".to_owned(), why });
         }
         let bytes = batch.len();

@@ -13,12 +13,13 @@ use highwater_client::{
     Admin, Client, NewSchedule, NewTopic, Record, Schedule, ScheduleFilter, ScheduleState, Start,
     reason,
 };
+use highwater_proto::batch::{BatchBuilder, Compression};
 use highwater_proto::partitioner::partition_for_key;
 use highwater_proto::v1;
 use highwater_testing::Cluster;
 
 use crate::access::SecuredBroker;
-use crate::harness::{Clients, batch_of, http_get, quick_config, soon, until};
+use crate::harness::{Clients, http_get, quick_config, soon, until};
 
 const TOPIC: &str = "reminders";
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -265,15 +266,18 @@ async fn a_clock_jump_suspends_schedules_until_the_clock_is_stable() {
 }
 
 #[tokio::test]
-async fn a_client_cannot_use_the_producer_id_of_a_relay() {
+async fn a_client_can_make_up_a_large_producer_id_but_not_imitate_a_relay() {
     let broker = crate::harness::TestBroker::start().await;
     broker.clients().create_topic(TOPIC, 1).await;
-    let request = v1::ProduceRequest {
-        topic: TOPIC.to_owned(),
-        partition: Some(0),
-        batch: batch_of(&["forged"], Some(((1 << 61) + 1, 0))),
-        ..Default::default()
+    let publish = async |epoch: i16| {
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.set_producer((1 << 61) + 1, epoch, 0);
+        builder.push(0, None, Some(b"value"), &[]).unwrap();
+        let (topic, batch) = (TOPIC.to_owned(), builder.build().unwrap());
+        let request = v1::ProduceRequest { topic, partition: Some(0), batch, ..Default::default() };
+        broker.clients().producer().produce(request).await
     };
-    let rejection = broker.clients().producer().produce(request).await.unwrap_err();
+    publish(0).await.unwrap();
+    let rejection = publish(i16::MAX).await.unwrap_err();
     assert_eq!(crate::harness::reason(&rejection), reason::INVALID_ARGUMENT);
 }

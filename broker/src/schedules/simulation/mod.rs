@@ -1,7 +1,7 @@
 //! Simulates schedules: the real state machine and relay, between real partitions under faults.
 //!
-//! [`client`] creates, replaces and cancels schedules. [`node`] and [`coordinator`] stand in for the
-//! async code between the real parts. [`oracle`] checks invariants S1 to S3. Compaction is not
+//! [`client`] creates, replaces and cancels schedules. [`node`] and [`coordinator`] stand in for
+//! the async code between the real parts. [`oracle`] checks invariants S1 to S3. Compaction is not
 //! simulated.
 
 mod client;

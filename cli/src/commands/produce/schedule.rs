@@ -1,5 +1,7 @@
 //! `produce --at` and `--delay`: schedules one record for each line, and prints the IDs.
 
+use std::io::{self, Write};
+
 use highwater_client::{Client, NewSchedule, Producer, PublishTime, Record, Schedule};
 use tokio::io::{BufReader, Stdin};
 
@@ -9,7 +11,7 @@ use crate::args::Produce;
 use crate::commands::Session;
 use crate::failure::Failure;
 use crate::input::Lines;
-use crate::output::{self, Format, notice};
+use crate::output::{Format, notice};
 use crate::position::Timestamp;
 use crate::views::ScheduleView;
 
@@ -114,12 +116,13 @@ impl Scheduler {
                 }
             }
             let resume = format!(
-                "all earlier lines were scheduled: resume with 'tail -n +{first_line} FILE'"
+                "all earlier lines were scheduled: resume with 'tail -n +{first_line} FILE', without the same --id"
             );
-            self.send(records).await.map_err(|failure| match first_line {
+            let stored = self.send(records).await.map_err(|failure| match first_line {
                 1 => failure,
                 _ => failure.context(&format!("from {}", line_label(first_line))).and_hint(resume),
             })?;
+            self.print(&stored)?;
             if let Some(end) = end {
                 return end;
             }
@@ -127,7 +130,7 @@ impl Scheduler {
         Ok(())
     }
 
-    async fn send(&mut self, records: Vec<Record>) -> Result<(), Failure> {
+    async fn send(&mut self, records: Vec<Record>) -> Result<Vec<Schedule>, Failure> {
         let schedules = records.into_iter().zip(self.in_series + 1..).map(|(record, number)| {
             let new = NewSchedule::new(self.time, record);
             match &self.first_id {
@@ -146,8 +149,17 @@ impl Scheduler {
         if self.in_series >= self.series_records_max {
             (self.first_id, self.in_series) = (None, 0);
         }
+        Ok(stored)
+    }
+
+    /// Ignores a closed pipe, as after `| head -1`, so that all lines are still scheduled.
+    fn print(&self, stored: &[Schedule]) -> Result<(), Failure> {
         let lines: Result<String, _> = stored.iter().map(|it| self.render(it)).collect();
-        output::print(&lines.map_err(|error| Failure::error(format!("cannot print: {error}")))?)
+        let lines = lines.map_err(|error| Failure::error(format!("cannot print: {error}")))?;
+        match io::stdout().lock().write_all(lines.as_bytes()) {
+            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),
+            _ => Ok(()),
+        }
     }
 
     fn render(&self, schedule: &Schedule) -> anyhow::Result<String> {

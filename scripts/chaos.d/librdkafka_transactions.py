@@ -34,8 +34,8 @@ RECORD_INTERVAL_S = 0.06
 COPY_INTERVAL_S = 0.3
 
 
-class NeedsNewProducer(Exception):
-    """The producer has met a weakness of version 1 of the protocol, which no broker can remedy."""
+class NeedsNewClient(Exception):
+    """The client has met a weakness of librdkafka or of version 1 of the protocol, as on Kafka."""
 
 
 def retry(call: Callable[[], object]) -> None:
@@ -58,7 +58,7 @@ class TransactionalProducer:
     def transact(self, write: Callable[[Producer], bool]) -> bool:
         """Runs a transaction, in which `write` returns whether to commit. Returns whether it did."""
         if self.reason_to_replace:
-            raise NeedsNewProducer(self.reason_to_replace)
+            raise NeedsNewClient(self.reason_to_replace)
         started, wants_commit = time.monotonic(), False
         self.client.begin_transaction()
         try:
@@ -170,7 +170,7 @@ class Worker:
     def until_fatal(self, task: Callable[[str], None], transactional_id: str) -> None:
         try:
             task(transactional_id)
-        except NeedsNewProducer as reason:
+        except NeedsNewClient as reason:
             print(reason, file=sys.stderr)
         except KafkaException as error:
             print(error, file=sys.stderr)
@@ -194,6 +194,9 @@ def poll(consumer: Consumer, timeout_s: float) -> Record | None:
             raise KafkaException(KafkaError(KafkaError.FENCED_INSTANCE_ID) if is_fenced else error)
         if error.code() == KafkaError._AUTO_OFFSET_RESET:
             raise RuntimeError(f"the consumer lost its position: {error.str()}")
+        if error.str().startswith("Failed to fetch committed offsets"):
+            # librdkafka does not ask again, so the partitions would never start.
+            raise NeedsNewClient(error.str())
         print(error, file=sys.stderr)
         return None
     return to_record(message)

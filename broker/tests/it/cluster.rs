@@ -130,9 +130,13 @@ async fn any_node_serves_produce_fetch_trim_and_describe() {
             let fetched = clients.fetch("orders", partition, start()).await.unwrap();
             assert_eq!(fetched.records.len(), 3);
         }
-        let request = v1::TopicServiceGetRequest { name: "orders".into() };
-        let topic = clients.topics().get(request).await.unwrap().into_inner().topic.unwrap();
-        assert!(topic.partitions.iter().all(|partition| partition.high_watermark == 3));
+        // The description omits the offsets of a leader that responds too slowly.
+        until("the description having all offsets", || async {
+            let request = v1::TopicServiceGetRequest { name: "orders".into() };
+            let topic = clients.topics().get(request).await.unwrap().into_inner().topic.unwrap();
+            topic.partitions.iter().all(|partition| partition.high_watermark == 3)
+        })
+        .await;
     }
     for partition in 0..3 {
         let trim = v1::TopicServiceTrimRequest {

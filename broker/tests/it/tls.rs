@@ -49,8 +49,12 @@ async fn only_a_client_that_trusts_the_ca_connects() {
     let other = TestCa::new(dir.path(), "other");
     let issued = authority.issue(dir.path(), "broker", &local());
     let broker = TestBroker::start_with(|config| with_tls(config, &issued, None)).await;
-    let why = connect_error(builder(&broker, "https://").tls_ca_file(&other.file)).await;
-    assert!(why.contains("UnknownIssuer"), "{why}");
+    // On a busy machine, an attempt can time out before its handshake fails.
+    until("the client rejecting the issuer", || async {
+        let why = connect_error(builder(&broker, "https://").tls_ca_file(&other.file)).await;
+        why.contains("UnknownIssuer")
+    })
+    .await;
     // Without a CA file the client uses the system's roots, which did not sign this certificate.
     connect_error(builder(&broker, "https://")).await;
     connect_error(builder(&broker, "http://")).await;

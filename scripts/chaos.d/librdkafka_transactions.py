@@ -34,25 +34,18 @@ RECORD_INTERVAL_S = 0.06
 COPY_INTERVAL_S = 0.3
 
 
-class NeedsNewProducer(Exception):
-    """The producer has met a weakness of librdkafka or its protocol, which no broker can remedy."""
+class NeedsNewClient(Exception):
+    """The client has met a weakness of librdkafka or of version 1 of the protocol, as on Kafka."""
 
 
-def retry(call: Callable[[float], object]) -> None:
-    """Repeats `call`, which takes a timeout, after retriable errors.
-
-    librdkafka can stop making progress after it has lost all brokers. Its transaction has timed out
-    by the deadline, and a fault in the cluster would stop the next producer too.
-    """
-    deadline = time.monotonic() + 2 * TRANSACTION_TIMEOUT_S
-    while (remaining_s := deadline - time.monotonic()) > 0:
+def retry(call: Callable[[], object]) -> None:
+    while True:
         try:
-            call(remaining_s)
+            call()
             return
         except KafkaException as error:
             if not error.args[0].retriable():
                 raise
-    raise NeedsNewProducer("a call has not completed within twice the transaction's timeout")
 
 
 class TransactionalProducer:
@@ -65,7 +58,7 @@ class TransactionalProducer:
     def transact(self, write: Callable[[Producer], bool]) -> bool:
         """Runs a transaction, in which `write` returns whether to commit. Returns whether it did."""
         if self.reason_to_replace:
-            raise NeedsNewProducer(self.reason_to_replace)
+            raise NeedsNewClient(self.reason_to_replace)
         started, wants_commit = time.monotonic(), False
         self.client.begin_transaction()
         try:
@@ -106,6 +99,9 @@ class Worker:
             "reconnect.backoff.max.ms": 1000,
             "socket.timeout.ms": REQUEST_TIMEOUT_S * 1000,
             "socket.connection.setup.timeout.ms": 3000,
+            # After a rebootstrap, send_offsets_to_transaction waits forever for the closed handle
+            # of the group's coordinator, which librdkafka 2.16 keeps in its cache.
+            "metadata.recovery.strategy": "none",
         }
         self.history = (folder / f"{name}.history").open("wb", buffering=0)
 
@@ -174,7 +170,7 @@ class Worker:
     def until_fatal(self, task: Callable[[str], None], transactional_id: str) -> None:
         try:
             task(transactional_id)
-        except NeedsNewProducer as reason:
+        except NeedsNewClient as reason:
             print(reason, file=sys.stderr)
         except KafkaException as error:
             print(error, file=sys.stderr)
@@ -198,6 +194,9 @@ def poll(consumer: Consumer, timeout_s: float) -> Record | None:
             raise KafkaException(KafkaError(KafkaError.FENCED_INSTANCE_ID) if is_fenced else error)
         if error.code() == KafkaError._AUTO_OFFSET_RESET:
             raise RuntimeError(f"the consumer lost its position: {error.str()}")
+        if error.str().startswith("Failed to fetch committed offsets"):
+            # librdkafka does not ask again, so the partitions would never start.
+            raise NeedsNewClient(error.str())
         print(error, file=sys.stderr)
         return None
     return to_record(message)

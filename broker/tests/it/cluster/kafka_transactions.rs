@@ -7,15 +7,15 @@ use highwater_broker::{Broker, BrokerOptions};
 use highwater_proto::v1;
 use highwater_proto::v1::transaction_service_client::TransactionServiceClient;
 use highwater_storage::SimDisk;
-use kafka_protocol::messages::ProduceRequest;
+use kafka_protocol::messages::{FindCoordinatorRequest, ProduceRequest};
 
 use super::nodes::*;
 use crate::harness::*;
-use crate::kafka::KafkaConnection;
 use crate::kafka::transactions::client::*;
 use crate::kafka::transactions::configure;
 use crate::kafka::transactions::producer::*;
 use crate::kafka::transactions::reader::*;
+use crate::kafka::{KafkaConnection, text};
 
 /// The topic whose only partition is led by the coordinator.
 pub(super) const COORDINATOR: &str = "__transactions";
@@ -97,6 +97,24 @@ async fn open_transaction_survives_the_loss_of_its_coordinator_and_leaders() {
     assert_eq!(client.committed(0).await, ["old before", "new before", "old after"]);
     assert_eq!(client.committed(1).await, ["new after"]);
     assert_eq!(client.group_offset(true).await, (OK, 7));
+    cluster.nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn coordinator_lookup_succeeds_during_an_election() {
+    let mut cluster = Cluster::start(3).await;
+    let lookup = FindCoordinatorRequest::default().with_key(text("billing"));
+    cluster.client.expect(3, &lookup, OK).await;
+    let remaining = cluster.leader("__consumer_offsets", 0).await;
+    let raft_group = cluster.nodes.groups("__consumer_offsets")[0];
+    cluster.stop_others(remaining).await;
+    let node = cluster.nodes.broker(remaining).node();
+    until("the partition having no leader", || async {
+        !cluster.nodes.replica(remaining, raft_group).is_leader()
+            && node.leader_of(raft_group).is_none()
+    })
+    .await;
+    assert_eq!(cluster.connect(remaining).await.try_call(3, &lookup).await, OK);
     cluster.nodes.stop_all().await;
 }
 

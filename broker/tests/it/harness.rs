@@ -137,17 +137,32 @@ impl Clients {
             ..Default::default()
         };
         let created = soon("creating a topic", async { self.topics().create(request).await }).await;
-        let mut topic = created.unwrap().into_inner().topic.unwrap();
-        // Creation waits only a limited time for leaders, which may not suffice on a busy machine.
-        while topic.partitions.iter().any(|partition| partition.leader == 0) {
-            let get = v1::TopicServiceGetRequest { name: name.to_owned() };
-            let got = soon("leaders", async { self.topics().get(get).await }).await;
-            topic = got.unwrap().into_inner().topic.unwrap();
-        }
-        topic
+        self.with_leaders(created.unwrap().into_inner().topic.unwrap()).await
     }
 
-    /// Publishes values to a partition as one batch.
+    /// Raises a topic's number of partitions.
+    pub(crate) async fn grow_topic(&self, name: &str, partitions: u32) -> v1::Topic {
+        let name = name.to_owned();
+        let request = v1::TopicServiceUpdateRequest { name, partitions, ..Default::default() };
+        let updated =
+            soon("adding partitions", async { self.topics().update(request).await }).await;
+        self.with_leaders(updated.unwrap().into_inner().topic.unwrap()).await
+    }
+
+    /// The broker waits only a limited time for new leaders, which may not suffice on a busy machine.
+    async fn with_leaders(&self, mut topic: v1::Topic) -> v1::Topic {
+        soon("leaders", async {
+            while topic.partitions.iter().any(|partition| partition.leader == 0) {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+                let get = v1::TopicServiceGetRequest { name: topic.name.clone() };
+                topic = self.topics().get(get).await.unwrap().into_inner().topic.unwrap();
+            }
+            topic
+        })
+        .await
+    }
+
+    /// Publishes values to a partition as one batch, once this node leads it.
     pub(crate) async fn publish(
         &self,
         topic: &str,
@@ -160,8 +175,17 @@ impl Clients {
             records: values.iter().map(|value| record(value)).collect(),
             ..Default::default()
         };
-        let response = soon("publishing", async { self.producer().produce(request).await }).await;
-        response.unwrap().into_inner().acks.remove(0)
+        soon("publishing", async {
+            loop {
+                match self.producer().produce(request.clone()).await {
+                    Ok(response) => return response.into_inner().acks.remove(0),
+                    Err(status) if reason(&status) == "NOT_LEADER" => {}
+                    Err(status) => panic!("{status:?}"),
+                }
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        })
+        .await
     }
 
     /// Fetches structured records, starting at `at`.

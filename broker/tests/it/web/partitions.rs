@@ -2,12 +2,6 @@
 
 use super::*;
 
-async fn grow(site: &WebBroker, partitions: u32) {
-    let name = "orders".to_owned();
-    let update = v1::TopicServiceUpdateRequest { name, partitions, ..Default::default() };
-    site.broker.clients().topics().update(update).await.unwrap();
-}
-
 async fn site_with_one_partition() -> WebBroker {
     let site = WebBroker::start().await;
     site.broker.clients().create_topic("orders", 1).await;
@@ -19,7 +13,7 @@ async fn old_cursor_reads_added_partitions_from_their_start() {
     let site = site_with_one_partition().await;
     let whole = site.page_of(EVENTS).await["next"].as_str().unwrap().to_owned();
     let single = site.page_of(&format!("{EVENTS}?partition=0")).await;
-    grow(&site, 3).await;
+    site.broker.clients().grow_topic("orders", 3).await;
     site.broker.clients().publish("orders", 2, &["new"]).await;
 
     let page = site.page_of(&format!("{EVENTS}?from={whole}")).await;
@@ -41,7 +35,7 @@ async fn waiting_readers_see_added_partitions() {
     // Shorter than the interval at which an idle reader polls its partitions.
     let path = format!("{EVENTS}?from={}&wait=15s", stream.next().await.id);
     let (page, ()) = tokio::join!(site.page_of(&path), async {
-        grow(&site, 2).await;
+        site.broker.clients().grow_topic("orders", 2).await;
         site.broker.clients().publish("orders", 1, &["new"]).await;
     });
     assert_eq!(page["events"][0]["value"], "new");
@@ -58,7 +52,7 @@ async fn group_that_started_at_the_end_misses_nothing_in_added_partitions() {
     let stored =
         site.send_request("POST", "/v1/topics/orders/progress", "", &commit.to_string()).await;
     assert_eq!(stored.code, 204, "{stored:?}");
-    grow(&site, 2).await;
+    site.broker.clients().grow_topic("orders", 2).await;
     clients.publish("orders", 1, &["new"]).await;
     let page = site.page_of(&path).await;
     assert_eq!(page["events"].as_array().unwrap().len(), 1, "{page}");
@@ -69,7 +63,7 @@ async fn group_that_started_at_the_end_misses_nothing_in_added_partitions() {
 async fn existing_cursor_may_exceed_the_partition_limit_for_new_cursors() {
     let site = site_with_one_partition().await;
     let next = site.page_of(EVENTS).await["next"].as_str().unwrap().to_owned();
-    grow(&site, 257).await;
+    site.broker.clients().grow_topic("orders", 257).await;
     site.broker.clients().publish("orders", 256, &["new"]).await;
     assert_eq!(site.page_of(&format!("{EVENTS}?from={next}")).await["events"][0]["value"], "new");
 }

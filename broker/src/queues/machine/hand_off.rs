@@ -133,7 +133,7 @@ impl Queue {
         let mut workers = BTreeMap::new();
         for (offset, lock) in self.locks.iter().filter(|it| it.1.worker.kind != WorkerKind::Member)
         {
-            let Worker { id, kind, name } = &lock.worker;
+            let Worker { id, kind, name, .. } = &lock.worker;
             let worker = workers.entry((id, kind, name)).or_insert_with(|| HandedOffWorker {
                 queue_id: self.id,
                 worker_id: *id,

@@ -14,6 +14,8 @@ pub(crate) struct Worker {
     pub(crate) kind: WorkerKind,
     /// For operators to read.
     pub(crate) name: Arc<str>,
+    /// Distinguishes the worker's successive streams to this node.
+    pub(super) stream_id: u64,
 }
 
 /// How a worker is connected.
@@ -41,7 +43,11 @@ impl Worker {
     }
 
     fn new(id: u64, kind: WorkerKind, name: &str) -> Self {
-        Self { id, kind, name: shortened(name, NAME_BYTES_MAX).into() }
+        Self { id, kind, name: shortened(name, NAME_BYTES_MAX).into(), stream_id: 0 }
+    }
+
+    pub(crate) fn on_stream(self, stream_id: u64) -> Self {
+        Self { stream_id, ..self }
     }
 
     /// Returns whether both are known to be the same worker.

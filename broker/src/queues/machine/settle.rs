@@ -234,7 +234,13 @@ impl Queue {
 
     pub(in crate::queues) fn disconnect(&mut self, worker: &Worker, how: Disconnect) {
         self.draining.take_if(|(draining, _)| draining.is(worker));
-        let held = self.locks.iter().filter(|(_, lock)| lock.worker.is(worker));
+        // The worker may have moved locks to a new stream before the old one is seen to be broken.
+        let has_moved =
+            |holder: &Worker| how == Disconnect::Broken && holder.stream_id != worker.stream_id;
+        let held = self
+            .locks
+            .iter()
+            .filter(|(_, lock)| lock.worker.is(worker) && !has_moved(&lock.worker));
         let held: Vec<u64> = held.map(|(offset, _)| *offset).collect();
         for offset in held {
             match how {

@@ -243,6 +243,17 @@ fn a_broken_stream_keeps_its_locks_for_the_grace_period() {
 }
 
 #[test]
+fn a_broken_stream_does_not_end_the_locks_that_a_newer_one_has_extended() {
+    let mut partition = with_messages(2, |_| {});
+    let (old, new) = (worker(1).on_stream(1), worker(1).on_stream(2));
+    let held = partition.acquire(&old, 2);
+    assert_eq!(partition.settle(&new, Action::Extend, held[0].receipt), Outcome::Done);
+    partition.queue().disconnect(&old, Disconnect::Broken);
+    partition.wait(2 * GRACE_PERIOD);
+    assert_eq!(offsets(&partition.take(2)), [1]);
+}
+
+#[test]
 fn after_two_lost_workers_a_message_is_delivered_alone() {
     let mut partition = with_messages(2, |_| {});
     for id in 1..=2 {

@@ -109,8 +109,9 @@ impl Service {
         }
         let chosen_name = open.client.as_ref().map_or("", |client| &client.client_id);
         let worker = Worker::stream(open.worker_id, worker_name(&principal, chosen_name));
+        let stream_id = self.queue_workers.add(queue.id, Arc::clone(&worker.name));
         let mut session = WorkSession {
-            stream_id: self.queue_workers.add(queue.id, Arc::clone(&worker.name)),
+            stream_id,
             views: self.node.watch_shared_view(),
             ready: self.queues.watch_ready(queue.id),
             assignment: v1::WorkAssignment::default(),
@@ -127,7 +128,7 @@ impl Service {
             service: self,
             principal,
             queue,
-            worker,
+            worker: worker.on_stream(stream_id),
         };
         session.refresh()?;
         Ok(session)

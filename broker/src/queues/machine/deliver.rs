@@ -43,7 +43,10 @@ impl Queue {
             QueueOrder::Partition => u64::from(self.unacked() == 0),
             QueueOrder::None | QueueOrder::Key => self.room(),
         };
-        room.min(self.visible_end().saturating_sub(self.frontier))
+        let count = room.min(self.visible_end().saturating_sub(self.frontier));
+        // Withheld messages alone would take the room that other queues need for reported locks.
+        let withheld = self.grace.offsets.next_absent(self.frontier) - self.frontier;
+        if withheld < count { count } else { 0 }
     }
 
     fn next_unscanned(&self) -> Option<u64> {

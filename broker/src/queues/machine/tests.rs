@@ -294,6 +294,19 @@ fn a_new_leader_delivers_new_messages_at_once_and_old_ones_after_the_grace_perio
 }
 
 #[test]
+fn withheld_backlogs_leave_room_for_the_locks_of_other_queues() {
+    let mut partition = with_messages(20_000, |_| {});
+    let others = QUEUE + 1..QUEUE + 4;
+    others.clone().for_each(|id| partition.add_queue(id, |_| {}));
+    let held = partition.acquire(&worker(1), 100);
+    partition.fail_over();
+    for id in others {
+        assert_eq!(offsets(&partition.acquire_from(id, &worker(2), 1).0), NONE);
+    }
+    assert_eq!(partition.act(Action::Extend, held[99]), Outcome::Done);
+}
+
+#[test]
 fn an_old_claim_is_not_confirmed_while_a_newer_one_may_exist() {
     let mut partition = with_messages(1, |_| {});
     let old = partition.take(1)[0].receipt;

@@ -13,8 +13,11 @@ use crate::error::BrokerError;
 
 /// The most offsets that one call to the machine chooses or scans.
 const STEP_MESSAGES_MAX: usize = 512;
-/// The most such calls for one request. If they find nothing, the partition remains ready.
-const STEPS_MAX: usize = 1_024;
+/// The most such calls for one request, enough to scan `unacked_max` batches of one record each.
+/// If they find nothing, the partition remains ready.
+const STEPS_MAX: usize = 16_384;
+/// The longest that a request waits for the commit of gaps that hold back later messages.
+const GAPS_WAIT_MAX: Duration = Duration::from_millis(500);
 /// What a record adds to a response besides its payload.
 const RECORD_OVERHEAD_BYTES: usize = 64;
 /// What each of its headers adds.
@@ -222,18 +225,22 @@ impl QueuePartition {
         reader: &mut Reader,
         collected: &mut Collected,
     ) -> Result<bool, BrokerError> {
+        let give_up_at = self.leader.now().monotonic + GAPS_WAIT_MAX;
         for _ in 0..STEPS_MAX {
             let from = collected.offsets.last().map(|last| last + 1);
             let wanted = collected.wanted(from.unwrap_or(0)).min(STEP_MESSAGES_MAX);
             let is_idle = collected.demand.is_idle;
-            let (offsets, is_alone) =
-                match self.call(|it| it.next(worker, is_idle, from, wanted)).await? {
-                    Next::Read(offsets) => (offsets, false),
-                    Next::ReadAlone(offset) => (vec![offset], true),
-                    Next::Scan(offset) if self.scan(reader, offset).await? => continue,
-                    Next::Drain => return Ok(true),
-                    Next::Scan(_) | Next::Nothing => break,
-                };
+            let (offsets, is_alone) = match self
+                .call(|it| it.next(worker, is_idle, from, wanted))
+                .await?
+            {
+                Next::Read(offsets) => (offsets, false),
+                Next::ReadAlone(offset) => (vec![offset], true),
+                Next::Scan(offset) if self.scan(reader, offset).await? => continue,
+                Next::Drain => return Ok(true),
+                Next::Nothing if from.is_none() && self.pass_gaps(give_up_at).await? => continue,
+                Next::Scan(_) | Next::Nothing => break,
+            };
             let (mut gaps, mut has_ended) = (Vec::<Range<u64>>::new(), false);
             for offset in offsets {
                 if has_ended || gaps.last().is_some_and(|gap| offset < gap.end) {
@@ -254,6 +261,15 @@ impl QueuePartition {
             }
         }
         Ok(false)
+    }
+
+    /// Waits for the commit of skipped gaps, so that an empty response does not hide the messages
+    /// after them. Returns false if there are none, or at `give_up_at`.
+    async fn pass_gaps(&self, give_up_at: Duration) -> Result<bool, BrokerError> {
+        let called = self.leader.call(self.id, |queue| queue.awaits_gaps()).await?;
+        let time_left = give_up_at.saturating_sub(self.leader.now().monotonic);
+        let committed = self.leader.wait_for_commit(called.awaited_entry);
+        Ok(called.value && matches!(tokio::time::timeout(time_left, committed).await, Ok(Ok(()))))
     }
 
     /// Passes the keys from `offset` on to the machine. Returns false if none can be read yet.

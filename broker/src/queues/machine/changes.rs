@@ -25,6 +25,8 @@ pub(super) struct Changes {
     pub(super) unlocked: u64,
     pub(super) reopened: u64,
     pub(super) reason_bytes: usize,
+    /// Whether `acknowledged` includes offsets without a message.
+    pub(super) has_gaps: bool,
 }
 
 impl Changes {
@@ -47,9 +49,10 @@ impl Changes {
 
     /// Removes the changed messages from `offsets`.
     pub(super) fn remove_from(&self, offsets: &mut OffsetSet) {
-        let failed = self.failed.keys().map(|offset| *offset..offset + 1);
-        let changed = self.acknowledged.ranges().chain(self.expired.ranges()).chain(failed);
-        changed.for_each(|range| offsets.remove(range));
+        let Some(bounds) = offsets.first().map(|first| first..offsets.end()) else { return };
+        let failed = self.failed.range(bounds.clone()).map(|(offset, _)| *offset..offset + 1);
+        let finished = self.acknowledged.within(bounds.clone()).chain(self.expired.within(bounds));
+        finished.chain(failed).for_each(|range| offsets.remove(range));
     }
 
     pub(super) fn to_proto(&self) -> QueueChange {

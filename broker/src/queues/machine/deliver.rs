@@ -148,7 +148,13 @@ impl Queue {
         if !offsets.is_empty() && !self.is_moving() && offsets.start <= self.frontier {
             let unclaimed = self.abandon(offsets);
             unclaimed.ranges().for_each(|range| self.pending.acknowledged.insert(range));
+            self.pending.has_gaps |= !unclaimed.is_empty();
         }
+    }
+
+    /// Returns whether later messages may become ready once the skipped gaps are committed.
+    pub(in crate::queues) fn awaits_gaps(&self) -> bool {
+        (self.pending.has_gaps || self.writing.has_gaps) && self.frontier < self.visible_end()
     }
 
     /// Locks those of `offsets` that are still ready, or none if the leader's lease has lapsed.

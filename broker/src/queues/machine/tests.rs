@@ -201,6 +201,17 @@ fn the_limit_of_unacknowledged_messages_stops_new_deliveries() {
 }
 
 #[test]
+fn a_request_learns_that_an_uncommitted_gap_holds_back_a_message() {
+    let mut partition = with_messages(3, |settings| settings.order = QueueOrder::Partition);
+    (partition.log[0], partition.log[2]) = (Slot::Gap, Slot::Gap);
+    assert!(partition.take(1).is_empty() && partition.queue().awaits_gaps());
+    partition.commit_all();
+    let delivery = partition.take(1)[0];
+    partition.act(Action::Acknowledge, delivery);
+    assert!(partition.take(1).is_empty() && !partition.queue().awaits_gaps());
+}
+
+#[test]
 fn queues_share_a_limit_but_none_is_starved() {
     let mut partition = with_messages(10_000, |_| {});
     let mut taken = Vec::new();

@@ -258,6 +258,13 @@ impl Leader {
         }
     }
 
+    pub(super) fn has_locks_of(&self, id: QueueId, worker: &Worker) -> bool {
+        let has_locks = |running: &mut Running| {
+            running.machine.queue(id).is_some_and(|queue| queue.has_locks_of(worker))
+        };
+        matches!(self.with_running(has_locks), Ok(Some(true)))
+    }
+
     pub(super) fn disconnect(&self, id: QueueId, worker: &Worker, how: Disconnect) {
         // A former leader's locks no longer matter.
         _ = self.with_running(|running| {

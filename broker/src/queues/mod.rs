@@ -103,6 +103,12 @@ impl Queues {
         self.shared.readiness(queue).subscribe()
     }
 
+    /// Returns whether a worker holds a message of a queue on this node. It visits every lock.
+    pub(crate) fn has_locks_of(&self, queue: QueueId, worker: &Worker) -> bool {
+        let leaders: Vec<_> = self.leaders.lock().values().cloned().collect();
+        leaders.iter().any(|leader| leader.has_locks_of(queue, worker))
+    }
+
     /// Reports that a worker is gone from all of a queue's partitions on this node.
     pub(crate) fn disconnect(&self, queue: QueueId, worker: &Worker, how: Disconnect) {
         let leaders: Vec<_> = self.leaders.lock().values().cloned().collect();

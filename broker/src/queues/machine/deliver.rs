@@ -82,7 +82,7 @@ impl Queue {
         let end = self.visible_end();
         let suspect = self.ready_alone.first().copied().filter(|it| *it < end && from.is_none());
         if let Some(offset) = suspect {
-            if is_idle && !self.locks.values().any(|lock| lock.worker.is(worker)) {
+            if is_idle && !self.has_locks_of(worker) {
                 return Next::ReadAlone(offset);
             }
             if self.must_drain(worker) {
@@ -101,6 +101,10 @@ impl Queue {
                 _ => return Next::Nothing,
             }
         }
+    }
+
+    pub(in crate::queues) fn has_locks_of(&self, worker: &Worker) -> bool {
+        self.locks.values().any(|lock| lock.worker.is(worker))
     }
 
     /// Chooses one busy worker to become idle for a suspect message, while the others continue.

@@ -36,6 +36,14 @@ impl Holdings {
         }
     }
 
+    /// Checks the estimate if it keeps messages from the worker. Locks also end without a
+    /// settlement on this stream: in a single request, or when their partition moves.
+    pub(super) fn verify(&mut self, now: Duration, has_locks: impl FnOnce() -> bool) {
+        if !self.may_receive(now, false) && !has_locks() {
+            self.count = 0;
+        }
+    }
+
     pub(super) fn delivered(&mut self, now: Duration, delivery: &v1::WorkDelivery) {
         let (held, added) =
             (if self.is_empty(now) { 0 } else { self.count }, delivery.messages.len());
@@ -80,6 +88,16 @@ mod tests {
         assert!(!holdings.may_receive(LOCK, false));
         holdings.settled(LOCK, LOCK, &settlement(v1::SettleAction::Acknowledge));
         assert!(holdings.may_receive(LOCK, true));
+    }
+
+    #[test]
+    fn lock_that_has_ended_elsewhere_blocks_nothing() {
+        let (mut holdings, start) = (Holdings::default(), Duration::ZERO);
+        holdings.delivered(start, &delivery(1, true));
+        for has_locks in [true, false] {
+            holdings.verify(start, || has_locks);
+            assert_eq!(holdings.may_receive(start, false), !has_locks);
+        }
     }
 
     #[test]

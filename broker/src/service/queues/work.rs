@@ -28,6 +28,8 @@ use crate::service::quota_buckets::Limit;
 use crate::service::throttle::PrepaidQuota;
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// A replica may learn that it leads without a change of the view.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The stream is not read while this many settle requests, or receipts, await their commit.
 const PENDING_REQUESTS_MAX: usize = 1_024;
 const PENDING_RECEIPTS_MAX: usize = 4 * RECEIPTS_MAX;
@@ -81,6 +83,7 @@ pub(crate) struct WorkSession {
     views: watch::Receiver<Arc<SharedView>>,
     ready: watch::Receiver<BTreeSet<u32>>,
     assignment: v1::WorkAssignment,
+    refresh_at: Duration,
     pull: Option<Pull>,
     /// Whether the worker has been told of ready messages since its last pull.
     is_announced: bool,
@@ -115,6 +118,7 @@ impl Service {
             views: self.node.watch_shared_view(),
             ready: self.queues.watch_ready(queue.id),
             assignment: v1::WorkAssignment::default(),
+            refresh_at: Duration::ZERO,
             pull: None,
             is_announced: false,
             next_partition: 0,
@@ -145,6 +149,7 @@ impl WorkSession {
     pub(crate) fn pull(&mut self, pull: &v1::WorkPull) -> Result<(), BrokerError> {
         let wait = parse_wait(pull.wait_ms_max)?;
         self.expire_pull();
+        self.verify_holdings();
         self.is_announced = false;
         self.pull = Some(Pull {
             count_max: RECEIPTS_MAX.min(pull.count_max as usize),
@@ -207,7 +212,8 @@ impl WorkSession {
             }
             // The other deadlines, of `holdings`, need no more precision than the heartbeat.
             let pull_ends = self.pull.as_ref().map_or(Duration::ZERO, |pull| pull.expires_at);
-            let deadlines = [self.resume_at, pull_ends].into_iter().filter(|time| *time > now);
+            let deadlines =
+                [self.resume_at, self.refresh_at, pull_ends].into_iter().filter(|time| *time > now);
             let wake_at = deadlines.fold(self.last_event_at + HEARTBEAT_INTERVAL, Duration::min);
             let prepaying = self.pull.as_mut().and_then(|pull| pull.prepaying.as_mut());
             tokio::select! {
@@ -224,6 +230,9 @@ impl WorkSession {
     }
 
     fn step_without_waiting(&mut self, now: Duration) -> Option<Step> {
+        if now >= self.refresh_at {
+            return Some(Step::Refresh);
+        }
         let is_busy_elsewhere = self.pull.as_ref().is_some_and(|pull| pull.is_busy_elsewhere);
         let has_messages = !self.ready.borrow_and_update().is_empty()
             && now >= self.resume_at
@@ -262,11 +271,7 @@ impl WorkSession {
             }
             Step::Settled(settled) => self.report(settled),
             Step::Refresh => self.refresh()?,
-            Step::Heartbeat => {
-                // A replica may learn that it leads without a change of the view.
-                self.refresh()?;
-                self.events.push_back(WorkEvent::Heartbeat);
-            }
+            Step::Heartbeat => self.events.push_back(WorkEvent::Heartbeat),
         }
         Ok(())
     }
@@ -314,6 +319,11 @@ impl WorkSession {
         }
     }
 
+    fn verify_holdings(&mut self) {
+        let has_locks = || self.service.queues.has_locks_of(self.queue.id, &self.worker);
+        self.holdings.verify(self.service.clock.monotonic(), has_locks);
+    }
+
     fn expire_pull(&mut self) {
         if self.pull.take().is_some() {
             let empty = WorkEvent::Delivery(v1::WorkDelivery::default(), Reservation::default());
@@ -328,7 +338,9 @@ impl WorkSession {
 
     /// Sends the assignment if it has changed. Fails if the queue or its topic was deleted.
     fn refresh(&mut self) -> Result<(), BrokerError> {
+        self.verify_holdings();
         let service = &self.service;
+        self.refresh_at = service.clock.monotonic() + REFRESH_INTERVAL;
         self.queue = service.queue(&self.queue.name, self.queue.id)?;
         let assignment = v1::WorkAssignment {
             broker: Some(service.broker_info()),

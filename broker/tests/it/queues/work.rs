@@ -55,6 +55,22 @@ async fn clean_shutdown_counts_no_failure_but_a_cancelled_stream_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn stream_resumes_when_its_lone_message_is_settled_elsewhere() {
+    let (_broker, clients, queue) = start(1, &[]).await;
+    clients.publish(TOPIC, 0, &["poison"]).await;
+    for lost in 1..=2 {
+        queue.work(lost).await.unwrap().take(1).await;
+    }
+    let mut worker = queue.work(3).await.unwrap();
+    let alone = worker.take(1).await;
+    assert_eq!(delivered(&alone), ["poison 3"]);
+    worker.pull(1, 60_000).await;
+    assert!(queue.settle(SettleAction::Acknowledge, &alone).await.is_empty());
+    clients.publish(TOPIC, 0, &["next"]).await;
+    assert_eq!(delivered(&worker.delivery().await), ["next 1"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn pulls_take_turns_among_partitions() {
     const BACKLOG: usize = 5_000;
     let (_broker, clients, queue) = start(2, &[]).await;

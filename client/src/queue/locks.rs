@@ -247,15 +247,17 @@ impl Locks {
         now: Instant,
         route: impl Fn(u32) -> Option<StreamId>,
     ) -> Vec<(StreamId, v1::WorkSettle)> {
-        let mut by_stream: BTreeMap<StreamId, Vec<LockId>> = BTreeMap::new();
+        // Extensions get their own requests, whose responses do not wait for a commit.
+        let mut by_stream: BTreeMap<(StreamId, bool), Vec<LockId>> = BTreeMap::new();
         for id in std::mem::take(&mut self.unsent) {
             let lock = self.locks.get(&id).filter(|lock| !matches!(lock.stage, Stage::Lost));
             if let Some(stream) = lock.and_then(|lock| route(lock.receipt.partition)) {
-                by_stream.entry(stream).or_default().push(id);
+                let is_extension = lock.is_some_and(|lock| matches!(lock.stage, Stage::Held));
+                by_stream.entry((stream, is_extension)).or_default().push(id);
             }
         }
         let mut requests = Vec::new();
-        for (stream, ids) in by_stream {
+        for ((stream, _), ids) in by_stream {
             let mut rest = &ids[..];
             while !rest.is_empty() {
                 requests.push((stream, self.build_request(stream, &mut rest, now)));

@@ -114,6 +114,21 @@ async fn new_stream_gets_the_held_locks_and_the_unconfirmed_settlements_at_once(
 }
 
 #[tokio::test]
+async fn slow_commit_does_not_delay_extensions() {
+    let mut fixture = Fixture::new();
+    let (done, _) = fixture.receive(1, LOCK);
+    let (_, validity) = fixture.receive(2, LOCK);
+    fixture.settle(done, Action::ACKNOWLEDGE);
+    for _ in 0..4 {
+        let requests = fixture.after(CONFIRMATION_VALIDITY / 2);
+        let extension = &requests[requests.len() - 1..];
+        assert_eq!(actions(extension), [(SettleAction::Extend, 2)]);
+        assert!(validity.covers(fixture.now));
+        fixture.respond(&extension[0], None);
+    }
+}
+
+#[tokio::test]
 async fn lost_lock_is_not_extended_but_can_be_acknowledged() {
     let mut fixture = Fixture::new();
     let (id, validity) = fixture.receive(7, LOCK);

@@ -192,7 +192,9 @@ impl Driver {
 
     fn end_stream(&mut self) {
         self.emit(None);
-        self.items = None;
+        if self.items.take().is_some() {
+            self.nodes.cancel_pulls();
+        }
     }
 
     /// Passes an item to the application. Returns false if its stream has ended or was dropped.
@@ -236,6 +238,7 @@ impl Driver {
                 let count = delivery.messages.len();
                 link.is_ready |= count >= pull.count || delivery.must_drain;
                 link.is_ready |= count > 0 && self.settings.stops_when_empty;
+                link.is_flowing = count > 0 && !self.settings.stops_when_empty;
                 if delivery.must_drain && count == 0 {
                     link.turn = 0;
                 }

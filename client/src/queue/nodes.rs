@@ -34,7 +34,10 @@ const RECONNECT_DELAY_MAX: Duration = Duration::from_millis(250);
 /// may be behind, or the consumer's token may just have been renewed.
 const REJECTION_GRACE: Duration = Duration::from_secs(1);
 /// The size limit of one delivery: the most that brokers allow.
-const DELIVERY_BYTES_MAX: u32 = 3 << 20;
+const DELIVERY_BYTES_MAX: u32 = 2 << 20;
+/// How long a pull may wait for the next message. A lock is valid from when its pull was sent, so
+/// this is a fraction of the shortest lock.
+const PULL_WAIT_MS: u32 = 25;
 
 /// A pull that awaits its delivery.
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +58,8 @@ pub(super) struct Link {
     partitions: BTreeMap<u32, Instant>,
     /// Whether a pull would probably return messages.
     pub(super) is_ready: bool,
+    /// Whether the last delivery had messages, and the consumer waits for more.
+    pub(super) is_flowing: bool,
     pub(super) pull: Option<Pull>,
     /// The ready node with the lowest number gets the next pull.
     pub(super) turn: u64,
@@ -122,6 +127,7 @@ impl Nodes {
                 last_response_at: now,
                 partitions: BTreeMap::new(),
                 is_ready: false,
+                is_flowing: false,
                 pull: None,
                 turn: 0,
             };
@@ -190,8 +196,9 @@ impl Nodes {
         }
     }
 
-    /// Divides `capacity`, less the pulls in flight, among the nodes that are ready. Pulls never
-    /// wait at a node, so no capacity is tied up there while another has messages.
+    /// Divides `capacity`, less the pulls in flight, among the nodes that are ready. While a
+    /// single node delivers steadily, a pull waits there, which saves the round trip of an
+    /// announcement. With several nodes, that would tie up capacity while another has messages.
     pub(super) fn pull(&mut self, capacity: usize, holds_messages: bool, now: Instant) {
         let (mut spare, mut is_idle) = (capacity, !holds_messages);
         // A hanging node must not hold back the others.
@@ -203,8 +210,9 @@ impl Nodes {
         if spare == 0 {
             return;
         }
-        let links = self.links.values_mut();
-        let mut ready: Vec<_> = links.filter(|link| link.is_ready && link.pull.is_none()).collect();
+        let waits = self.links.len() == 1 && self.links.values().all(|link| link.is_flowing);
+        let links = self.links.values_mut().filter(|link| link.pull.is_none());
+        let mut ready: Vec<_> = links.filter(|link| link.is_ready || waits).collect();
         ready.sort_by_key(|link| link.turn);
         let share = spare.div_ceil(ready.len().max(1)).min(RECEIPTS_MAX);
         for link in ready {
@@ -212,7 +220,7 @@ impl Nodes {
             link.stream.send(Request::Pull(v1::WorkPull {
                 count_max: u32::try_from(count).unwrap_or(u32::MAX),
                 bytes_max: DELIVERY_BYTES_MAX,
-                wait_ms_max: 0,
+                wait_ms_max: if waits { PULL_WAIT_MS } else { 0 },
                 is_busy_elsewhere: !is_idle,
             }));
             self.last_turn += 1;
@@ -222,6 +230,14 @@ impl Nodes {
             if is_idle || spare == 0 {
                 break;
             }
+        }
+    }
+
+    /// Ends the pulls that may be waiting. Each node then sends one more, empty delivery, so no
+    /// pull may follow.
+    pub(super) fn cancel_pulls(&self) {
+        for link in self.links.values().filter(|link| link.is_flowing && link.pull.is_some()) {
+            link.stream.send(Request::Pull(v1::WorkPull::default()));
         }
     }
 

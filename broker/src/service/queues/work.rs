@@ -297,8 +297,7 @@ impl WorkSession {
         self.holdings.delivered(now, &delivery);
         match delivery.messages.last().and_then(|message| message.receipt) {
             Some(last) => self.next_partition = last.partition + 1,
-            // Other workers took the messages, unless a partition wrongly seems ready.
-            None if !self.ready.borrow().is_empty() => self.resume_at = now + EMPTY_BACKOFF,
+            None if self.wrongly_seems_ready() => self.resume_at = now + EMPTY_BACKOFF,
             None => {}
         }
         if delivery.messages.is_empty() && !delivery.must_drain {
@@ -309,6 +308,13 @@ impl WorkSession {
         let memory = service.cover_delivery(&queue.topic, memory, &delivery.messages).await?;
         self.events.push_back(WorkEvent::Delivery(delivery, memory));
         Ok(())
+    }
+
+    /// Call it after an empty delivery. If other workers had taken the messages, the ready
+    /// partitions would have changed.
+    fn wrongly_seems_ready(&self) -> bool {
+        let ready = self.ready.borrow();
+        !ready.is_empty() && !ready.has_changed()
     }
 
     /// Delays the next announcement, which a worker that must drain would follow in vain.

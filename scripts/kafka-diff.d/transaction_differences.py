@@ -76,6 +76,12 @@ INTENDED = [
         for kind in ("next", "without adding")
     ),
     Intended(
+        "Produce * retry, current epoch, *.error_code",
+        kafka=(0,),
+        highwater=(59,),
+        reason="a batch is never a duplicate of one from an earlier transaction; Kafka acknowledges and drops it",
+    ),
+    Intended(
         "* without adding, current epoch, *.error_code",
         kafka=(120,),
         highwater=(48,),

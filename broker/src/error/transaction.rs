@@ -26,11 +26,13 @@ pub enum TransactionErrorKind {
     CoordinatorUnavailable,
     /// The marker is from a coordinator that has been replaced.
     CoordinatorFenced,
+    /// The batch has a sequence number from a transaction that has ended.
+    SequenceReused,
 }
 
 impl TransactionErrorKind {
     /// All kinds. Nodes send a kind as its position here, so new ones go last.
-    pub(crate) const ALL: [Self; 10] = [
+    pub(crate) const ALL: [Self; 11] = [
         Self::Unknown,
         Self::Fenced,
         Self::Aborted,
@@ -41,6 +43,7 @@ impl TransactionErrorKind {
         Self::TooManyOpen,
         Self::CoordinatorUnavailable,
         Self::CoordinatorFenced,
+        Self::SequenceReused,
     ];
 
     /// Returns an error of this kind. `why` is the whole message.
@@ -66,6 +69,7 @@ impl TransactionErrorKind {
             Self::TooManyPartitions => "TOO_LARGE",
             Self::TooManyOpen => "OVERLOADED",
             Self::CoordinatorFenced => "NOT_COORDINATOR",
+            Self::SequenceReused => "OUT_OF_ORDER_SEQUENCE",
         }
     }
 

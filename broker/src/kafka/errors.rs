@@ -50,6 +50,7 @@ pub(super) const CONCURRENT_TRANSACTIONS: i16 = 51;
 pub(super) const TRANSACTIONAL_ID_AUTHORIZATION_FAILED: i16 = 53;
 pub(super) const OPERATION_NOT_ATTEMPTED: i16 = 55;
 const KAFKA_STORAGE_ERROR: i16 = 56;
+const UNKNOWN_PRODUCER_ID: i16 = 59;
 const NON_EMPTY_GROUP: i16 = 68;
 pub(super) const GROUP_ID_NOT_FOUND: i16 = 69;
 pub(super) const FETCH_SESSION_ID_NOT_FOUND: i16 = 70;
@@ -211,6 +212,8 @@ pub(super) fn code_for_transaction(error: &BrokerError, knows_producer_fenced: b
             Kind::Fenced | Kind::Aborted => fenced,
             Kind::InvalidState => INVALID_TXN_STATE,
             Kind::Concurrent => CONCURRENT_TRANSACTIONS,
+            // The producer aborts and takes a new epoch. A sequence error is fatal to librdkafka.
+            Kind::SequenceReused => UNKNOWN_PRODUCER_ID,
             Kind::InvalidTimeout => INVALID_TRANSACTION_TIMEOUT,
             // Not MESSAGE_TOO_LARGE, which makes a producer split its batch and try again.
             Kind::TooManyPartitions => POLICY_VIOLATION,

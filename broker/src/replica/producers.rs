@@ -120,6 +120,16 @@ impl Producers {
         Ok(None)
     }
 
+    /// Whether a remembered batch before `offset` contains the first sequence number of this one.
+    pub(crate) fn has_used_sequence_before(&self, header: &BatchHeader, offset: u64) -> bool {
+        let id = header.producer_id;
+        let known = self.staged.get(&id).or_else(|| self.by_id.get(&id));
+        known.filter(|known| known.epoch == header.producer_epoch).is_some_and(|known| {
+            let mut earlier = known.batches.iter().filter(|batch| batch.base_offset < offset);
+            earlier.any(|batch| batch.contains(header.base_sequence))
+        })
+    }
+
     /// Includes a proposed batch in the checks of later ones, until [`Producers::unstage`].
     pub(crate) fn stage(&mut self, header: &BatchHeader, produced: RememberedBatch) {
         if has_sequence(header) {
@@ -265,6 +275,12 @@ impl RememberedBatch {
             term,
             append_time_ms,
         }
+    }
+
+    fn contains(self, sequence: i32) -> bool {
+        // Sequence numbers wrap from `i32::MAX` to 0.
+        let distance = |to: i32| to.wrapping_sub(self.first_sequence) & i32::MAX;
+        distance(sequence) <= distance(self.last_sequence)
     }
 
     fn to_proto(self) -> ProducedBatch {

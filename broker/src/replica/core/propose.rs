@@ -17,7 +17,7 @@ use super::{
     Appended, COMMAND_BYTES_MAX, Conditions, Core, CoreResponse, EARLY_ACK_BYTES_MAX, Effects,
     FirstSequence, Proposal, ProposalBody, Quarantine, UNCOMMITTED_BYTES_MAX,
 };
-use crate::error::BrokerError;
+use crate::error::{BrokerError, TransactionErrorKind};
 use crate::replica::envelope::{EntryKind, Envelope};
 use crate::replica::keyed_batches::is_keyed;
 use crate::replica::marker::Marker;
@@ -321,6 +321,14 @@ impl Core {
             transactions.check_epoch(header)?;
         }
         let sequence_error = match self.derived.producers.check(header) {
+            Ok(Some(_)) | Err(BrokerError::OutOfOrderSequence { .. })
+                if self.reuses_sequence(header) =>
+            {
+                Some(TransactionErrorKind::SequenceReused.error(format!(
+                    "producer {} used sequence number {} in an earlier transaction; it needs a new epoch",
+                    header.producer_id, header.base_sequence
+                )))
+            }
             Ok(Some(RememberedBatch {
                 base_offset: offset, index, term, append_time_ms, ..
             })) => {
@@ -349,6 +357,18 @@ impl Core {
             Some(error) => Err(error),
             None => Ok(None),
         }
+    }
+
+    /// Whether a transactional batch starts at a sequence number that precedes its producer's last
+    /// marker.
+    ///
+    /// When librdkafka aborts, it reuses the numbers of batches whose responses it has not received.
+    /// Acknowledging the next transaction's batch as a duplicate would commit without its records.
+    fn reuses_sequence(&self, header: &BatchHeader) -> bool {
+        let last_marker = self.derived.transactions.get(header.producer_id).last_marker;
+        last_marker.filter(|_| header.is_transactional()).is_some_and(|marker| {
+            self.derived.producers.has_used_sequence_before(header, marker.position.offset)
+        })
     }
 
     /// Whether an unknown producer may start at a sequence number other than 0.

@@ -111,7 +111,12 @@ impl Model {
             (0..6, ..) => return self.end(id, outcome, random.random()),
             (6, _, Some((original, at))) if id != WITHOUT_SEQUENCE => {
                 let expected = match original.producer == Some(producer) {
-                    true => Expected::Duplicate(*at),
+                    true if *at >= state.last_marker_offset => Expected::Duplicate(*at),
+                    // Its transaction was aborted without the coordinator, which still confirms it.
+                    true if original.verified > Some(state.ended) => {
+                        Expected::Rejected("OUT_OF_ORDER_SEQUENCE")
+                    }
+                    true => Expected::Rejected("INVALID_TRANSACTION_STATE"),
                     false => Expected::Rejected("PRODUCER_FENCED"),
                 };
                 return (original.proposal(now_ms), expected);

@@ -137,6 +137,25 @@ fn sequence_continues_across_a_marker_unless_that_raises_the_epoch() {
 }
 
 #[test]
+fn batch_of_the_next_transaction_is_never_a_duplicate_of_an_aborted_one() {
+    let mut group = group(1);
+    let producer = Some(ProducerEpoch { id: 7, epoch: 0 });
+    let pair = |number| Write { producer, sequence: 0, keys: vec![1, 2], verified: Some(number) };
+    assert_eq!(outcome(&mut group, pair(1).proposal(1)), "ok");
+    assert_eq!(outcome(&mut group, pair(1).proposal(1)), "duplicate");
+    assert_eq!(end(&mut group, abort(7, 0, 1)), "ok");
+    assert_eq!(outcome(&mut group, pair(1).proposal(1)), "INVALID_TRANSACTION_STATE");
+    for reusing in [pair(2).proposal(1), batch(7, 0, 0, 2), batch(7, 0, 1, 2)] {
+        let token = group.propose(1, reusing);
+        let Err(error) = &group.responses[&token] else { panic!("the batch was accepted") };
+        let kind = TransactionErrorKind::from_error(error);
+        assert_eq!(kind, Some(TransactionErrorKind::SequenceReused));
+    }
+    assert_eq!(outcome(&mut group, batch(7, 0, 2, 2)), "ok");
+    assert_eq!(outcome(&mut group, batch(7, 0, 2, 2)), "duplicate");
+}
+
+#[test]
 fn transactional_entries_and_their_duplicates_are_acknowledged_only_once_committed() {
     let mut group = group(3);
     group.cut.insert(1);
@@ -146,6 +165,8 @@ fn transactional_entries_and_their_duplicates_are_acknowledged_only_once_committ
             *acks = Acks::Leader;
         }
         assert_eq!(outcome(&mut group, early), "waiting");
+    }
+    for _ in 0..2 {
         assert_eq!(end(&mut group, abort(7, 0, 1)), "waiting");
     }
     group.cut.clear();

@@ -104,6 +104,24 @@ async fn tv1_keeps_its_epoch_and_continues_its_sequences() {
     assert_eq!(client.committed(0).await, ["a", "b", "d"]);
 }
 
+/// librdkafka does this if the aborted batch was written, but its response was lost.
+#[tokio::test(flavor = "multi_thread")]
+async fn tv1_must_bump_its_epoch_if_it_reuses_the_sequence_of_an_aborted_batch() {
+    let (_broker, client) = start_node().await;
+    let mut producer = Producer::init(&client, "shop", Protocol::Tv1).await;
+    producer.write(0, "aborted").await;
+    producer.end(ABORT).await;
+    producer.sequences.clear();
+    assert_eq!(producer.try_add(0).await, OK);
+    assert_eq!(producer.produce(0, "rejected").await, (UNKNOWN_PRODUCER_ID, -1));
+    producer.end(ABORT).await;
+    producer.epoch = client.expect(5, &producer.bump_request(), OK).await.producer_epoch;
+    producer.sequences.clear();
+    producer.write(0, "committed").await;
+    producer.end(COMMIT).await;
+    assert_eq!(client.committed(0).await, ["committed"]);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn tv2_gets_a_new_epoch_whose_sequences_start_at_zero() {
     let (_broker, client) = start_node().await;

@@ -192,6 +192,8 @@ pub(super) fn code_for_produce(error: &BrokerError, version: i16) -> i16 {
             TRANSACTION_ABORTABLE
         }
         (_, Some(Kind::Concurrent)) if version >= PRODUCE_TV2_VERSION => CONCURRENT_TRANSACTIONS,
+        // The producer aborts and takes a new epoch. A sequence error is fatal to librdkafka.
+        (_, Some(Kind::SequenceReused)) => UNKNOWN_PRODUCER_ID,
         // Every producer retries this code, and knows that nothing was written.
         (_, Some(_)) if error.is_retriable() => NOT_ENOUGH_REPLICAS,
         _ => code_for(error),
@@ -212,7 +214,6 @@ pub(super) fn code_for_transaction(error: &BrokerError, knows_producer_fenced: b
             Kind::Fenced | Kind::Aborted => fenced,
             Kind::InvalidState => INVALID_TXN_STATE,
             Kind::Concurrent => CONCURRENT_TRANSACTIONS,
-            // The producer aborts and takes a new epoch. A sequence error is fatal to librdkafka.
             Kind::SequenceReused => UNKNOWN_PRODUCER_ID,
             Kind::InvalidTimeout => INVALID_TRANSACTION_TIMEOUT,
             // Not MESSAGE_TOO_LARGE, which makes a producer split its batch and try again.

@@ -114,7 +114,7 @@ impl ThreeNodes {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn any_node_serves_produce_fetch_trim_and_describe() {
-    let three = ThreeNodes::start().await;
+    let three = ThreeNodes::start_with(nodes::stable_leaders).await;
     let created = three.clients(0).create_topic("orders", 3).await;
     assert_eq!(created.replication_factor, 3);
     let leaders: BTreeSet<u64> =

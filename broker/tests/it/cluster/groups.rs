@@ -73,7 +73,7 @@ async fn group_keeps_its_state_when_its_coordinator_stops() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_lists_the_groups_it_coordinates() {
-    let three = ThreeNodes::start().await;
+    let three = ThreeNodes::start_with(super::nodes::stable_leaders).await;
     three.clients(0).create_topic("orders", 1).await;
     let mut commits = Vec::new();
     for number in 0..12 {

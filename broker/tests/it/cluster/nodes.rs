@@ -339,8 +339,8 @@ impl ProduceStream {
     }
 }
 
-/// Raises the election timeout, for tests that keep publishing large batches to one leader. On a
-/// busy machine, syncing a full segment can outlast the usual short timeout.
+/// Raises the election timeout, for tests that need leaders to stay where they are. On a busy
+/// machine, a sync can outlast the usual short timeout.
 pub(crate) fn stable_leaders(config: &mut Config) {
     config.raft.election_ticks = 30;
 }

@@ -357,7 +357,7 @@ mod tests {
             ("topics: {a: {partition: 3}}", "unknown field `partition`"),
             ("topics:\n  a: {}\n  a: {}", "duplicate"),
             ("users: {a: {may: [write topic b]}}", "publish|consume"),
-            ("queues: {}", "unknown field `queues`"),
+            ("exchanges: {}", "unknown field `exchanges`"),
             ("topics: {a: {config: {b: {c: d}}}}", "expected a number"),
             ("a: [", "line 2"),
         ] {

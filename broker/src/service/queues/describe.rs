@@ -130,16 +130,40 @@ impl Service {
         Ok(v1::QueueServiceListResponse { queues, has_more })
     }
 
-    /// Returns the queue whose default dead-letter topic is `topic`, if `principal` may see it.
-    pub(crate) fn queue_of_dead_letters(
+    /// Returns the visible queues that write their dead letters to one of `topics`, by topic.
+    pub(crate) fn dead_letter_queues<'a>(
+        &self,
+        principal: &Principal,
+        topics: &BTreeSet<&'a str>,
+    ) -> BTreeMap<&'a str, Vec<String>> {
+        let view = self.node.shared_view();
+        let mut found = BTreeMap::<&'a str, Vec<String>>::new();
+        for queue in view.queues.values() {
+            if let Some(topic) = queue.settings.dead_letter_target().and_then(|it| topics.get(it))
+                && view.topic_of(queue).is_some()
+                && self.may_see(principal, Resource::Queue(&queue.name))
+            {
+                found.entry(*topic).or_default().push(queue.name.clone());
+            }
+        }
+        found
+    }
+
+    /// Whether a letter in `topic` is one that a redrive returns, given the `queue` and the `origin`
+    /// topic in its headers. The queue need not be visible, since the letter names it.
+    pub(crate) fn is_letter_of_queue(
         &self,
         principal: &Principal,
         topic: &str,
-    ) -> Option<String> {
-        let queue = self.queue(topic.rsplit_once('.')?.0, 0).ok()?;
-        let is_target = queue.settings.dead_letter_target() == Some(topic);
-        (is_target && self.may_see(principal, Resource::Queue(&queue.name)))
-            .then(|| queue.name.clone())
+        queue: &str,
+        origin: &str,
+    ) -> bool {
+        let view = self.node.shared_view();
+        view.queues.get(queue).is_some_and(|queue| {
+            queue.settings.dead_letter_target() == Some(topic)
+                && view.topic_of(queue).is_some_and(|it| it.name == origin)
+                && self.may_see(principal, Resource::Topic(topic))
+        })
     }
 
     pub(in crate::service) async fn describe_queue_unchecked(

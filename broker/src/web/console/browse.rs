@@ -90,11 +90,14 @@ pub(super) async fn show(
     } else {
         list(web, caller, &query, returned, counts, publish).await?
     };
+    let queues = dead_letters::queues_of(web, caller, &topic.name);
     let markup = html! {
+        (dead_letters::queue_notices(web, caller, &queues))
         @if dead_letters::is_topic(&topic.name) {
-            (dead_letters::queue_notice(web, caller, &topic.name))
             (requeue::report(parameters.text("returned").unwrap_or_default()))
-            (dead_letters::tabs(topic, returned, counts, query.state, &query.selection()))
+            @if queues.is_empty() {
+                (dead_letters::tabs(topic, returned, counts, query.state, &query.selection()))
+            }
         }
         (search_form(topic, &parameters, Ok(&query)))
         (list)

@@ -1,9 +1,11 @@
 //! Dead letters as a work list: where each came from, and whether it is waiting or was returned.
 //!
 //! Workers publish failed events to `GROUP.dead-letter`, with the reason and the origin in headers.
+//! Queues write the same headers, but record their redrives themselves, so their letters have no
+//! state here and are not returned.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,8 +13,8 @@ use highwater_proto::v1;
 use maud::{Markup, html};
 use parking_lot::Mutex;
 
-use super::paths;
 use super::text::{UNKNOWN, excerpt, number};
+use super::{paths, queue_changes};
 pub(super) use crate::service::is_dead_letter_topic as is_topic;
 use crate::service::{Action, LetterCounts, ReturnedLetters, TopicView};
 use crate::web::Web;
@@ -26,6 +28,8 @@ const UNCACHED_TOPICS_MAX: usize = 16;
 const COUNT_AGE_MAX: Duration = Duration::from_secs(15);
 /// How much of a header is read. The Rust client truncates a reason to the same length.
 const HEADER_CHARS_MAX: usize = 4 << 10;
+/// How many of the queues that write to a topic its page names.
+const QUEUES_SHOWN_MAX: usize = 10;
 
 /// A dead letter's original position and failure reason.
 #[derive(Debug, PartialEq)]
@@ -63,9 +67,20 @@ impl Origin {
         html! { a href=(paths::event(topic, *partition, *offset)) { (topic) " " (partition) ":" (offset) } }
     }
 
+    /// Whether a queue wrote this letter of `topic`. `group` is then the queue's name.
+    pub(super) fn is_queue(&self, web: &Web, caller: &Caller, topic: &str) -> bool {
+        web.service.is_letter_of_queue(&caller.principal, topic, &self.group, &self.topic)
+    }
+
+    /// Whether publishing a copy is the way to return this letter of `topic`. For a queue it is not:
+    /// other readers would get the event twice, and so would the queue after a redrive.
+    pub(super) fn is_returnable(&self, web: &Web, caller: &Caller, topic: &str) -> bool {
+        self.topic != topic && !self.is_queue(web, caller, topic)
+    }
+
     /// Whether to offer to return a letter of `topic` to this origin.
     pub(super) fn may_return(&self, web: &Web, caller: &Caller, topic: &str) -> bool {
-        self.topic != topic && web.may(caller, Action::Publish(&self.topic))
+        self.is_returnable(web, caller, topic) && web.may(caller, Action::Publish(&self.topic))
     }
 }
 
@@ -109,14 +124,24 @@ pub(super) async fn look_up(web: &Web, caller: &Caller, topic: &str) -> Option<R
     tokio::time::timeout(LOOKUP_TIMEOUT, returned).await.ok()?.ok()
 }
 
-/// Points to the queue that writes these letters, if there is one.
-pub(super) fn queue_notice(web: &Web, caller: &Caller, topic: &str) -> Markup {
+/// Returns the queues that write their dead letters to `topic`.
+pub(super) fn queues_of(web: &Web, caller: &Caller, topic: &str) -> Vec<String> {
+    let queues = web.service.dead_letter_queues(&caller.principal, &BTreeSet::from([topic]));
+    queues.into_values().next().unwrap_or_default()
+}
+
+/// Points to the queues that write a topic's letters, and offers to redrive them.
+pub(super) fn queue_notices(web: &Web, caller: &Caller, queues: &[String]) -> Markup {
     html! {
-        @if let Some(queue) = web.service.queue_of_dead_letters(&caller.principal, topic) {
-            p.notice {
-                "These letters are from the queue " a href=(paths::queue(&queue, "")) { (queue) } ". "
-                "Redrive them there: returning one here publishes a copy that every reader of the topic sees, "
-                "and the states below do not reflect redrives."
+        @for queue in queues.iter().take(QUEUES_SHOWN_MAX) {
+            div.notice {
+                p {
+                    "The queue " a href=(paths::queue(queue, "")) { (queue) } " writes its dead letters here. "
+                    "A redrive delivers each once more, in that queue only. Redriven letters stay in this list."
+                }
+                @if web.may(caller, Action::ChangeQueue(queue)) {
+                    div.actions { (queue_changes::button(queue, "redrive", None, "Redrive dead letters")) }
+                }
             }
         }
     }
@@ -180,8 +205,10 @@ pub(super) async fn waiting(
 ) -> Vec<WaitingLetters> {
     let now = web.service.clock.monotonic();
     // A queue records its redrives itself, so its letters would seem to wait forever.
+    let names: BTreeSet<&str> = topics.iter().map(|it| it.name.as_str()).collect();
+    let queues = web.service.dead_letter_queues(&caller.principal, &names);
     let mut topics = topics.to_vec();
-    topics.retain(|it| web.service.queue_of_dead_letters(&caller.principal, &it.name).is_none());
+    topics.retain(|it| !queues.contains_key(it.name.as_str()));
     let mut outdated = topics.clone();
     {
         let mut recent = web.waiting_counts.0.lock();

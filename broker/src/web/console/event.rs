@@ -68,6 +68,7 @@ pub(super) async fn show(
     let record = find(&web, &caller, &topic, partition, offset).await?;
     let path = paths::event(&topic, partition, offset);
     let origin = Origin::from_headers(&record);
+    let is_of_queue = origin.as_ref().is_some_and(|it| it.is_queue(&web, &caller, &topic));
     let main = html! {
         p.crumbs { a href=(paths::topic(&topic, "")) { (topic) } }
         h1 { "Event " (partition) ":" (offset) }
@@ -82,10 +83,14 @@ pub(super) async fn show(
                 div.notice {
                     h2 {
                         @if origin.topic == topic { "Returned dead letter" } @else { "Dead letter" }
-                        @if dead_letters::is_topic(&topic) { " " (dead_letters::badge(state)) }
+                        @if dead_letters::is_topic(&topic) && !is_of_queue { " " (dead_letters::badge(state)) }
                     }
                     p { (origin.reason) }
-                    p { "Group: " (origin.group) ". Attempts: " (origin.attempts) ". Original event: " (origin.link()) "." }
+                    p {
+                        @if is_of_queue { "Queue: " a href=(paths::queue(&origin.group, "")) { (origin.group) } }
+                        @else { "Group: " (origin.group) }
+                        ". Attempts: " (origin.attempts) ". Original event: " (origin.link()) "."
+                    }
                     @if origin.may_return(&web, &caller, &topic) {
                         div.actions { (requeue::link(&topic, partition, offset, state)) }
                     }

@@ -76,8 +76,12 @@ impl EventTable<'_> {
         }
     }
 
-    /// Renders a dead letter's state, and a checkbox if the caller may return it.
+    /// Renders a dead letter's state, and a checkbox if the caller may return it. A queue's letter
+    /// links to its queue instead.
     fn state(self, partition: u32, offset: i64, origin: Option<&Origin>) -> Markup {
+        if let Some(origin) = origin.filter(|it| it.is_queue(self.web, self.caller, self.topic)) {
+            return html! { a.letter-state href=(paths::queue(&origin.group, "")) { "queue" } };
+        }
         let state = self.returned.map(|returned| LetterState::of(returned, partition, offset));
         let is_selectable = state == Some(LetterState::Waiting)
             && origin.is_some_and(|it| it.may_return(self.web, self.caller, self.topic));

@@ -89,7 +89,8 @@ pub(super) fn report(parameter: &str) -> Markup {
             (count(returned, "event")) " returned."
             @if rejected > 0 {
                 " " (count(rejected, "event")) " could not be returned: the original partition is unknown, "
-                "was deleted or rejected them. Trim this topic to discard them."
+                "was deleted or rejected them. Trim this topic to discard them. "
+                "A queue's letters are never returned here: redrive them."
             }
             @if more > 0 { " More are waiting: return all again." }
             @if returned + rejected + more == 0 { " None of them was waiting any more." }
@@ -191,7 +192,9 @@ async fn preview(
         let record = lookup::find(web, caller, topic, partition, offset).await?;
         let origin = Origin::from_headers(&record).filter(|origin| origin.topic != topic);
         let state = LetterState::of(returned, partition, offset);
-        let destination = origin.as_ref().filter(|_| is_again || state == LetterState::Waiting);
+        let is_due = is_again || state == LetterState::Waiting;
+        let destination =
+            origin.as_ref().filter(|it| is_due && it.is_returnable(web, caller, topic));
         due += u64::from(destination.is_some());
         rows.push(html! {
             tr {

@@ -123,9 +123,15 @@ impl<'a> Sender<'a> {
 
     /// Returns `letters`, whatever their state. Those that are rejected remain as they are.
     pub(super) async fn send(&mut self, letters: Vec<Letter>) -> Result<(), HttpError> {
+        let (web, caller) = (self.web, self.caller);
         let mut by_origin: BTreeMap<(String, u32), Vec<Letter>> = BTreeMap::new();
         for letter in letters {
             match Origin::from_headers(&letter.1).filter(|origin| origin.topic != self.topic) {
+                Some(it) if it.is_queue(web, caller, self.topic) => {
+                    let why =
+                        format!("is a dead letter of queue '{}'; redrive that queue", it.group);
+                    self.outcome.reject(1, HttpError::invalid("event", why));
+                }
                 Some(it) => by_origin.entry((it.topic, it.partition)).or_default().push(letter),
                 None => {
                     let why = "has no headers that identify another topic as its origin";
@@ -133,7 +139,6 @@ impl<'a> Sender<'a> {
                 }
             }
         }
-        let (web, caller) = (self.web, self.caller);
         let topics = by_origin.keys().map(|(topic, _)| topic);
         web.service.check_may_publish(&caller.principal, topics)?;
         self.returned.check_room(by_origin.values().flatten().map(|(at, it)| (*at, it.offset)))?;

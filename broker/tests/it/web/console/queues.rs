@@ -62,3 +62,25 @@ async fn dead_letters_are_redriven_from_the_page_of_their_queue() {
     }
     assert_eq!(delivered(&queue.take(1).await), ["a 1"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn letter_of_a_queue_is_not_returned_as_a_copy() {
+    const LETTERS: &str = "/topics/failed.dead-letter";
+    let site = WebBroker::start().await;
+    let (clients, queue) = (site.broker.clients(), Queue::new(&site.broker.clients()));
+    clients.create_topic(TOPIC, 1).await;
+    queue.create(&[("dead_letter_topic", "failed.dead-letter")]).await.unwrap();
+    clients.publish(TOPIC, 0, &["a"]).await;
+    queue.settle(SettleAction::Reject, &queue.take(1).await).await;
+    queue.until_counts(|counts| counts.dead_lettered == 1).await;
+
+    let (list, letter) = (site.page(LETTERS).await, site.page(&format!("{LETTERS}/0/0")).await);
+    assert!(list.contains("Redrive dead letters"), "{list}");
+    for page in [list, letter] {
+        assert!(page.contains(&format!("href=\"{PAGE}\"")) && !page.contains("/return"), "{page}");
+    }
+    let next = site.submit(&format!("{LETTERS}/return"), "letters=0:0").await;
+    assert_eq!(next, format!("{LETTERS}?returned=0-1-0"));
+    let one = site.send_request("POST", &format!("{LETTERS}/0/0/return"), "", "").await;
+    assert!(one.code == 400 && one.body.contains("redrive that queue"), "{one:?}");
+}

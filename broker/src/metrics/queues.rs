@@ -54,7 +54,7 @@ impl QueueSeries {
         }
         registry.register(
             "queue_deliveries",
-            "Messages delivered to native and HTTP workers",
+            "Messages delivered to workers",
             self.deliveries.clone(),
         );
         registry.register(
@@ -64,7 +64,7 @@ impl QueueSeries {
         );
         registry.register(
             "queue_settlements",
-            "Receipts that native and HTTP workers returned, by outcome",
+            "Messages that workers settled, by outcome",
             self.settlements.clone(),
         );
     }

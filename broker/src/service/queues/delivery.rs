@@ -79,7 +79,7 @@ impl Service {
                 .messages
                 .extend(acquired.messages.into_iter().map(|it| to_wire(partition, it)));
             let bytes = held_bytes(&delivery.messages[taken_before..]);
-            self.count_delivered(queue, partition, &delivery.messages[taken_before..]);
+            self.count_messages(queue, partition, &delivery.messages[taken_before..]);
             (delivery.lock_ms, delivery.must_drain) = (lock_ms(acquired.lock), acquired.must_drain);
             demand = Demand {
                 count_max: demand.count_max.saturating_sub(count),
@@ -93,16 +93,23 @@ impl Service {
         Ok(delivery)
     }
 
-    fn count_delivered(&self, queue: &QueueView, partition: u32, messages: &[v1::QueueMessage]) {
+    fn count_messages(&self, queue: &QueueView, partition: u32, messages: &[v1::QueueMessage]) {
         let repeated = messages.iter().filter(|message| message.delivery_count > 1).count();
-        self.metrics.queue_delivered(messages.len() as u64, repeated as u64);
+        let counts = (messages.len() as u64, repeated as u64);
+        self.count_delivered(queue, partition, counts, payload_bytes(messages) as u64);
+    }
+
+    /// Counts a delivery of `messages`, of which `repeated` had failed before.
+    pub(in crate::service) fn count_delivered(
+        &self,
+        queue: &QueueView,
+        partition: u32,
+        (messages, repeated): (u64, u64),
+        bytes: u64,
+    ) {
+        self.metrics.queue_delivered(messages, repeated);
         if let Ok((_, replica)) = self.node.route(&queue.topic, &queue.topic_id, partition) {
-            self.count_fetched(
-                &queue.topic,
-                &replica,
-                messages.len() as u64,
-                payload_bytes(messages) as u64,
-            );
+            self.count_fetched(&queue.topic, &replica, messages, bytes);
         }
     }
 

@@ -28,6 +28,18 @@ pub(crate) enum Acknowledgement {
     Renew,
 }
 
+impl Acknowledgement {
+    /// The metric label of the queue's action that this stands for.
+    fn outcome(self) -> &'static str {
+        match self {
+            Self::Accept => "acknowledged",
+            Self::Release => "retried",
+            Self::Reject => "rejected",
+            Self::Renew => "extended",
+        }
+    }
+}
+
 impl From<Acknowledgement> for Action {
     fn from(acknowledgement: Acknowledgement) -> Self {
         match acknowledgement {
@@ -122,17 +134,29 @@ impl Service {
                       ranges: PartitionAcknowledgements|
          -> Result<BoxFuture<'static, Settled>, SharePartitionError> {
             let topic = topics[&partition.topic_id].clone()?;
-            let ranges: Vec<_> =
-                ranges?.into_iter().map(|(offsets, it)| (offsets, it.into())).collect();
+            let ranges = ranges?;
             let number = partition.number();
             self.node.route(&topic.name, &topic.id, number)?;
             if ranges.is_empty() {
                 return Ok(future::ok(()).boxed());
             }
             let queue = find_queue(&view, group, &topic).ok_or(SharePartitionError::NotHeld)?;
+            let actions: Vec<(Range<u64>, Action)> =
+                ranges.iter().map(|(offsets, it)| (offsets.clone(), Action::from(*it))).collect();
             let settled =
-                self.queues.partition(&queue, number)?.settle_ranges(&holder.worker, ranges);
-            Ok(async { settled.await?.then_some(()).ok_or(SharePartitionError::NotHeld) }.boxed())
+                self.queues.partition(&queue, number)?.settle_ranges(&holder.worker, actions);
+            let metrics = Arc::clone(&self.metrics);
+            Ok(Box::pin(async move {
+                if !settled.await? {
+                    // The ranges may cover any number of offsets that were never delivered.
+                    metrics.queue_settled("stale", ranges.len() as u64);
+                    return Err(SharePartitionError::NotHeld);
+                }
+                for (offsets, acknowledgement) in ranges {
+                    metrics.queue_settled(acknowledgement.outcome(), offsets.end - offsets.start);
+                }
+                Ok(())
+            }))
         };
         let pending = acknowledgements.into_iter().map(|(partition, ranges)| {
             let settled = settle(partition, ranges);

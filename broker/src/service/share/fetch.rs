@@ -115,9 +115,8 @@ impl Fetch<'_> {
     }
 
     fn add(&mut self, partition: SharePartition, batches: Vec<Bytes>, ranges: Vec<AcquiredRange>) {
-        let records: u64 = ranges.iter().map(|it| it.offsets.end - it.offsets.start).sum();
-        self.records += usize::try_from(records).unwrap_or(self.bounds.records_max);
-        self.bytes += batches.iter().map(|batch| batch.len() as u64).sum::<u64>();
+        self.records += usize::try_from(record_count(&ranges)).unwrap_or(self.bounds.records_max);
+        self.bytes += byte_count(&batches);
         let outcome = self.partitions.entry(partition).or_default();
         let is_first = outcome.acquired.is_empty();
         outcome.batches.extend(batches);
@@ -192,9 +191,6 @@ impl Service {
             self.fill_share_fetch(&mut fetch, &sources, position).await;
         };
         let (settled, ()) = tokio::join!(settled, filled);
-        if fetch.records > 0 {
-            self.metrics.fetched(fetch.records as u64, fetch.bytes);
-        }
         // A debt delays only the next request, because these records' locks are already running.
         let throttle = fetch.throttle;
         Ok(ShareOutcome {
@@ -341,7 +337,12 @@ impl Service {
             let now = self.clock.monotonic();
             fetch.deadline = fetch.deadline.min(now + acquired.lock / LOCK_FRACTION);
             fetch.session.holder.first_delivery.lock().record(now + acquired.lock);
-            fetch.add(source.partition, acquired.messages.batches, acquired.messages.ranges);
+            let (batches, ranges) = (acquired.messages.batches, acquired.messages.ranges);
+            let repeated = record_count(ranges.iter().filter(|range| range.delivery_count > 1));
+            let (records, bytes) = (record_count(&ranges), byte_count(&batches));
+            let partition = source.partition.number();
+            self.count_delivered(&source.queue, partition, (records, repeated), bytes);
+            fetch.add(source.partition, batches, ranges);
         }
         Ok(acquired.must_drain)
     }
@@ -374,6 +375,14 @@ impl Service {
         let lock = lock.unwrap_or_else(|| view.group_config(group).lock());
         ShareOutcome { lock, partitions, throttle: Throttle::default() }
     }
+}
+
+fn record_count<'a>(ranges: impl IntoIterator<Item = &'a AcquiredRange>) -> u64 {
+    ranges.into_iter().map(|range| range.offsets.end - range.offsets.start).sum()
+}
+
+fn byte_count(batches: &[Bytes]) -> u64 {
+    batches.iter().map(|batch| batch.len() as u64).sum()
 }
 
 /// Returns the partitions from a different one in each epoch, so that a busy one starves no other.

@@ -27,6 +27,16 @@ async fn only_released_records_return_and_at_most_five_times() {
     let request = member.session.fetch_request(0, 1, &[(3, 3, ACCEPT)]);
     assert_eq!(member.send(&request).await.responses[0].partitions[0].acknowledge_error_code, OK);
     assert_eq!(fixture.client.share_start_offset().await, 4);
+
+    let (_, metrics) = http_get(fixture.broker.broker.http_addr(), "/metrics").await;
+    for line in [
+        "highwater_queue_deliveries_total 8",
+        "highwater_queue_redeliveries_total 4",
+        r#"highwater_queue_settlements_total{outcome="acknowledged"} 2"#,
+        r#"highwater_queue_settlements_total{outcome="retried"} 5"#,
+    ] {
+        assert!(metrics.lines().any(|it| it == line), "{line} is not in {metrics}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -91,6 +91,11 @@ impl SharedView {
         self.group_configs.get(group).cloned().unwrap_or_default()
     }
 
+    /// Returns the names of the groups for which a key is set.
+    pub(crate) fn configured_groups(&self) -> impl Iterator<Item = &String> {
+        self.group_configs.keys()
+    }
+
     /// Returns how many partitions a node leads.
     pub(crate) fn led_by(&self, node: NodeId) -> usize {
         self.leader_counts.get(&node).copied().unwrap_or(0)

@@ -102,6 +102,7 @@ pub(super) const APIS: &[Api] = &[
     api(66, "Kafka/ListTransactions", 0, 2, 0),
     api(68, "Kafka/ConsumerGroupHeartbeat", 0, 1, 0),
     api(69, "Kafka/ConsumerGroupDescribe", 0, 1, 0),
+    api(74, "Kafka/ListConfigResources", 0, 1, 0),
     api(75, "Kafka/DescribeTopicPartitions", 0, 0, 0),
     api(76, "Kafka/ShareGroupHeartbeat", 1, 1, 0),
     api(77, "Kafka/ShareGroupDescribe", 1, 1, 0),

@@ -1,5 +1,5 @@
-//! DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. Keys and values are validated in
-//! `topic_config` and `group_config`.
+//! ListConfigResources, DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. Keys and values
+//! are validated in `topic_config` and `group_config`.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use super::wire::{ProtocolError, Reader, Writer};
 use super::{Kafka, errors};
 use crate::error::BrokerError;
 use crate::service::topic_config::{Setting, ValueKind};
-use crate::service::{ConfigChange, ConfigResource, ListChange, RateSetting};
+use crate::service::{ConfigChange, ConfigKind, ConfigResource, ListChange, RateSetting};
 
 /// Resource types.
 const TOPIC: i8 = 2;
@@ -15,6 +15,13 @@ const BROKER: i8 = 4;
 const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
+const RESOURCE_TYPES: [(i8, ConfigKind); 5] = [
+    (TOPIC, ConfigKind::Topic),
+    (BROKER, ConfigKind::Broker),
+    (BROKER_LOGGER, ConfigKind::Other),
+    (CLIENT_METRICS, ConfigKind::Other),
+    (GROUP, ConfigKind::Group),
+];
 
 /// Config sources: highest precedence first.
 const DYNAMIC_TOPIC_CONFIG: i8 = 1;
@@ -116,6 +123,45 @@ fn failure(resource: ConfigResource<'_>, error: &BrokerError) -> Failure {
 }
 
 impl Kafka {
+    /// `kafka-configs` needs this to find groups that have a configuration but no members yet
+    /// (KIP-1142).
+    pub(super) fn list_config_resources(
+        &self,
+        version: i16,
+        body: &mut Reader,
+        out: &mut Writer,
+    ) -> Result<(), ProtocolError> {
+        // Version 0 is ListClientMetricsResources.
+        let types = if version == 0 { vec![CLIENT_METRICS] } else { body.list(Reader::i8)? };
+        let found = self.config_resources(&types);
+        out.i32(0);
+        out.i16(found.as_ref().err().copied().unwrap_or(errors::NONE));
+        out.list(found.unwrap_or_default(), |out, (kind, name)| {
+            out.string(&name);
+            if version >= 1 {
+                out.i8(kind);
+            }
+            out.tags();
+        });
+        Ok(())
+    }
+
+    /// Returns the resources of these types, or of all types if there are none.
+    fn config_resources(&self, types: &[i8]) -> Result<Vec<(i8, String)>, i16> {
+        if !types.iter().all(|code| RESOURCE_TYPES.iter().any(|(known, _)| known == code)) {
+            return Err(errors::UNSUPPORTED_VERSION);
+        }
+        let mut resources = Vec::new();
+        for (code, kind) in RESOURCE_TYPES {
+            if types.is_empty() || types.contains(&code) {
+                let names = self.service.list_config_resources(&self.caller, kind);
+                let names = names.map_err(|error| errors::code_for_cluster(&error))?;
+                resources.extend(names.into_iter().map(|name| (code, name)));
+            }
+        }
+        Ok(resources)
+    }
+
     pub(super) fn describe_configs(
         &self,
         version: i16,

@@ -479,6 +479,7 @@ async fn dispatch(kafka: &Kafka, client: &Client, mut request: Request) -> Respo
         61 => kafka.describe_producers(body, out_ref).await?,
         65 => kafka.describe_transactions(body, out_ref).await?,
         66 => kafka.list_transactions(version, body, out_ref).await?,
+        74 => kafka.list_config_resources(version, body, out_ref)?,
         75 => kafka.describe_topic_partitions(body, out_ref).await?,
         // The large futures are boxed, so that they do not enlarge that of every request.
         76 => Box::pin(kafka.share_group_heartbeat(&client_id, body, out_ref)).await?,

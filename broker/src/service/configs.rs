@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use highwater_proto::v1;
 
 pub(crate) use self::rates::RateSetting;
+use super::authorize::decide;
 use super::topic_config::{self, Setting, ValueKind};
 use super::{Service, TopicView, replication_factor};
 use crate::access::rights::Operation;
@@ -36,6 +37,15 @@ impl<'a> ConfigResource<'a> {
             Self::Broker(_) | Self::Other => Resource::Cluster,
         }
     }
+}
+
+/// The type of a [`ConfigResource`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ConfigKind {
+    Topic,
+    Broker,
+    Group,
+    Other,
 }
 
 /// A change of a configuration.
@@ -72,12 +82,36 @@ impl ConfigChange {
 }
 
 impl Service {
+    /// Returns the names of the visible resources of one kind. A group is listed if a key is set for
+    /// it, whether or not it exists. Requires DESCRIBE_CONFIGS or `see` on the cluster.
+    pub(crate) fn list_config_resources(
+        &self,
+        principal: &Principal,
+        kind: ConfigKind,
+    ) -> Result<Vec<String>, BrokerError> {
+        let operation = self.config_operation(principal, Right::See, Resource::Cluster);
+        self.authorize_operation(principal, operation, Resource::Cluster, Right::See)?;
+        let cluster = self.current_cluster(principal)?;
+        let view = self.node.shared_view();
+        let is_visible = |group: &&String| self.may_see(principal, Resource::Group(group));
+        Ok(match kind {
+            ConfigKind::Topic => cluster.topics().map(|topic| topic.name.clone()).collect(),
+            ConfigKind::Broker => cluster.nodes().map(|node| node.id.to_string()).collect(),
+            ConfigKind::Group => view.configured_groups().filter(is_visible).cloned().collect(),
+            ConfigKind::Other => Vec::new(),
+        })
+    }
+
     pub(crate) fn describe_config(
         &self,
         principal: &Principal,
         target: ConfigResource<'_>,
     ) -> Result<Vec<Setting>, BrokerError> {
-        let (operation, resource) = (Operation::DESCRIBE_CONFIGS, target.resource());
+        let resource = target.resource();
+        let operation = match target {
+            ConfigResource::Group(_) => self.config_operation(principal, Right::See, resource),
+            _ => Operation::DESCRIBE_CONFIGS,
+        };
         self.authorize_operation(principal, operation, resource, Right::See)?;
         match target {
             ConfigResource::Topic(name) => Ok(topic_settings(&*self.known_topic(name)?)),
@@ -121,6 +155,28 @@ impl Service {
         match validate_only {
             true => self.check_update(&mut request).map(drop),
             false => self.apply_update(principal, &node, request, Vec::new()).await,
+        }
+    }
+
+    /// Returns the operation to check for reading (`see`) or changing (`admin`) a configuration.
+    ///
+    /// Except on topics, these permissions are not stored with Kafka's operations on configurations.
+    /// The permission therefore stands in, unless a rule decides Kafka's operation.
+    fn config_operation(
+        &self,
+        principal: &Principal,
+        right: Right,
+        resource: Resource<'_>,
+    ) -> Operation {
+        let of_kafka = match right {
+            Right::Admin => Operation::ALTER_CONFIGS,
+            _ => Operation::DESCRIBE_CONFIGS,
+        };
+        let (access, of_right) = (self.access(), right.required_operation());
+        let decision = |operation| decide(&access, principal, operation, resource);
+        match (decision(of_kafka), decision(of_right)) {
+            (Err(None), Ok(())) => of_right,
+            _ => of_kafka,
         }
     }
 }

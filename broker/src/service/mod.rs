@@ -110,7 +110,7 @@ pub(crate) use ask::RegisteredInstance;
 pub(crate) use authenticate::TLS_REQUIRED;
 pub(crate) use authorize::PublishCache;
 pub(crate) use conditions::RequestConditions;
-pub(crate) use configs::{ConfigChange, ConfigResource, ListChange, RateSetting};
+pub(crate) use configs::{ConfigChange, ConfigKind, ConfigResource, ListChange, RateSetting};
 pub(crate) use cursor::{CURSOR_PARTITIONS_MAX, Cursor, LogPosition, PartitionSlice};
 pub(crate) use dead_letters::{LetterCounts, ReturnedLetters};
 pub(crate) use decode::memory_bytes;

@@ -3,7 +3,6 @@
 use highwater_proto::internal::SetGroupConfig;
 
 use super::{ConfigChange, Setting};
-use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
 use crate::cluster::GroupConfig;
 use crate::cluster::group_config::DEAD_LETTER_TOPIC;
@@ -17,8 +16,8 @@ impl Service {
         Ok(self.node.shared_member_view()?.group_config(group).settings())
     }
 
-    /// Requires ALTER_CONFIGS on the group. Naming a dead-letter topic also requires `publish` on
-    /// that topic, because the broker then writes to it.
+    /// Requires ALTER_CONFIGS or `admin` on the group. Naming a dead-letter topic also requires
+    /// `publish` on that topic, because the broker then writes to it.
     pub(super) async fn alter_group_config(
         &self,
         principal: &Principal,
@@ -26,9 +25,14 @@ impl Service {
         change: ConfigChange,
         validate_only: bool,
     ) -> Result<(), BrokerError> {
-        let node = self
-            .authorize_admin(principal, Operation::ALTER_CONFIGS, Resource::Group(group))
-            .await?;
+        let resource = Resource::Group(group);
+        let checked = self.config_operation(principal, Right::Admin, resource);
+        let node = self.authorize_admin(principal, checked, resource).await?;
+        // `authorize_admin` may have brought a new deny rule into this node's metadata.
+        let operation = self.config_operation(principal, Right::Admin, resource);
+        if operation != checked {
+            self.authorize_operation(principal, operation, resource, Right::Admin)?;
+        }
         check_group_name(group)?;
         let ConfigChange { set, mut unset, list_changes, is_replacement } = change;
         if let Some(change) = list_changes.first() {

@@ -52,6 +52,15 @@ impl Fixture {
     }
 }
 
+impl KafkaClient {
+    /// Returns the type and name of each resource that has a configuration.
+    async fn config_resources(&self, types: &[i8]) -> Vec<(i8, String)> {
+        let request = ListConfigResourcesRequest::default().with_resource_types(types.to_vec());
+        let resources = self.expect(1, &request, OK).await.config_resources;
+        resources.iter().map(|it| (it.resource_type, it.resource_name.to_string())).collect()
+    }
+}
+
 /// Creates a native queue that is named like the group.
 async fn create_native_queue(clients: &Clients, settings: &[(&str, &str)]) {
     let settings = settings.iter().map(|(key, value)| (key.to_string(), value.to_string()));

@@ -232,6 +232,11 @@ pub(crate) fn request(key: ApiKey, version: i16, id: Uuid) -> RequestKind {
                 DescribeConfigsRequest::default().with_resources(resources),
             )
         }
+        ApiKey::ListConfigResources => {
+            let types = if version == 0 { Vec::new() } else { vec![2, 4, 32] };
+            let request = ListConfigResourcesRequest::default().with_resource_types(types);
+            RequestKind::ListConfigResources(request)
+        }
         ApiKey::AlterConfigs => {
             let resource =
                 Replaced::default().with_resource_type(2).with_resource_name(text("orders"));
@@ -412,6 +417,10 @@ fn check(version: i16, response: &ResponseKind) {
         ResponseKind::DescribeConfigs(body) => {
             assert!(body.results[0].configs.iter().any(|config| &*config.name == "retention.ms"));
             body.results[0].error_code
+        }
+        ResponseKind::ListConfigResources(body) => {
+            assert_eq!(body.config_resources.is_empty(), version == 0, "{body:?}");
+            body.error_code
         }
         ResponseKind::AlterConfigs(body) => body.responses[0].error_code,
         ResponseKind::IncrementalAlterConfigs(body) => body.responses[0].error_code,

@@ -8,6 +8,7 @@ use crate::kafka::offset_retention::commit_without_joining;
 
 const INCONSISTENT_GROUP_PROTOCOL: i16 = 23;
 const OFFSET_OUT_OF_RANGE: i16 = 1;
+const UNSUPPORTED_VERSION: i16 = 35;
 
 fn delete_request() -> DeleteGroupsRequest {
     DeleteGroupsRequest::default().with_groups_names(vec![group_id()])
@@ -87,6 +88,19 @@ async fn configuration_is_validated_as_a_whole_and_described_with_its_source() {
     let configs = client.expect(4, &request, OK).await.results.remove(0).configs;
     let values = configs.iter().map(|it| (it.value.as_deref().unwrap(), it.config_source));
     assert_eq!(values.collect::<Vec<_>>(), [("earliest", 8), ("5", 5)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn configured_group_is_listed_before_it_exists() {
+    let Fixture { broker: _broker, client, .. } = Fixture::start().await;
+    let group = (GROUP_RESOURCE, GROUP.to_owned());
+    let all = client.config_resources(&[]).await;
+    for resource in [(2, TOPIC.to_owned()), (4, "1".to_owned()), group.clone()] {
+        assert!(all.contains(&resource), "{resource:?} is not in {all:?}");
+    }
+    assert_eq!(client.config_resources(&[GROUP_RESOURCE, 16, GROUP_RESOURCE]).await, [group]);
+    let unknown = ListConfigResourcesRequest::default().with_resource_types(vec![2, 3]);
+    client.expect(1, &unknown, UNSUPPORTED_VERSION).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

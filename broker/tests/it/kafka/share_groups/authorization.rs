@@ -1,6 +1,7 @@
 //! Permissions and quotas of share groups.
 
 use highwater_client::{NewTopic, Quota};
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
 use super::*;
 use crate::access::SecuredBroker;
@@ -80,6 +81,26 @@ async fn group_permissions_neither_write_to_a_topic_nor_move_a_native_queue() {
     QueueServiceClient::new(node.secured.broker.clients().channel()).create(request).await.unwrap();
     owner.expect(0, &alter_request(1), TOPIC_AUTHORIZATION_FAILED).await;
     assert_eq!(node.join("owner").await.take(1).await, [(0, 1)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn see_lists_and_describes_a_configuration_but_does_not_change_it() {
+    let node = Secured::start().await;
+    node.secured.user("monitor", &["see cluster"]).await;
+    node.secured.user("owner", &["see cluster", "see group billing"]).await;
+    let types = [2, GROUP_RESOURCE];
+    assert!(node.client("monitor").config_resources(&types).await.is_empty());
+    let listed = node.client("owner").config_resources(&types).await;
+    assert_eq!(listed, [(GROUP_RESOURCE, GROUP.to_owned())]);
+
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(GROUP_RESOURCE)
+        .with_resource_name(text(GROUP));
+    let describe = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    node.client("monitor").expect(4, &describe, GROUP_AUTHORIZATION_FAILED).await;
+    node.client("owner").expect(4, &describe, OK).await;
+    let changed = node.client("owner").configure_group(&[(LOCK, "60000")]).await;
+    assert_eq!(changed, GROUP_AUTHORIZATION_FAILED);
 }
 
 #[tokio::test(flavor = "multi_thread")]

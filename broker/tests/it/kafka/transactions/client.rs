@@ -86,6 +86,7 @@ calls! {
     };
     ListGroupsRequest, COORDINATOR_RETRIES, |it| it.error_code;
     DeleteGroupsRequest, COORDINATOR_RETRIES, |it| it.results[0].error_code;
+    ListConfigResourcesRequest, COORDINATOR_RETRIES, |it| it.error_code;
     DescribeConfigsRequest, COORDINATOR_RETRIES, |it| it.results[0].error_code;
     IncrementalAlterConfigsRequest, COORDINATOR_RETRIES, |it| it.responses[0].error_code;
     ShareGroupHeartbeatRequest, COORDINATOR_RETRIES, |it| it.error_code;

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use highwater_proto::internal::{FailedMessage, FailedMessageState};
 
-use super::messages::{Action, Disconnect, Outcome, Receipt, Settlement, Worker, shortened};
+use super::messages::{
+    Action, Disconnect, Outcome, Receipt, Settlement, Worker, WorkerKind, shortened,
+};
 use super::queue::{LOST_WORKERS_MAX, Queue};
 use super::stamp::Stamp;
 use super::{GRACE_PERIOD, LOCK_RELIANCE};
@@ -148,7 +150,10 @@ impl Queue {
     fn extend(&mut self, worker: &Worker, offset: u64) -> Outcome {
         let (now, duration) = (self.now(), self.definition.settings.lock);
         let Some(lock) = self.locks.get_mut(&offset) else { return Outcome::Stale };
-        lock.worker.clone_from(worker);
+        // Only the request that received the message carried the name that its worker chose.
+        if (lock.worker.kind, worker.kind) != (WorkerKind::Request, WorkerKind::Request) {
+            lock.worker.clone_from(worker);
+        }
         lock.orphaned_until = None;
         lock.expires_at = lock.expires_at.max(lock.limit_at.min(now + duration));
         let (stamp, expires_at) = (lock.stamp, lock.expires_at);

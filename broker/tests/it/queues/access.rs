@@ -90,7 +90,9 @@ async fn queue_grants_no_access_to_topics() {
     }
     operator.delete().await.unwrap();
     // Each attempt lacks the permission that is then granted.
-    for missing in ["consume topic orders", "admin topic orders", "publish topic salaries"] {
+    let on_source = ["consume topic orders", "admin topic orders"];
+    let on_dead_letters = ["publish topic salaries", "admin topic salaries"];
+    for missing in on_source.into_iter().chain(on_dead_letters) {
         let settings = [("retention", "acknowledged"), ("dead_letter_topic", "salaries")];
         let denied = operator.create(&settings).await.unwrap_err();
         assert!(denied.message().ends_with(missing), "{denied}");

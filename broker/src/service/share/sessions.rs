@@ -4,7 +4,7 @@
 //! A session ends with the connection that opened it, and then releases the member's records.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -56,8 +56,6 @@ pub(super) struct Holder {
     queues: Queues,
     /// The queues in which it may hold records.
     used: Mutex<BTreeSet<QueueId>>,
-    /// Whether the member has closed the session itself. Its deliveries then do not count.
-    is_clean: AtomicBool,
     pub(super) first_delivery: Mutex<FirstDelivery>,
 }
 
@@ -71,8 +69,8 @@ impl Holder {
 impl Drop for Holder {
     fn drop(&mut self) {
         for queue in std::mem::take(self.used.get_mut()) {
-            let how = if *self.is_clean.get_mut() { Disconnect::Clean } else { Disconnect::Lost };
-            self.queues.disconnect(queue, &self.worker, how);
+            // Also after a clean close, which is how a consumer ends when its handler throws.
+            self.queues.disconnect(queue, &self.worker, Disconnect::Lost);
         }
     }
 }
@@ -227,9 +225,9 @@ impl ShareSessions {
         });
         let worker = Worker::member(&key.1);
         let session = self.table.lock().open(key, *connection, partitions, || {
-            let (queues, is_clean) = (self.queues.clone(), AtomicBool::new(false));
+            let queues = self.queues.clone();
             let (used, first_delivery) = Default::default();
-            Arc::new(Holder { worker, queues, used, is_clean, first_delivery })
+            Arc::new(Holder { worker, queues, used, first_delivery })
         })?;
         // The response with the earlier session's first records may have been lost.
         *session.holder.first_delivery.lock() = FirstDelivery::Pending;
@@ -246,11 +244,7 @@ impl ShareSessions {
     ) -> Result<SessionHandle, ShareSessionError> {
         match epoch {
             INITIAL_EPOCH => Err(ShareSessionError::WrongEpoch),
-            FINAL_EPOCH => {
-                let session = self.table.lock().remove(key).ok_or(ShareSessionError::NotFound)?;
-                session.holder.is_clean.store(true, Ordering::Relaxed);
-                Ok(session)
-            }
+            FINAL_EPOCH => self.table.lock().remove(key).ok_or(ShareSessionError::NotFound),
             _ => self.table.lock().advance(key, epoch, added, forgotten),
         }
     }

@@ -57,15 +57,15 @@ async fn member_can_acknowledge_only_its_own_records() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lost_connection_counts_a_delivery_but_a_closed_session_does_not() {
+async fn closed_session_and_lost_connection_each_count_a_delivery() {
     let fixture = Fixture::start().await;
     fixture.publish(0, &["job"]).await;
     let mut member = fixture.join("a").await;
     assert_eq!(member.take(1).await, [(0, 1)]);
     member.close(&[]).await;
-    assert_eq!(member.take(1).await, [(0, 1)]);
+    assert_eq!(member.take(1).await, [(0, 2)]);
     drop(member);
-    assert_eq!(fixture.join("b").await.take(1).await, [(0, 2)]);
+    assert_eq!(fixture.join("b").await.take(1).await, [(0, 3)]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -27,9 +27,7 @@ impl QueueErrorKind {
     /// The error for a queue that does not exist.
     pub(crate) fn unknown(name: &str) -> BrokerError {
         let name = excerpt(name);
-        Self::Unknown.error(format!(
-            "queue '{name}' does not exist; 'broker-cli queue list' shows the queues"
-        ))
+        Self::Unknown.error(format!("queue '{name}' does not exist"))
     }
 
     /// The error for a name that is in use by a queue of `topic`.

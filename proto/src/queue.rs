@@ -20,6 +20,7 @@ pub fn state_name(state: QueuePartitionState) -> &'static str {
         QueuePartitionState::AllInFlight => "all in flight",
         QueuePartitionState::Delayed => "delayed until",
         QueuePartitionState::BlockedByKeys => "blocked by keys",
+        QueuePartitionState::BlockedByTransaction => "blocked by transaction",
         QueuePartitionState::TooManyUnacknowledged => "too many unacknowledged",
         QueuePartitionState::WorkersReconnecting => "workers reconnecting",
         QueuePartitionState::Paused => "paused",

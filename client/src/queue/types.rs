@@ -119,6 +119,8 @@ state_enum! {
         Paused,
         /// No leader responded.
         LeaderMissing,
+        /// The remaining messages follow the first event of an open transaction.
+        BlockedByTransaction,
     }
 }
 

@@ -1805,7 +1805,7 @@ pub struct QueuePartition {
     /// The first offset that cannot be delivered yet.
     #[prost(int64, tag = "7")]
     pub high_watermark: i64,
-    /// The oldest unfinished message, if it holds back others.
+    /// The unfinished message or open transaction that holds back others.
     #[prost(int64, optional, tag = "8")]
     pub blocking_offset: ::core::option::Option<i64>,
     /// When the earliest backoff ends, in milliseconds since the Unix epoch.
@@ -2383,6 +2383,8 @@ pub enum QueuePartitionState {
     Paused = 9,
     /// No leader responded, so the counts are unknown.
     LeaderMissing = 10,
+    /// The remaining messages follow the first event of an open transaction, at `blocking_offset`.
+    BlockedByTransaction = 11,
 }
 impl QueuePartitionState {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -2404,6 +2406,7 @@ impl QueuePartitionState {
             Self::WorkersReconnecting => "QUEUE_PARTITION_STATE_WORKERS_RECONNECTING",
             Self::Paused => "QUEUE_PARTITION_STATE_PAUSED",
             Self::LeaderMissing => "QUEUE_PARTITION_STATE_LEADER_MISSING",
+            Self::BlockedByTransaction => "QUEUE_PARTITION_STATE_BLOCKED_BY_TRANSACTION",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2424,6 +2427,9 @@ impl QueuePartitionState {
             }
             "QUEUE_PARTITION_STATE_PAUSED" => Some(Self::Paused),
             "QUEUE_PARTITION_STATE_LEADER_MISSING" => Some(Self::LeaderMissing),
+            "QUEUE_PARTITION_STATE_BLOCKED_BY_TRANSACTION" => {
+                Some(Self::BlockedByTransaction)
+            }
             _ => None,
         }
     }

@@ -33,6 +33,7 @@ impl Queue {
             QueueOrder::Partition if counts.ready > 0 && !self.is_ready() => Some(first_unfinished),
             QueueOrder::Partition | QueueOrder::None => None,
         };
+        let open_transaction = Some(self.visible_end()).filter(|end| *end < high_watermark);
         let has_workers = has_streams
             || !self.locks.is_empty()
             || self.requested_at.is_some_and(|at| self.now() < at + REQUEST_MEMORY);
@@ -45,7 +46,14 @@ impl Queue {
             () if is_full => QueuePartitionState::TooManyUnacknowledged,
             () if counts.in_flight > 0 => QueuePartitionState::AllInFlight,
             () if counts.delayed > 0 => QueuePartitionState::Delayed,
+            () if open_transaction.is_some() && counts.ready > 0 => {
+                QueuePartitionState::BlockedByTransaction
+            }
             () => QueuePartitionState::CaughtUp,
+        };
+        let blocking_offset = match state {
+            QueuePartitionState::BlockedByTransaction => open_transaction,
+            _ => blocking_offset.or(is_full.then_some(first_unfinished)),
         };
         v1::QueuePartition {
             state: state.into(),
@@ -53,7 +61,7 @@ impl Queue {
             start_offset: wire(self.state.start_offset),
             ack_floor: wire(self.ack_floor()),
             high_watermark: wire(high_watermark),
-            blocking_offset: blocking_offset.or(is_full.then_some(first_unfinished)).map(wire),
+            blocking_offset: blocking_offset.map(wire),
             delayed_until_ms: self.backoffs.values().min().map(|at| self.wall_ms(*at)),
             first_unfinished_offset: wire(first_unfinished.min(high_watermark)),
             ..v1::QueuePartition::default()

@@ -23,7 +23,7 @@ const REASON_ROOM_DIVISOR: usize = 128;
 enum Failure<'a> {
     Retried { delay: Option<Duration>, reason: &'a str },
     Rejected { reason: &'a str },
-    LockExpired,
+    LockExpired { kind: WorkerKind },
     WorkerLost,
 }
 
@@ -186,7 +186,7 @@ impl Queue {
                 (delay.unwrap_or(backoff.min(settings.backoff_max)), reason)
             }
             Failure::Rejected { reason } => (Duration::ZERO, reason),
-            Failure::LockExpired => (Duration::ZERO, "the lock expired"),
+            Failure::LockExpired { .. } => (Duration::ZERO, "the lock expired"),
             Failure::WorkerLost => (Duration::ZERO, "the worker disconnected"),
         };
         let is_exhausted =
@@ -197,8 +197,13 @@ impl Queue {
             OnFailure::Keep => (FailedMessageState::Stuck, Duration::ZERO),
             OnFailure::Drop => return self.discard(offset),
         };
-        let lost_workers = self.failure(offset).map_or(0, |before| before.lost_workers)
-            + u32::from(matches!(failure, Failure::WorkerLost));
+        // An expired lock is the only sign that a worker without a connection is gone.
+        let is_lost = matches!(
+            failure,
+            Failure::WorkerLost | Failure::LockExpired { kind: WorkerKind::Request }
+        );
+        let lost_workers =
+            self.failure(offset).map_or(0, |before| before.lost_workers) + u32::from(is_lost);
         let failed = FailedMessage {
             offset,
             state: state.into(),
@@ -268,7 +273,8 @@ impl Queue {
             Some(until) if until <= running || lock.expires_at <= now => {
                 Some((*offset, Failure::WorkerLost))
             }
-            _ => (lock.expires_at <= now).then_some((*offset, Failure::LockExpired)),
+            _ => (lock.expires_at <= now)
+                .then_some((*offset, Failure::LockExpired { kind: lock.worker.kind })),
         });
         for (offset, failure) in ended.collect::<Vec<_>>() {
             self.fail(offset, failure);

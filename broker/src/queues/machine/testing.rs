@@ -70,6 +70,8 @@ pub(super) struct TestPartition {
     pub(super) stored: QueueStates,
     pub(super) log: Vec<Slot>,
     pub(super) log_start: u64,
+    /// The first offset of an open transaction.
+    pub(super) open_transaction: Option<u64>,
     pub(super) now: Duration,
     pub(super) definitions: Definitions,
     /// The entry that is being written.
@@ -88,6 +90,7 @@ impl TestPartition {
             stored: QueueStates::default(),
             log: Vec::new(),
             log_start: 0,
+            open_transaction: None,
             now: Duration::ZERO,
             definitions,
             writing: None,
@@ -119,7 +122,8 @@ impl TestPartition {
 
     fn bounds(&self) -> LogBounds {
         let end = self.log.len() as u64;
-        LogBounds { start_offset: self.log_start, stable_offset: end, high_watermark: end }
+        let stable_offset = self.open_transaction.unwrap_or(end);
+        LogBounds { start_offset: self.log_start, stable_offset, high_watermark: end }
     }
 
     pub(super) fn observe(&mut self) -> &mut Machine {

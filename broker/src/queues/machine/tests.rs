@@ -288,6 +288,32 @@ fn after_two_lost_workers_a_message_is_delivered_alone() {
 }
 
 #[test]
+fn after_two_expired_requests_a_message_is_delivered_alone() {
+    let lock = Duration::from_secs(1);
+    let mut partition = with_messages(2, |settings| settings.lock = lock);
+    let worker = Worker::request("w");
+    for _ in 0..2 {
+        assert_eq!(offsets(&partition.acquire(&worker, 10)), [0, 1]);
+        partition.now += lock;
+        partition.queue().expire_locks();
+        partition.commit_all();
+    }
+    assert_eq!(offsets(&partition.acquire(&worker, 10)), [0]);
+}
+
+#[test]
+fn an_open_transaction_is_named_once_the_messages_before_it_are_finished() {
+    let mut partition = with_messages(3, |_| {});
+    partition.open_transaction = Some(1);
+    let delivered = partition.take(1);
+    assert_eq!(offsets(&delivered), [0]);
+    partition.act(Action::Acknowledge, delivered[0]);
+    assert_eq!(partition.explanation(), (State::BlockedByTransaction, Some(1)));
+    partition.open_transaction = None;
+    assert_eq!(offsets(&partition.take(1)), [1, 2]);
+}
+
+#[test]
 fn a_new_leader_delivers_new_messages_at_once_and_old_ones_after_the_grace_period() {
     let mut partition = with_messages(2, |_| {});
     let held = partition.take(1);

@@ -132,6 +132,9 @@ fn diagnosis(queue: &v1::Queue, state: QueuePartitionState, counts: &v1::QueueCo
         State::Flowing => (false, "Workers are receiving messages."),
         State::AllInFlight => (false, "Workers hold every message that can be delivered."),
         State::Delayed => (false, "The remaining messages wait for the end of their backoff."),
+        State::BlockedByTransaction => {
+            (false, "The remaining messages wait until an open transaction ends.")
+        }
         State::CaughtUp => (false, "No message is waiting for a worker."),
     };
     html! {

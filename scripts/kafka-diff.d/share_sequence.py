@@ -323,7 +323,7 @@ class Sequence:
             self.record("ShareFetch", "acknowledgements at epoch 0", response)
 
     def close(self, member: Member) -> None:
-        """Acknowledges everything, because Kafka releases the other records only after it has responded."""
+        """Closes the session with an acknowledgement for every record that it holds."""
         batches = [acknowledgement(it, it, self.random.choice((ACCEPT, RELEASE))) for it in sorted(member.held)]
         situation = "close" if member.session_epoch else "close without a session"
         self.record("ShareAcknowledge", situation, self.in_session("ShareAcknowledge", member, -1, batches))

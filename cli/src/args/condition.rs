@@ -9,8 +9,8 @@ pub(crate) struct ConditionArgs {
     /// topic has several partitions.
     #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     pub(crate) expected_offset: Option<i64>,
-    /// Claim this writer fence, so that its earlier holders can no longer publish, and then publish
-    /// all lines as one batch. Needs -p if the topic has several partitions.
+    /// At the end of the input, claim this writer fence, so that its earlier holders can no longer
+    /// publish, and publish all lines as one batch. Needs -p if the topic has several partitions.
     #[arg(long, value_name = "NAME")]
     pub(crate) fence: Option<String>,
     /// Publish all lines as one batch, unless the partition has a recent batch with this key.

@@ -38,6 +38,9 @@ pub(crate) enum Command {
     /// Compare with other brokers and the machine's raw limits; scripts/compare starts the servers.
     #[cfg(feature = "compare")]
     Compare(crate::compare::CompareArgs),
+    /// Compare work queues with other brokers; scripts/compare --queues starts the servers.
+    #[cfg(feature = "compare")]
+    CompareQueues(crate::compare::queues::QueuesArgs),
     /// Run the bare tonic server that `compare` uses as a baseline.
     #[cfg(feature = "compare")]
     #[command(hide = true)]

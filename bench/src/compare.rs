@@ -10,6 +10,7 @@ mod nats;
 mod peer;
 mod plan;
 mod plots;
+pub(crate) mod queues;
 mod rabbitmq;
 mod rabbitmq_stream;
 mod redis;

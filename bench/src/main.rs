@@ -79,6 +79,8 @@ fn run(command: Command) -> anyhow::Result<()> {
         #[cfg(feature = "compare")]
         Command::Compare(args) => return runtime()?.block_on(compare::run(&args)),
         #[cfg(feature = "compare")]
+        Command::CompareQueues(args) => return runtime()?.block_on(compare::queues::run(&args)),
+        #[cfg(feature = "compare")]
         Command::TonicLimit => return runtime()?.block_on(compare::serve_baseline()),
         #[cfg(not(feature = "compare"))]
         Command::Compare => bail!(

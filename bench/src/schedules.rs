@@ -10,8 +10,10 @@ use highwater_client::{ClientBuilder, NewSchedule, Producer, Start};
 
 use crate::env::unix_time;
 use crate::latency::Latencies;
+use crate::payload::{Payloads, stamp_of};
 use crate::processes::Processes;
 
+const SEED: u64 = 1;
 const REQUEST_BYTES: u32 = 256 << 10;
 const CONCURRENT_REQUESTS: usize = 4;
 /// The backlog is due this much later, so that it outlasts the measurement.
@@ -52,17 +54,17 @@ async fn create(
     due: impl Fn(u32) -> Duration,
 ) -> anyhow::Result<()> {
     let run = unix_time().as_micros();
-    let new = |number: u32| {
+    let mut payloads = Payloads::new(SEED, args.record_bytes as usize);
+    let mut new = |number: u32| {
         let at_ms = u64::try_from(due(number).as_millis()).unwrap_or(u64::MAX);
-        let mut value = at_ms.to_be_bytes().to_vec();
-        value.resize(args.record_bytes as usize, 0);
         let at = UNIX_EPOCH + Duration::from_millis(at_ms);
-        NewSchedule::new(at, value).id(format!("bench-{run}-{number}"))
+        NewSchedule::new(at, payloads.next_stamped(at_ms)).id(format!("bench-{run}-{number}"))
     };
     let per_request = (REQUEST_BYTES / args.record_bytes).min(1_000);
     let requests = (0..count).step_by(per_request as usize).map(|first| {
-        producer
-            .schedule_all((first..count.min(first.saturating_add(per_request))).map(&new).collect())
+        producer.schedule_all(
+            (first..count.min(first.saturating_add(per_request))).map(&mut new).collect(),
+        )
     });
     let created = stream::iter(requests).buffer_unordered(CONCURRENT_REQUESTS);
     created.try_for_each(async |_| Ok(())).await.context("cannot create the schedules")
@@ -102,8 +104,8 @@ pub(crate) async fn run(args: &SchedulesArgs) -> anyhow::Result<String> {
         let timeout = ARRIVAL_TIMEOUT + first_at.saturating_sub(unix_time());
         let event = tokio::time::timeout(timeout, events.next()).await.ok().flatten();
         let event = event.context("a record is missing")??;
-        let at_ms = event.value.as_deref().and_then(|value| value.first_chunk().copied());
-        let at = Duration::from_millis(u64::from_be_bytes(at_ms.context("a foreign record")?));
+        let at_ms = event.value.as_deref().and_then(stamp_of);
+        let at = Duration::from_millis(at_ms.context("a foreign record")?);
         lateness.record(unix_time().checked_sub(at).context("a record arrived early")?);
     }
     let late = lateness.percentiles().context("nothing was measured")?;

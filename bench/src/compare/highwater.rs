@@ -19,10 +19,11 @@ const ACKS_LEVELS: [(Acks, &str); 3] = [
     (Acks::Quorum, "in a majority's memory"),
 ];
 
-struct Highwater {
-    servers: String,
+#[derive(Clone)]
+pub(super) struct Highwater {
+    pub(super) servers: String,
     /// Creates and deletes topics. Publishers and readers have their own clients.
-    admin: Client,
+    pub(super) admin: Client,
     acks: Acks,
 }
 
@@ -35,11 +36,10 @@ pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> 
         _ => &ACKS_LEVELS,
     };
     let is_on_ram_disk = server.setting == "highwater-3-ram";
-    let servers = server.addresses.join(",");
-    let admin = new_client(&servers).await?;
+    let synced = Highwater::connect(&server.addresses.join(",")).await?;
     for &(acks, durability) in levels {
         let name = format!("{} {acks}", server.setting);
-        let driver = Highwater { servers: servers.clone(), admin: admin.clone(), acks };
+        let driver = Highwater { acks, ..synced.clone() };
         let peer = Peer::new(&name, durability, &server.pids, driver);
         // At full speed, the logs would fill the machine's memory before retention runs.
         sides.push(Box::new(if is_on_ram_disk { peer.only_at_fixed_rates() } else { peer }));
@@ -47,12 +47,18 @@ pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> 
     Ok(())
 }
 
-async fn new_client(servers: &str) -> anyhow::Result<Client> {
+pub(super) async fn new_client(servers: &str) -> anyhow::Result<Client> {
     let builder = ClientBuilder::from_env()?.servers(servers).client_id("bench-compare");
     Ok(builder.connect_timeout(CONNECT_TIMEOUT).connect().await?)
 }
 
 impl Highwater {
+    /// Returns a driver whose publishers wait for the sync.
+    pub(super) async fn connect(servers: &str) -> anyhow::Result<Self> {
+        let admin = new_client(servers).await?;
+        Ok(Self { servers: servers.to_owned(), admin, acks: Acks::QuorumFsync })
+    }
+
     async fn read_from(&self, stream: &str, start: Start) -> anyhow::Result<Values> {
         let client = new_client(&self.servers).await?;
         let events = client.consumer(stream).start(start).subscribe().await?;

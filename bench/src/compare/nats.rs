@@ -22,9 +22,9 @@ const READ_BATCH_RECORDS: usize = 10_000;
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-struct Nats {
-    addresses: Vec<String>,
-    context: jetstream::Context,
+pub(super) struct Nats {
+    pub(super) addresses: Vec<String>,
+    pub(super) context: jetstream::Context,
     replicas: usize,
 }
 
@@ -35,17 +35,30 @@ pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> 
         "nats-r3" => (3, "in a majority's memory; synced every 2 minutes"),
         _ => (3, "synced on a majority"),
     };
-    let context = context(&server.addresses).await?;
-    let driver = Nats { addresses: server.addresses.clone(), context, replicas };
+    let driver = Nats::connect(&server.addresses, replicas).await?;
     sides.push(Box::new(Peer::new(&server.setting, durability, &server.pids, driver)));
     Ok(())
 }
 
-async fn context(addresses: &[String]) -> anyhow::Result<jetstream::Context> {
+pub(super) async fn context(addresses: &[String]) -> anyhow::Result<jetstream::Context> {
     Ok(jetstream::new(async_nats::connect(addresses.to_vec()).await?))
 }
 
 impl Nats {
+    pub(super) async fn connect(addresses: &[String], replicas: usize) -> anyhow::Result<Self> {
+        Ok(Self { addresses: addresses.to_vec(), context: context(addresses).await?, replicas })
+    }
+
+    pub(super) fn stream_config(&self, stream: &str) -> stream::Config {
+        stream::Config {
+            name: stream.to_owned(),
+            subjects: vec![stream.to_owned()],
+            storage: stream::StorageType::File,
+            num_replicas: self.replicas,
+            ..stream::Config::default()
+        }
+    }
+
     /// Waits for a replicated stream to elect a leader. Publishes get no response before that.
     async fn wait_for_leader(&self, stream: &str) -> anyhow::Result<()> {
         let clock = Clock::start();
@@ -66,14 +79,7 @@ impl Nats {
 #[tonic::async_trait]
 impl Driver for Nats {
     async fn create(&self, stream: &str) -> anyhow::Result<()> {
-        let config = stream::Config {
-            name: stream.to_owned(),
-            subjects: vec![stream.to_owned()],
-            storage: stream::StorageType::File,
-            num_replicas: self.replicas,
-            ..stream::Config::default()
-        };
-        self.context.create_stream(config).await?;
+        self.context.create_stream(self.stream_config(stream)).await?;
         if self.replicas > 1 {
             self.wait_for_leader(stream).await?;
         }

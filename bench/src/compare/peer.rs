@@ -21,8 +21,8 @@ use crate::payload::Payloads;
 use crate::report::RunResult;
 
 /// Timeout for acknowledgements and for the delivery of acknowledged records.
-const TIMEOUT: Duration = Duration::from_secs(30);
-const SEED: u64 = 1;
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const SEED: u64 = 1;
 /// Kafka's default batch limit, minus a margin for overhead.
 pub(super) const BATCH_BYTES_MAX: usize = 1_000_000;
 /// An upper bound on the bytes that a record adds to its value in a batch.

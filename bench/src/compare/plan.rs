@@ -134,7 +134,7 @@ const fn stock(
     Workload { client: Some(client), ..publish(name, record_bytes, 1, partitions) }.on(&[STOCK])
 }
 
-const fn latency(name: &'static str, rate: u64) -> Workload {
+pub(super) const fn latency(name: &'static str, rate: u64) -> Workload {
     Workload { rate: Some(rate), ..publish(name, 1024, 1, 1) }
 }
 

@@ -23,9 +23,15 @@ const WINDOW: usize = 1000;
 /// The persistent delivery mode.
 const PERSISTENT: u8 = 2;
 
-struct Queues {
-    address: String,
-    connection: Connection,
+pub(super) struct QuorumQueues {
+    pub(super) address: String,
+    pub(super) connection: Connection,
+}
+
+impl QuorumQueues {
+    pub(super) async fn connect(address: &str) -> anyhow::Result<Self> {
+        Ok(Self { address: address.to_owned(), connection: open_connection(address).await? })
+    }
 }
 
 /// Adds sides for quorum queues and streams. The first address is for AMQP, the second for the
@@ -34,8 +40,7 @@ pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> 
     let [amqp, stream] = server.addresses.as_slice() else {
         bail!("expected two addresses: AMQP and streams");
     };
-    let connection = open_connection(amqp).await.context("AMQP")?;
-    let queues = Queues { address: amqp.clone(), connection };
+    let queues = QuorumQueues::connect(amqp).await.context("AMQP")?;
     let (name, durability) = ("rabbitmq-quorum", "synced");
     sides.push(Box::new(Peer::new(name, durability, &server.pids, queues)));
     let streams = Streams::new(stream).await.context("streams")?;
@@ -44,13 +49,13 @@ pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> 
     Ok(())
 }
 
-async fn open_connection(address: &str) -> anyhow::Result<Connection> {
+pub(super) async fn open_connection(address: &str) -> anyhow::Result<Connection> {
     let uri = format!("amqp://{address}/%2f");
     Ok(Connection::connect(&uri, ConnectionProperties::default()).await?)
 }
 
 #[tonic::async_trait]
-impl Driver for Queues {
+impl Driver for QuorumQueues {
     async fn create(&self, stream: &str) -> anyhow::Result<()> {
         let mut arguments = FieldTable::default();
         arguments.insert("x-queue-type".into(), AMQPValue::LongString("quorum".into()));

@@ -63,11 +63,9 @@ impl StockProducers {
         let (process, program) = (running.remove(&client), program.clone());
         let call = spawn_blocking(move || {
             let mut process = process.map_or_else(|| Process::start(&program), Ok)?;
-            anyhow::Ok((process.call(&command)?, process))
+            anyhow::Ok((process.measure(&command)?, process))
         });
-        let (line, process) = call.await??;
-        let (records, seconds) =
-            parse_result(&line).with_context(|| format!("invalid result '{line}'"))?;
+        let ((records, seconds), process) = call.await??;
         running.insert(client, process);
         ensure!(records > 0, "no record was acknowledged in {seconds} s");
         let bytes = records * u64::from(record_bytes);
@@ -80,15 +78,15 @@ fn parse_result(line: &str) -> Option<(u64, f64)> {
     Some((records.parse().ok()?, seconds.parse().ok()?))
 }
 
-/// A running producer program, which is killed on drop.
-struct Process {
+/// A running client program, which is killed on drop.
+pub(super) struct Process {
     child: Child,
     output: BufReader<ChildStdout>,
     version: String,
 }
 
 impl Process {
-    fn start(program: &Path) -> anyhow::Result<Self> {
+    pub(super) fn start(program: &Path) -> anyhow::Result<Self> {
         let child = Command::new(program).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         let mut child = child.with_context(|| format!("cannot run {}", program.display()))?;
         let output = BufReader::new(child.stdout.take().context("no standard output")?);
@@ -97,15 +95,17 @@ impl Process {
         Ok(process)
     }
 
-    fn call(&mut self, command: &str) -> anyhow::Result<String> {
+    /// Sends a command, and returns the records and seconds of its result.
+    pub(super) fn measure(&mut self, command: &str) -> anyhow::Result<(u64, f64)> {
         let input = self.child.stdin.as_mut().context("no standard input")?;
-        input.write_all(command.as_bytes()).context("the producer has exited")?;
-        self.read_line()
+        input.write_all(command.as_bytes()).context("the client has exited")?;
+        let line = self.read_line()?;
+        parse_result(&line).with_context(|| format!("invalid result '{line}'"))
     }
 
     fn read_line(&mut self) -> anyhow::Result<String> {
         let mut line = String::new();
-        ensure!(self.output.read_line(&mut line)? > 0, "the producer exited; see its error above");
+        ensure!(self.output.read_line(&mut line)? > 0, "the client exited; see its error above");
         Ok(line.trim_end().to_owned())
     }
 }

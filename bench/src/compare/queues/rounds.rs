@@ -1,0 +1,84 @@
+//! Lets the sides take turns, and summarises their results.
+
+use std::fmt;
+use std::time::Duration;
+
+use anyhow::Context;
+
+use crate::compare::table::Spread;
+use crate::compare::wait_until_idle;
+use crate::processes::Processes;
+
+/// How often, and for how long, each side is measured.
+pub(super) struct Rounds {
+    pub(super) count: u32,
+    pub(super) turn: Duration,
+    /// Every server of the run. A turn starts when they are idle.
+    pub(super) servers: Processes,
+}
+
+impl Rounds {
+    /// Calls `measure` with each side's index in each round, and returns the results by side and
+    /// round. Round 0 is the warm-up, and is left out.
+    pub(super) async fn take_turns<T: fmt::Debug>(
+        &self,
+        names: &[&str],
+        mut measure: impl AsyncFnMut(usize, u32) -> anyhow::Result<T>,
+    ) -> anyhow::Result<Vec<Vec<T>>> {
+        let mut results: Vec<Vec<T>> = names.iter().map(|_| Vec::new()).collect();
+        for round in 0..=self.count {
+            // Rotate the starting side each round, to spread ordering effects.
+            for side in (0..names.len()).map(|turn| (turn + round as usize) % names.len()) {
+                wait_until_idle(&self.servers).await;
+                let label = format!("round {round}, {}", names[side]);
+                let result = measure(side, round).await.with_context(|| label.clone())?;
+                eprintln!("{label}: {result:.2?}");
+                if round > 0 {
+                    results[side].push(result);
+                }
+            }
+        }
+        Ok(results)
+    }
+}
+
+impl fmt::Display for Rounds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "median (range) of {} rounds", self.count)
+    }
+}
+
+/// Formats each side's `metric` with `digits` decimals, and the ratio of the first side's to it.
+/// Ratios are taken within a round, so that they hold when the machine's speed drifts.
+pub(super) fn table<T>(
+    heading: &str,
+    digits: usize,
+    names: &[&str],
+    results: &[Vec<T>],
+    metric: impl Fn(&T) -> f64,
+) -> String {
+    let mut text = format!("| | {heading} | first row / this row |\n| --- | ---: | ---: |\n");
+    for (index, (name, own)) in names.iter().zip(results).enumerate() {
+        let values = Spread::text(Spread::from_values(own.iter().map(&metric)), digits);
+        let ratios = results[0].iter().zip(own).map(|(first, own)| metric(first) / metric(own));
+        let ratios = Spread::text(Spread::from_values(ratios).filter(|_| index > 0), 2);
+        text += &format!("| {name} | {values} | {ratios} |\n");
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ratios_pair_the_results_of_one_round() {
+        let results = [vec![10.0, 40.0, 90.0], vec![10.0, 20.0, 10.0]];
+        let text = table("events/s", 0, &["a", "b"], &results, |rate| *rate);
+        let rows: Vec<&str> = text.lines().skip(2).collect();
+        assert_eq!(
+            rows,
+            ["| a | 40 (10 to 90) |  |", "| b | 10 (10 to 20) | 2.00 (1.00 to 9.00) |"]
+        );
+    }
+}

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 
-use super::peer::{Ack, Driver, Peer, Publisher, Values};
+use super::peer::{Ack, Driver, Peer, Publisher, TIMEOUT, Values};
 use super::{Server, Side};
 use crate::env::Clock;
 
@@ -41,7 +41,10 @@ pub(super) async fn connect(server: &Server, sides: &mut Vec<Box<dyn Side>>) -> 
 }
 
 pub(super) async fn context(addresses: &[String]) -> anyhow::Result<jetstream::Context> {
-    Ok(jetstream::new(async_nats::connect(addresses.to_vec()).await?))
+    let mut context = jetstream::new(async_nats::connect(addresses.to_vec()).await?);
+    // A server that syncs can fall behind by more than the default of 5 s.
+    context.set_timeout(TIMEOUT);
+    Ok(context)
 }
 
 impl Nats {

@@ -88,25 +88,22 @@ pub(crate) async fn run(args: &QueuesArgs) -> anyhow::Result<()> {
         count: args.rounds,
         turn: Duration::from_secs(args.seconds),
         servers: Processes::from_pids(&pids),
+        has_failed: false.into(),
     };
     let is_selected = |it: &&Measurement| args.only.is_empty() || args.only.contains(it);
-    let mut failed = 0;
     for measurement in Measurement::value_variants().iter().filter(is_selected) {
-        let outcome = match measurement {
-            Measurement::Backlog => backlog::measure(&args.servers, &rounds, args.backlog).await,
-            Measurement::Latency => measure_latency(&sides, &rounds).await,
-            Measurement::Rate => measure_rate(&sides, &rounds, args.events).await,
-        };
-        match outcome {
-            Ok(text) => println!("{text}"),
-            // One failure must not waste the other measurements.
-            Err(error) => {
-                eprintln!("{measurement:?} FAILED: {error:#}");
-                failed += 1;
+        match measurement {
+            Measurement::Backlog => {
+                match backlog::measure(&args.servers, &rounds, args.backlog).await {
+                    Ok(text) => println!("{text}"),
+                    Err(error) => rounds.report_failure("backlog", &error),
+                }
             }
+            Measurement::Latency => println!("{}", measure_latency(&sides, &rounds).await),
+            Measurement::Rate => println!("{}", measure_rate(&sides, &rounds, args.events).await),
         }
     }
-    ensure!(failed == 0, "{failed} measurements failed; see the errors above");
+    ensure!(!rounds.has_failed.get(), "the results are incomplete; see the errors above");
     Ok(())
 }
 
@@ -127,11 +124,7 @@ async fn connect(server: &Server, args: &QueuesArgs) -> anyhow::Result<QueueSide
     Ok(QueueSide::Rust(Peer::new(name, "synced", &server.pids, Queues(driver))))
 }
 
-async fn measure_rate(
-    sides: &[QueueSide],
-    rounds: &Rounds,
-    events_max: u32,
-) -> anyhow::Result<String> {
+async fn measure_rate(sides: &[QueueSide], rounds: &Rounds, events_max: u32) -> String {
     let names = sides.iter().map(|side| match side {
         QueueSide::Rust(peer) => peer.name(),
         QueueSide::Java(groups) => groups.name,
@@ -145,15 +138,15 @@ async fn measure_rate(
             QueueSide::Java(groups) => groups.rate(&queue, rounds.turn, events_max, round == 0),
         }
     };
-    let rates = rounds.take_turns(&names, measure).await?;
-    Ok(format!(
+    let rates = rounds.take_turns(&names, measure).await;
+    format!(
         "Events of {EVENT_BYTES} bytes, received and acknowledged by {WORKERS} workers that hold \
          up to {PREFETCH} each; {rounds}\n\n{}",
         table("events/s", 0, &names, &rates, |rate| *rate),
-    ))
+    )
 }
 
-async fn measure_latency(sides: &[QueueSide], rounds: &Rounds) -> anyhow::Result<String> {
+async fn measure_latency(sides: &[QueueSide], rounds: &Rounds) -> String {
     let peers = sides.iter().filter_map(|side| match side {
         QueueSide::Rust(peer) => Some(peer),
         QueueSide::Java(_) => None,
@@ -166,10 +159,10 @@ async fn measure_latency(sides: &[QueueSide], rounds: &Rounds) -> anyhow::Result
         let delivery = measured.end_to_end.context("nothing was delivered")?;
         Ok([delivery.p50, delivery.p99].map(|us| us as f64 / 1_000.0))
     };
-    let latencies = rounds.take_turns(&names, measure).await?;
-    Ok(format!(
+    let latencies = rounds.take_turns(&names, measure).await;
+    format!(
         "From publish to delivery at {LATENCY_EVENTS_PER_S} events/s; {rounds}\n\n{}\n{}",
         table("p50, ms", 2, &names, &latencies, |[p50, _]| *p50),
         table("p99, ms", 2, &names, &latencies, |[_, p99]| *p99),
-    ))
+    )
 }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use futures::future::try_join_all;
 
 use super::rounds::{Rounds, table};
@@ -92,7 +92,8 @@ pub(super) async fn measure(
     let names = [long_name.as_str(), "no backlog"];
     let queues = [&mut long, &mut short];
     let measure = async |side: usize, _round| queues[side].rate(rounds.turn).await;
-    let rates = rounds.take_turns(&names, measure).await?;
+    let rates = rounds.take_turns(&names, measure).await;
+    ensure!(!rounds.has_failed.get(), "the queues are in an unknown state");
 
     let (elapsed, usage) = observe(&server.pids, long.drain(backlog.into())).await;
     let whole_rate = f64::from(backlog) / elapsed?.as_secs_f64();

@@ -1,9 +1,8 @@
 //! Lets the sides take turns, and summarises their results.
 
+use std::cell::Cell;
 use std::fmt;
 use std::time::Duration;
-
-use anyhow::Context;
 
 use crate::compare::table::Spread;
 use crate::compare::wait_until_idle;
@@ -15,30 +14,46 @@ pub(super) struct Rounds {
     pub(super) turn: Duration,
     /// Every server of the run. A turn starts when they are idle.
     pub(super) servers: Processes,
+    pub(super) has_failed: Cell<bool>,
 }
 
 impl Rounds {
+    /// Reports an error without stopping: one failure must not waste a long run.
+    pub(super) fn report_failure(&self, what: &str, error: &anyhow::Error) {
+        eprintln!("{what} FAILED: {error:#}");
+        self.has_failed.set(true);
+    }
+
     /// Calls `measure` with each side's index in each round, and returns the results by side and
-    /// round. Round 0 is the warm-up, and is left out.
+    /// round. Round 0 is the warm-up, and is left out. A side that fails takes no more turns.
     pub(super) async fn take_turns<T: fmt::Debug>(
         &self,
         names: &[&str],
         mut measure: impl AsyncFnMut(usize, u32) -> anyhow::Result<T>,
-    ) -> anyhow::Result<Vec<Vec<T>>> {
+    ) -> Vec<Vec<T>> {
         let mut results: Vec<Vec<T>> = names.iter().map(|_| Vec::new()).collect();
+        let mut has_failed = vec![false; names.len()];
         for round in 0..=self.count {
             // Rotate the starting side each round, to spread ordering effects.
             for side in (0..names.len()).map(|turn| (turn + round as usize) % names.len()) {
+                if has_failed[side] {
+                    continue;
+                }
                 wait_until_idle(&self.servers).await;
                 let label = format!("round {round}, {}", names[side]);
-                let result = measure(side, round).await.with_context(|| label.clone())?;
-                eprintln!("{label}: {result:.2?}");
-                if round > 0 {
-                    results[side].push(result);
+                match measure(side, round).await {
+                    Ok(result) => {
+                        eprintln!("{label}: {result:.2?}");
+                        results[side].extend((round > 0).then_some(result));
+                    }
+                    Err(error) => {
+                        self.report_failure(&label, &error);
+                        has_failed[side] = true;
+                    }
                 }
             }
         }
-        Ok(results)
+        results
     }
 }
 

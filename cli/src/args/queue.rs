@@ -24,7 +24,8 @@ pub(crate) enum Queue {
         /// The topic whose events the queue delivers.
         #[arg(long)]
         topic: String,
-        /// The first message to deliver: start, end, an offset, or @TIME.
+        /// The first message to deliver: start, end, an offset, or @TIME. A position outside the log
+        /// means its nearer end.
         #[arg(long, value_name = "POSITION", default_value = "start")]
         from: Position,
         /// Succeed without a change if the topic already has this queue.
@@ -82,7 +83,8 @@ pub(crate) enum Queue {
     Seek {
         /// Queue name.
         name: String,
-        /// The first message to deliver: start, end, an offset, or @TIME.
+        /// The first message to deliver: start, end, an offset, or @TIME. A position outside the log
+        /// means its nearer end.
         #[arg(long, value_name = "POSITION")]
         to: Position,
         /// Only this partition. An offset needs it, unless the topic has one partition.

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use highwater_broker::env::spawn_thread;
 use highwater_broker::{BrokerOptions, config::Config};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -19,11 +20,20 @@ struct Process {
     runtime: Option<Runtime>,
 }
 
+impl Process {
+    /// Returns whether the runtime was still running.
+    fn shut_down_runtime(&mut self) -> bool {
+        // Blocking on a runtime's shutdown from inside another runtime panics.
+        self.runtime.take().map(Runtime::shutdown_background).is_some()
+    }
+}
+
 impl Drop for Process {
     fn drop(&mut self) {
-        if let Some(runtime) = self.runtime.take() {
-            // Blocking on a runtime's shutdown from inside another runtime panics.
-            runtime.shutdown_background();
+        if self.shut_down_runtime() {
+            // The broker's own threads would otherwise keep ticking through all later tests.
+            let broker = Arc::clone(&self.broker);
+            let _ = spawn_thread("abandon", move || broker.abandon());
         }
     }
 }
@@ -111,8 +121,9 @@ impl Node {
     /// Stops the broker gracefully.
     pub(crate) async fn stop(&self) {
         let process = self.process.lock().await.take();
-        if let Some(process) = process {
+        if let Some(mut process) = process {
             soon("stopping a broker", process.broker.stop()).await;
+            process.shut_down_runtime();
             self.listening.send_replace(None);
         }
     }
@@ -137,9 +148,7 @@ impl Node {
         self.listening.send_replace(None);
         // A real kill would also close the connections that the proxy holds open.
         self.faults.cut();
-        if let Some(runtime) = process.runtime.take() {
-            runtime.shutdown_background();
-        }
+        process.shut_down_runtime();
         // Leftover threads would write to the same files as the restarted broker.
         let ending = tokio::task::spawn_blocking(move || process.broker.abandon());
         if let Err(error) = soon("stopping a broker's threads", ending).await {

@@ -37,11 +37,20 @@ struct TestNode {
     internal_address: String,
 }
 
-impl Drop for TestNode {
-    fn drop(&mut self) {
+impl TestNode {
+    fn kill(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
+        if let Some(broker) = self.broker.take() {
+            highwater_broker::env::spawn_thread("abandon", move || broker.abandon()).unwrap();
+        }
+    }
+}
+
+impl Drop for TestNode {
+    fn drop(&mut self) {
+        self.kill();
     }
 }
 
@@ -105,10 +114,7 @@ impl Cluster {
     /// Crashes a node: its connections break, new ones are refused, and its files are left as they
     /// are.
     fn kill(&mut self, index: usize) {
-        if let Some(runtime) = self.nodes[index].runtime.take() {
-            runtime.shutdown_background();
-        }
-        self.nodes[index].broker = None;
+        self.nodes[index].kill();
     }
 
     /// Returns the index of the node that leads a partition.

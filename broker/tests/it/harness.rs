@@ -85,7 +85,7 @@ impl TestBroker {
         change(&mut config);
         let broker = Broker::start(config).await.unwrap();
         let until_the_test_ends = AbandonOnDrop(broker.node().clone());
-        tokio::spawn(async move {
+        tokio::runtime::Handle::current().spawn(async move {
             let _guard = until_the_test_ends;
             std::future::pending::<()>().await;
         });

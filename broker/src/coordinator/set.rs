@@ -107,14 +107,11 @@ impl<M: StateMachine> Coordinators<M> {
         call(&self.queue_for(key).await?, command).await
     }
 
-    /// Returns the node that a Kafka client should try as the coordinator of `key`.
-    ///
-    /// During an election that is this node, whose `NOT_COORDINATOR` makes the client ask again.
-    /// After three lookups that fail, librdkafka's `send_offsets_to_transaction` hangs for good.
+    /// Returns the node that coordinates `key`.
     pub(crate) async fn find(&self, key: &str) -> Result<NodeId, BrokerError> {
         match self.queue_for(key).await {
             Ok(_) => Ok(self.node.id()),
-            Err(BrokerError::NotCoordinator { leader }) => Ok(leader.unwrap_or(self.node.id())),
+            Err(BrokerError::NotCoordinator { leader: Some(leader) }) => Ok(leader),
             Err(error) => Err(error),
         }
     }

@@ -10,6 +10,11 @@ use crate::groups::MemberName;
 use crate::groups::classic::{ClassicError, JoinRequest, JoinResponse, Reply, SyncResponse};
 use crate::service::JoinError;
 
+/// FindCoordinator waits for an election, because librdkafka's `send_offsets_to_transaction` hangs
+/// after three lookups have failed.
+const LOOKUP_RETRIES_MAX: u32 = 30;
+const LOOKUP_BACKOFF: Duration = Duration::from_millis(50);
+
 /// The coordinator key type of groups, the only one that is supported.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -35,8 +40,15 @@ impl Kafka {
         let kind = if version >= 1 { body.i8()? } else { GROUP };
         let keys = if version >= 4 { body.list(Reader::string)? } else { first };
         let mut results = Vec::with_capacity(keys.len());
+        let mut retries = 0;
         for key in keys {
-            results.push(self.coordinator(kind, key).await);
+            let mut result = self.coordinator(kind, key).await;
+            while result.code == errors::COORDINATOR_NOT_AVAILABLE && retries < LOOKUP_RETRIES_MAX {
+                retries += 1;
+                tokio::time::sleep(LOOKUP_BACKOFF).await;
+                result = self.coordinator(kind, result.key).await;
+            }
+            results.push(result);
         }
         if version >= 1 {
             out.i32(0);

@@ -100,8 +100,9 @@ async fn open_transaction_survives_the_loss_of_its_coordinator_and_leaders() {
     cluster.nodes.stop_all().await;
 }
 
+/// A librdkafka consumer gives up if the node that was named rejects its OffsetFetch.
 #[tokio::test(flavor = "multi_thread")]
-async fn coordinator_lookup_succeeds_during_an_election() {
+async fn coordinator_lookup_names_no_node_while_there_is_no_leader() {
     let mut cluster = Cluster::start(3).await;
     let lookup = FindCoordinatorRequest::default().with_key(text("billing"));
     cluster.client.expect(3, &lookup, OK).await;
@@ -114,7 +115,8 @@ async fn coordinator_lookup_succeeds_during_an_election() {
             && node.leader_of(raft_group).is_none()
     })
     .await;
-    assert_eq!(cluster.connect(remaining).await.try_call(3, &lookup).await, OK);
+    let code = cluster.connect(remaining).await.try_call(3, &lookup).await;
+    assert_eq!(code, COORDINATOR_NOT_AVAILABLE);
     cluster.nodes.stop_all().await;
 }
 

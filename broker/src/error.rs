@@ -6,6 +6,7 @@ mod capacity;
 mod condition;
 mod file_access;
 mod queue;
+mod schema;
 mod transaction;
 
 use highwater_proto::batch::BatchError;
@@ -15,6 +16,7 @@ pub(crate) use self::capacity::CapacityLimit;
 pub use self::condition::ConditionError;
 pub(crate) use self::file_access::{data_dir_advice, read_advice};
 pub use self::queue::QueueErrorKind;
+pub use self::schema::SchemaErrorKind;
 pub use self::transaction::TransactionErrorKind;
 use crate::ids::NodeId;
 
@@ -119,6 +121,14 @@ pub enum BrokerError {
     Queue {
         /// The kind of failure.
         kind: QueueErrorKind,
+        /// What failed, and what to do.
+        why: String,
+    },
+    /// A request to the schema registry failed.
+    #[error("{why}")]
+    Schema {
+        /// The kind of failure.
+        kind: SchemaErrorKind,
         /// What failed, and what to do.
         why: String,
     },
@@ -325,6 +335,7 @@ impl BrokerError {
             Self::Condition(error) => error.reason(),
             Self::Transaction { kind, .. } => kind.reason(),
             Self::Queue { kind, .. } => kind.reason(),
+            Self::Schema { kind, .. } => kind.reason(),
             Self::UnknownSchedule { .. } => "UNKNOWN_SCHEDULE",
             Self::TooLate { .. } => "TOO_LATE",
             Self::BeyondHorizon { .. } => "BEYOND_HORIZON",

@@ -26,6 +26,7 @@ pub mod queue;
 pub mod quota_mask;
 pub mod responder;
 pub mod schedule;
+pub mod schema;
 pub mod stall;
 pub mod transaction;
 pub mod typed;

@@ -21,6 +21,9 @@ pub(super) fn code(reason: &str) -> Code {
         | "UNKNOWN_INSTANCE"
         | "UNKNOWN_QUEUE"
         | "UNKNOWN_SCHEDULE"
+        | "UNKNOWN_SUBJECT"
+        | "UNKNOWN_SCHEMA"
+        | "UNKNOWN_SCHEMA_VERSION"
         | "UNKNOWN_TRANSACTION" => Code::NotFound,
         "TRANSACTION_ABORTED" => Code::Aborted,
         "TOPIC_EXISTS" | "QUEUE_EXISTS" | "ID_REUSED" => Code::AlreadyExists,
@@ -29,6 +32,10 @@ pub(super) fn code(reason: &str) -> Code {
         | "INVALID_ARGUMENT"
         | "SEVERAL_PARTITIONS"
         | "BEYOND_HORIZON"
+        | "INVALID_SCHEMA"
+        | "INVALID_SCHEMA_VERSION"
+        | "INVALID_SUBJECT"
+        | "SCHEMA_TOO_LARGE"
         | "INVALID_TRANSACTION_TIMEOUT" => Code::InvalidArgument,
         "OFFSET_OUT_OF_RANGE" => Code::OutOfRange,
         "TOPIC_ID_MISMATCH"
@@ -42,6 +49,13 @@ pub(super) fn code(reason: &str) -> Code {
         | "WRITER_FENCED"
         | "UNKNOWN_FENCE"
         | "TOO_LATE"
+        | "INCOMPATIBLE_SCHEMA"
+        | "SUBJECT_DELETED"
+        | "SUBJECT_NOT_DELETED"
+        | "SCHEMA_VERSION_DELETED"
+        | "SCHEMA_VERSION_NOT_DELETED"
+        | "SCHEMA_OPERATION_NOT_PERMITTED"
+        | "SCHEMA_REFERENCED"
         | "GROUP_NOT_EMPTY"
         | "INVALID_TRANSACTION_STATE"
         | "MEMBER_FENCED" => Code::FailedPrecondition,

@@ -1245,6 +1245,140 @@ pub struct AppendRelayedResponse {
     #[prost(int32, optional, tag = "1")]
     pub expected_sequence: ::core::option::Option<i32>,
 }
+/// The value of the key `schema/ID`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredSchema {
+    /// Its text is as the registry prints it, and its references have explicit versions.
+    #[prost(message, optional, tag = "1")]
+    pub definition: ::core::option::Option<super::super::v1::SchemaDefinition>,
+    /// 16 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub guid: ::prost::bytes::Bytes,
+    /// Whether its last version was deleted permanently. Only `guid` and `digest` remain, so that an
+    /// import cannot give the ID to another schema.
+    #[prost(bool, tag = "3")]
+    pub is_removed: bool,
+    /// The first 16 bytes of the SHA-256 of `definition`.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub digest: ::prost::bytes::Bytes,
+    /// The same for the normalized definition.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub normalized_digest: ::prost::bytes::Bytes,
+}
+/// The value of the key `version/VERSION/SUBJECT`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredSchemaVersion {
+    /// The schema's ID.
+    #[prost(int32, tag = "1")]
+    pub id: i32,
+    /// Whether the version is soft-deleted.
+    #[prost(bool, tag = "2")]
+    pub is_deleted: bool,
+}
+/// The value of the key `highest-id`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredHighestSchemaId {
+    /// The highest ID that was ever assigned or imported.
+    #[prost(int32, tag = "1")]
+    pub id: i32,
+}
+/// A registration whose schema the sending node has parsed and checked.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckedRegistration {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The schema. Its GUID is the imported one, or its digest.
+    #[prost(message, optional, tag = "2")]
+    pub schema: ::core::option::Option<StoredSchema>,
+    /// Whether the request asked for normalization.
+    #[prost(bool, tag = "3")]
+    pub normalize: bool,
+    /// The ID to import.
+    #[prost(int32, optional, tag = "4")]
+    pub id: ::core::option::Option<i32>,
+    /// The requested version.
+    #[prost(int32, optional, tag = "5")]
+    pub version: ::core::option::Option<i32>,
+    /// A digest of the state that the check depended on: the compatibility level, the versions that
+    /// were compared, and the schemas that the references named.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub precondition: ::prost::bytes::Bytes,
+}
+/// An authorized request for the leader of `__schemas`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CallSchemaRegistryRequest {
+    /// The operation.
+    #[prost(oneof = "call_schema_registry_request::Request", tags = "1, 2, 3, 4")]
+    pub request: ::core::option::Option<call_schema_registry_request::Request>,
+}
+/// Nested message and enum types in `CallSchemaRegistryRequest`.
+pub mod call_schema_registry_request {
+    /// The operation.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Request {
+        /// Adds a version.
+        #[prost(message, tag = "1")]
+        Register(super::CheckedRegistration),
+        /// Deletes versions.
+        #[prost(message, tag = "2")]
+        Delete(super::super::super::v1::SchemaServiceDeleteRequest),
+        /// Changes settings.
+        #[prost(message, tag = "3")]
+        UpdateSettings(super::super::super::v1::SchemaServiceUpdateSettingsRequest),
+        /// Returns the committed records from an offset.
+        #[prost(message, tag = "4")]
+        Follow(super::FollowSchemas),
+    }
+}
+/// Requests the records of `__schemas` that a node has not applied yet.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FollowSchemas {
+    /// The first offset.
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    /// How long the leader may wait for a record.
+    #[prost(uint32, tag = "2")]
+    pub wait_ms: u32,
+}
+/// One record of `__schemas`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaRecord {
+    /// The key.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// The value; absent in a tombstone.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+}
+/// The leader's response.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CallSchemaRegistryResponse {
+    /// A write's records, or the records that were committed when `follow` arrived, end before this
+    /// offset.
+    #[prost(uint64, tag = "1")]
+    pub end_offset: u64,
+    /// For `register`: the state has changed since the check, and nothing was written.
+    #[prost(bool, tag = "2")]
+    pub is_stale: bool,
+    /// For `register`: the version, without its text.
+    #[prost(message, optional, tag = "3")]
+    pub registered: ::core::option::Option<
+        super::super::v1::SchemaServiceRegisterResponse,
+    >,
+    /// For `delete`: the versions.
+    #[prost(int32, repeated, tag = "4")]
+    pub deleted: ::prost::alloc::vec::Vec<i32>,
+    /// For `update_settings`: the settings before the change.
+    #[prost(message, optional, tag = "5")]
+    pub previous_settings: ::core::option::Option<super::super::v1::SchemaSettings>,
+    /// For `follow`: the records.
+    #[prost(message, repeated, tag = "6")]
+    pub records: ::prost::alloc::vec::Vec<SchemaRecord>,
+    /// For `follow`: the offset to request next.
+    #[prost(uint64, tag = "7")]
+    pub next_offset: u64,
+}
 /// Requests a node's statistics.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetStatisticsRequest {}
@@ -3659,6 +3793,36 @@ pub mod node_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Calls the schema registry's leader on this node. Requires feature level 6.
+        pub async fn call_schema_registry(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CallSchemaRegistryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CallSchemaRegistryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.internal.v1.NodeService/CallSchemaRegistry",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "highwater.internal.v1.NodeService",
+                        "CallSchemaRegistry",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Appends a relay's batch to a partition that this node leads. Requires feature level 6.
         pub async fn append_relayed(
             &mut self,
@@ -4214,6 +4378,14 @@ pub mod node_service_server {
             request: tonic::Request<super::CallScheduleCoordinatorRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CallScheduleCoordinatorResponse>,
+            tonic::Status,
+        >;
+        /// Calls the schema registry's leader on this node. Requires feature level 6.
+        async fn call_schema_registry(
+            &self,
+            request: tonic::Request<super::CallSchemaRegistryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CallSchemaRegistryResponse>,
             tonic::Status,
         >;
         /// Appends a relay's batch to a partition that this node leads. Requires feature level 6.
@@ -5711,6 +5883,52 @@ pub mod node_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CallScheduleCoordinatorSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.internal.v1.NodeService/CallSchemaRegistry" => {
+                    #[allow(non_camel_case_types)]
+                    struct CallSchemaRegistrySvc<T: NodeService>(pub Arc<T>);
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<super::CallSchemaRegistryRequest>
+                    for CallSchemaRegistrySvc<T> {
+                        type Response = super::CallSchemaRegistryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CallSchemaRegistryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeService>::call_schema_registry(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CallSchemaRegistrySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -13127,6 +13127,1557 @@ pub mod schedule_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// A schema that another schema uses.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaReference {
+    /// An Avro type's full name, a Protobuf import path, or the URL in a JSON Schema `$ref`.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The subject that has the schema.
+    #[prost(string, tag = "2")]
+    pub subject: ::prost::alloc::string::String,
+    /// The version of that subject. In a request, -1 means the latest.
+    #[prost(int32, tag = "3")]
+    pub version: i32,
+}
+/// The contents of a schema. Equal definitions have the same ID in every subject.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaDefinition {
+    /// The language.
+    #[prost(enumeration = "SchemaType", tag = "1")]
+    pub r#type: i32,
+    /// The schema, of at most 1 MiB. Protobuf is source text or a base64 FileDescriptorProto.
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
+    /// The schemas that it uses.
+    #[prost(message, repeated, tag = "3")]
+    pub references: ::prost::alloc::vec::Vec<SchemaReference>,
+    /// A JSON object that the registry stores and returns; empty if there is none.
+    #[prost(string, tag = "4")]
+    pub metadata: ::prost::alloc::string::String,
+}
+/// A registered schema, as one version of one subject.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaVersion {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// Its version in the subject, from 1.
+    #[prost(int32, tag = "2")]
+    pub version: i32,
+    /// The ID that events carry. It never identifies another schema.
+    #[prost(int32, tag = "3")]
+    pub id: i32,
+    /// The schema's UUID, in lower case with hyphens. Events can carry it in a header instead.
+    #[prost(string, tag = "4")]
+    pub guid: ::prost::alloc::string::String,
+    /// The schema. In a list without `include_text`, only its type is set.
+    #[prost(message, optional, tag = "5")]
+    pub definition: ::core::option::Option<SchemaDefinition>,
+    /// Whether the version is soft-deleted.
+    #[prost(bool, tag = "6")]
+    pub is_deleted: bool,
+}
+/// The settings of a subject or of the whole registry.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaSettings {
+    /// The compatibility level.
+    #[prost(enumeration = "CompatibilityLevel", tag = "1")]
+    pub compatibility: i32,
+    /// The mode.
+    #[prost(enumeration = "SchemaMode", tag = "2")]
+    pub mode: i32,
+    /// Whether every registration and lookup normalizes its schema.
+    #[prost(bool, optional, tag = "3")]
+    pub normalize: ::core::option::Option<bool>,
+}
+/// A summary of a subject.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Subject {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The number of its versions that the request's filter includes.
+    #[prost(uint32, tag = "2")]
+    pub versions: u32,
+    /// The highest of those versions, without its text. Absent if the subject only has settings.
+    #[prost(message, optional, tag = "3")]
+    pub latest: ::core::option::Option<SchemaVersion>,
+    /// The settings that the subject has of its own.
+    #[prost(message, optional, tag = "4")]
+    pub settings: ::core::option::Option<SchemaSettings>,
+}
+/// Registers a schema.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaServiceRegisterRequest {
+    /// The subject, which is created if necessary: 1 to 255 bytes, without control characters.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The schema.
+    #[prost(message, optional, tag = "2")]
+    pub definition: ::core::option::Option<SchemaDefinition>,
+    /// Whether to sort the elements whose order has no meaning.
+    #[prost(bool, tag = "3")]
+    pub normalize: bool,
+    /// In IMPORT mode: the ID, which is required.
+    #[prost(int32, optional, tag = "4")]
+    pub id: ::core::option::Option<i32>,
+    /// In IMPORT mode: the version; by default, the next. In other modes it must be the next.
+    #[prost(int32, optional, tag = "5")]
+    pub version: ::core::option::Option<i32>,
+    /// In IMPORT mode: the GUID that the schema had in its former registry.
+    #[prost(string, tag = "6")]
+    pub guid: ::prost::alloc::string::String,
+}
+/// The result of a registration.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaServiceRegisterResponse {
+    /// The new or existing version.
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<SchemaVersion>,
+    /// Whether this request added the version.
+    #[prost(bool, tag = "2")]
+    pub is_new: bool,
+}
+/// Finds a schema in a subject.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaServiceLookupRequest {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The schema.
+    #[prost(message, optional, tag = "2")]
+    pub definition: ::core::option::Option<SchemaDefinition>,
+    /// Whether to ignore the order of elements whose order has no meaning.
+    #[prost(bool, tag = "3")]
+    pub normalize: bool,
+    /// Whether soft-deleted versions are searched too.
+    #[prost(bool, tag = "4")]
+    pub include_deleted: bool,
+    /// Whether to return Protobuf as a base64 FileDescriptorProto.
+    #[prost(bool, tag = "5")]
+    pub serialized: bool,
+}
+/// The result of a lookup.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaServiceLookupResponse {
+    /// The version that has the schema.
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<SchemaVersion>,
+}
+/// Checks a schema against a subject, at the subject's compatibility level.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaServiceCheckRequest {
+    /// The subject. Without `version`, every valid schema is compatible with an unknown subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The schema.
+    #[prost(message, optional, tag = "2")]
+    pub definition: ::core::option::Option<SchemaDefinition>,
+    /// The only version to check against; -1 means the latest. If absent, the check is that of a
+    /// registration.
+    #[prost(int32, optional, tag = "3")]
+    pub version: ::core::option::Option<i32>,
+    /// Whether to sort the elements whose order has no meaning.
+    #[prost(bool, tag = "4")]
+    pub normalize: bool,
+}
+/// The result of a check.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceCheckResponse {
+    /// Whether the schema is compatible.
+    #[prost(bool, tag = "1")]
+    pub is_compatible: bool,
+    /// One sentence for each incompatibility, with the field and the rule that it breaks.
+    #[prost(string, repeated, tag = "2")]
+    pub messages: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The level that was applied.
+    #[prost(enumeration = "CompatibilityLevel", tag = "3")]
+    pub compatibility: i32,
+}
+/// Requests a schema by what an event carries.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceGetSchemaRequest {
+    /// Whether to return Protobuf as a base64 FileDescriptorProto.
+    #[prost(bool, tag = "3")]
+    pub serialized: bool,
+    /// The schema's identifier; required.
+    #[prost(oneof = "schema_service_get_schema_request::Key", tags = "1, 2")]
+    pub key: ::core::option::Option<schema_service_get_schema_request::Key>,
+}
+/// Nested message and enum types in `SchemaServiceGetSchemaRequest`.
+pub mod schema_service_get_schema_request {
+    /// The schema's identifier; required.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Key {
+        /// Its ID.
+        #[prost(int32, tag = "1")]
+        Id(i32),
+        /// Its GUID.
+        #[prost(string, tag = "2")]
+        Guid(::prost::alloc::string::String),
+    }
+}
+/// A schema.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaServiceGetSchemaResponse {
+    /// One of the versions that have the schema and that the caller may read.
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<SchemaVersion>,
+}
+/// Requests one version of a subject.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceGetVersionRequest {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The version; -1 means the latest.
+    #[prost(int32, tag = "2")]
+    pub version: i32,
+    /// Whether the version may be soft-deleted.
+    #[prost(bool, tag = "3")]
+    pub include_deleted: bool,
+    /// Whether to return Protobuf as a base64 FileDescriptorProto.
+    #[prost(bool, tag = "4")]
+    pub serialized: bool,
+}
+/// One version of a subject.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaServiceGetVersionResponse {
+    /// The version.
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<SchemaVersion>,
+}
+/// Requests one page of subjects.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceListSubjectsRequest {
+    /// Only names that begin with this text.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    /// A subject is soft-deleted if all of its versions are.
+    #[prost(enumeration = "DeletedFilter", tag = "2")]
+    pub deleted: i32,
+    /// Whether to include subjects that have settings but no version that passes the filter.
+    #[prost(bool, tag = "3")]
+    pub include_settings_only: bool,
+    /// The previous response's `next_page_token`; empty for the first page.
+    #[prost(string, tag = "4")]
+    pub page_token: ::prost::alloc::string::String,
+}
+/// One page of subjects.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaServiceListSubjectsResponse {
+    /// A page may be short, or even empty, although more follow.
+    #[prost(message, repeated, tag = "1")]
+    pub subjects: ::prost::alloc::vec::Vec<Subject>,
+    /// Requests the next page; empty after the last one.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// Requests one page of versions.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceListVersionsRequest {
+    /// Whether soft-deleted versions are listed.
+    #[prost(enumeration = "DeletedFilter", tag = "5")]
+    pub deleted: i32,
+    /// Whether to list only each subject's highest version.
+    #[prost(bool, tag = "6")]
+    pub latest_only: bool,
+    /// Whether to return the whole definitions.
+    #[prost(bool, tag = "7")]
+    pub include_text: bool,
+    /// The previous response's `next_page_token`; empty for the first page.
+    #[prost(string, tag = "8")]
+    pub page_token: ::prost::alloc::string::String,
+    /// Which versions to list; by default, all.
+    #[prost(oneof = "schema_service_list_versions_request::Filter", tags = "1, 2, 3, 4")]
+    pub filter: ::core::option::Option<schema_service_list_versions_request::Filter>,
+}
+/// Nested message and enum types in `SchemaServiceListVersionsRequest`.
+pub mod schema_service_list_versions_request {
+    /// Which versions to list; by default, all.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Filter {
+        /// Those of one subject. Fails with UNKNOWN_SUBJECT if it has none.
+        #[prost(string, tag = "1")]
+        Subject(::prost::alloc::string::String),
+        /// Those of the subjects that begin with this text.
+        #[prost(string, tag = "2")]
+        Prefix(::prost::alloc::string::String),
+        /// Those that have this schema ID. Fails with UNKNOWN_SCHEMA if no schema has it.
+        #[prost(int32, tag = "3")]
+        Id(i32),
+        /// Those whose schemas refer to this subject and version. Its `name` is ignored.
+        #[prost(message, tag = "4")]
+        ReferringTo(super::SchemaReference),
+    }
+}
+/// One page of versions.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaServiceListVersionsResponse {
+    /// A page may be short, or even empty, although more follow.
+    #[prost(message, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<SchemaVersion>,
+    /// Requests the next page; empty after the last one.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// Deletes versions. A soft delete hides them from lists and checks, but their IDs still resolve.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceDeleteRequest {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The version; -1 means the latest. If absent, all versions and the subject's settings.
+    #[prost(int32, optional, tag = "2")]
+    pub version: ::core::option::Option<i32>,
+    /// Whether to remove versions that are already soft-deleted. Their events become unreadable.
+    #[prost(bool, tag = "3")]
+    pub permanent: bool,
+}
+/// The result of a deletion.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceDeleteResponse {
+    /// The deleted versions.
+    #[prost(int32, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<i32>,
+}
+/// Requests settings.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceGetSettingsRequest {
+    /// The subject; empty means the whole registry.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+}
+/// The settings of a subject or of the whole registry.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceGetSettingsResponse {
+    /// What has been set there.
+    #[prost(message, optional, tag = "1")]
+    pub own: ::core::option::Option<SchemaSettings>,
+    /// What applies there, with the registry's settings and the defaults filled in.
+    #[prost(message, optional, tag = "2")]
+    pub effective: ::core::option::Option<SchemaSettings>,
+}
+/// Changes settings. Absent fields stay as they are.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceUpdateSettingsRequest {
+    /// The subject; empty means the whole registry.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The new level. UNSPECIFIED removes it, and the `normalize` setting too.
+    #[prost(enumeration = "CompatibilityLevel", optional, tag = "2")]
+    pub compatibility: ::core::option::Option<i32>,
+    /// The new mode. UNSPECIFIED removes it.
+    #[prost(enumeration = "SchemaMode", optional, tag = "3")]
+    pub mode: ::core::option::Option<i32>,
+    /// Whether every registration and lookup normalizes its schema.
+    #[prost(bool, optional, tag = "4")]
+    pub normalize: ::core::option::Option<bool>,
+    /// Whether to allow IMPORT mode although there are versions.
+    #[prost(bool, tag = "5")]
+    pub force: bool,
+}
+/// The result of a change of settings.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaServiceUpdateSettingsResponse {
+    /// What had been set before.
+    #[prost(message, optional, tag = "1")]
+    pub previous: ::core::option::Option<SchemaSettings>,
+    /// What applies now.
+    #[prost(message, optional, tag = "2")]
+    pub effective: ::core::option::Option<SchemaSettings>,
+}
+/// The language of a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SchemaType {
+    /// In a request: Avro.
+    Unspecified = 0,
+    /// Apache Avro.
+    Avro = 1,
+    /// Protocol Buffers.
+    Protobuf = 2,
+    /// JSON Schema.
+    Json = 3,
+}
+impl SchemaType {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SCHEMA_TYPE_UNSPECIFIED",
+            Self::Avro => "SCHEMA_TYPE_AVRO",
+            Self::Protobuf => "SCHEMA_TYPE_PROTOBUF",
+            Self::Json => "SCHEMA_TYPE_JSON",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SCHEMA_TYPE_UNSPECIFIED" => Some(Self::Unspecified),
+            "SCHEMA_TYPE_AVRO" => Some(Self::Avro),
+            "SCHEMA_TYPE_PROTOBUF" => Some(Self::Protobuf),
+            "SCHEMA_TYPE_JSON" => Some(Self::Json),
+            _ => None,
+        }
+    }
+}
+/// What a new version must be compatible with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum CompatibilityLevel {
+    /// Not set.
+    Unspecified = 0,
+    /// Nothing is checked.
+    None = 1,
+    /// The new schema can read data written with the latest version.
+    Backward = 2,
+    /// The new schema can read data written with every version.
+    BackwardTransitive = 3,
+    /// The latest version can read data written with the new schema.
+    Forward = 4,
+    /// Every version can read data written with the new schema.
+    ForwardTransitive = 5,
+    /// Backward and forward.
+    Full = 6,
+    /// Backward and forward, with every version.
+    FullTransitive = 7,
+}
+impl CompatibilityLevel {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "COMPATIBILITY_LEVEL_UNSPECIFIED",
+            Self::None => "COMPATIBILITY_LEVEL_NONE",
+            Self::Backward => "COMPATIBILITY_LEVEL_BACKWARD",
+            Self::BackwardTransitive => "COMPATIBILITY_LEVEL_BACKWARD_TRANSITIVE",
+            Self::Forward => "COMPATIBILITY_LEVEL_FORWARD",
+            Self::ForwardTransitive => "COMPATIBILITY_LEVEL_FORWARD_TRANSITIVE",
+            Self::Full => "COMPATIBILITY_LEVEL_FULL",
+            Self::FullTransitive => "COMPATIBILITY_LEVEL_FULL_TRANSITIVE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "COMPATIBILITY_LEVEL_UNSPECIFIED" => Some(Self::Unspecified),
+            "COMPATIBILITY_LEVEL_NONE" => Some(Self::None),
+            "COMPATIBILITY_LEVEL_BACKWARD" => Some(Self::Backward),
+            "COMPATIBILITY_LEVEL_BACKWARD_TRANSITIVE" => Some(Self::BackwardTransitive),
+            "COMPATIBILITY_LEVEL_FORWARD" => Some(Self::Forward),
+            "COMPATIBILITY_LEVEL_FORWARD_TRANSITIVE" => Some(Self::ForwardTransitive),
+            "COMPATIBILITY_LEVEL_FULL" => Some(Self::Full),
+            "COMPATIBILITY_LEVEL_FULL_TRANSITIVE" => Some(Self::FullTransitive),
+            _ => None,
+        }
+    }
+}
+/// Which changes a subject accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SchemaMode {
+    /// Not set.
+    Unspecified = 0,
+    /// Versions can be registered and deleted.
+    Readwrite = 1,
+    /// Versions and the compatibility level cannot change.
+    Readonly = 2,
+    /// Registrations state their ID and version, and compatibility is not checked.
+    Import = 3,
+}
+impl SchemaMode {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SCHEMA_MODE_UNSPECIFIED",
+            Self::Readwrite => "SCHEMA_MODE_READWRITE",
+            Self::Readonly => "SCHEMA_MODE_READONLY",
+            Self::Import => "SCHEMA_MODE_IMPORT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SCHEMA_MODE_UNSPECIFIED" => Some(Self::Unspecified),
+            "SCHEMA_MODE_READWRITE" => Some(Self::Readwrite),
+            "SCHEMA_MODE_READONLY" => Some(Self::Readonly),
+            "SCHEMA_MODE_IMPORT" => Some(Self::Import),
+            _ => None,
+        }
+    }
+}
+/// Which versions a list includes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DeletedFilter {
+    /// Only those that are not deleted.
+    Unspecified = 0,
+    /// Soft-deleted ones too.
+    Include = 1,
+    /// Only soft-deleted ones.
+    Only = 2,
+}
+impl DeletedFilter {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DELETED_FILTER_UNSPECIFIED",
+            Self::Include => "DELETED_FILTER_INCLUDE",
+            Self::Only => "DELETED_FILTER_ONLY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DELETED_FILTER_UNSPECIFIED" => Some(Self::Unspecified),
+            "DELETED_FILTER_INCLUDE" => Some(Self::Include),
+            "DELETED_FILTER_ONLY" => Some(Self::Only),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod schema_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Manages schemas. Any node accepts every request. Requires feature level 6.
+    ///
+    /// The errors' reasons are UNKNOWN_SUBJECT, UNKNOWN_SCHEMA_VERSION, UNKNOWN_SCHEMA, SUBJECT_DELETED,
+    /// SUBJECT_NOT_DELETED, SCHEMA_VERSION_DELETED, SCHEMA_VERSION_NOT_DELETED, INCOMPATIBLE_SCHEMA,
+    /// INVALID_SCHEMA, INVALID_SCHEMA_VERSION, INVALID_SUBJECT, SCHEMA_OPERATION_NOT_PERMITTED,
+    /// SCHEMA_REFERENCED and SCHEMA_TOO_LARGE.
+    #[derive(Debug, Clone)]
+    pub struct SchemaServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl SchemaServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> SchemaServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> SchemaServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            SchemaServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Adds a schema to a subject as its next version, if it is compatible. If the subject already has
+        /// the schema, returns that version, so a retry is safe.
+        pub async fn register(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SchemaServiceRegisterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceRegisterResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/Register",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.SchemaService", "Register"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Finds the version of a subject that has a given schema.
+        pub async fn lookup(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SchemaServiceLookupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceLookupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/Lookup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.SchemaService", "Lookup"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Checks a schema's compatibility without registering it.
+        pub async fn check(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SchemaServiceCheckRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceCheckResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/Check",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.SchemaService", "Check"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns a schema by its ID or GUID, even if its versions are soft-deleted.
+        pub async fn get_schema(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SchemaServiceGetSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceGetSchemaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/GetSchema",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.SchemaService", "GetSchema"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns one version of a subject.
+        pub async fn get_version(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SchemaServiceGetVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceGetVersionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/GetVersion",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.SchemaService", "GetVersion"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the subjects that the caller may read, by name.
+        pub async fn list_subjects(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SchemaServiceListSubjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceListSubjectsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/ListSubjects",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.SchemaService", "ListSubjects"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists versions of the subjects that the caller may read, by subject and version.
+        pub async fn list_versions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SchemaServiceListVersionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceListVersionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/ListVersions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.SchemaService", "ListVersions"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a subject or one of its versions.
+        pub async fn delete(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SchemaServiceDeleteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceDeleteResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/Delete",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.SchemaService", "Delete"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the settings of a subject or of the whole registry.
+        pub async fn get_settings(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SchemaServiceGetSettingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceGetSettingsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/GetSettings",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.SchemaService", "GetSettings"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes the settings of a subject, which need not exist yet, or of the whole registry.
+        pub async fn update_settings(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SchemaServiceUpdateSettingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceUpdateSettingsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.SchemaService/UpdateSettings",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("highwater.v1.SchemaService", "UpdateSettings"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod schema_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with SchemaServiceServer.
+    #[async_trait]
+    pub trait SchemaService: std::marker::Send + std::marker::Sync + 'static {
+        /// Adds a schema to a subject as its next version, if it is compatible. If the subject already has
+        /// the schema, returns that version, so a retry is safe.
+        async fn register(
+            &self,
+            request: tonic::Request<super::SchemaServiceRegisterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceRegisterResponse>,
+            tonic::Status,
+        >;
+        /// Finds the version of a subject that has a given schema.
+        async fn lookup(
+            &self,
+            request: tonic::Request<super::SchemaServiceLookupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceLookupResponse>,
+            tonic::Status,
+        >;
+        /// Checks a schema's compatibility without registering it.
+        async fn check(
+            &self,
+            request: tonic::Request<super::SchemaServiceCheckRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceCheckResponse>,
+            tonic::Status,
+        >;
+        /// Returns a schema by its ID or GUID, even if its versions are soft-deleted.
+        async fn get_schema(
+            &self,
+            request: tonic::Request<super::SchemaServiceGetSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceGetSchemaResponse>,
+            tonic::Status,
+        >;
+        /// Returns one version of a subject.
+        async fn get_version(
+            &self,
+            request: tonic::Request<super::SchemaServiceGetVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceGetVersionResponse>,
+            tonic::Status,
+        >;
+        /// Lists the subjects that the caller may read, by name.
+        async fn list_subjects(
+            &self,
+            request: tonic::Request<super::SchemaServiceListSubjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceListSubjectsResponse>,
+            tonic::Status,
+        >;
+        /// Lists versions of the subjects that the caller may read, by subject and version.
+        async fn list_versions(
+            &self,
+            request: tonic::Request<super::SchemaServiceListVersionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceListVersionsResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a subject or one of its versions.
+        async fn delete(
+            &self,
+            request: tonic::Request<super::SchemaServiceDeleteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceDeleteResponse>,
+            tonic::Status,
+        >;
+        /// Returns the settings of a subject or of the whole registry.
+        async fn get_settings(
+            &self,
+            request: tonic::Request<super::SchemaServiceGetSettingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceGetSettingsResponse>,
+            tonic::Status,
+        >;
+        /// Changes the settings of a subject, which need not exist yet, or of the whole registry.
+        async fn update_settings(
+            &self,
+            request: tonic::Request<super::SchemaServiceUpdateSettingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SchemaServiceUpdateSettingsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Manages schemas. Any node accepts every request. Requires feature level 6.
+    ///
+    /// The errors' reasons are UNKNOWN_SUBJECT, UNKNOWN_SCHEMA_VERSION, UNKNOWN_SCHEMA, SUBJECT_DELETED,
+    /// SUBJECT_NOT_DELETED, SCHEMA_VERSION_DELETED, SCHEMA_VERSION_NOT_DELETED, INCOMPATIBLE_SCHEMA,
+    /// INVALID_SCHEMA, INVALID_SCHEMA_VERSION, INVALID_SUBJECT, SCHEMA_OPERATION_NOT_PERMITTED,
+    /// SCHEMA_REFERENCED and SCHEMA_TOO_LARGE.
+    #[derive(Debug)]
+    pub struct SchemaServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> SchemaServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for SchemaServiceServer<T>
+    where
+        T: SchemaService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/highwater.v1.SchemaService/Register" => {
+                    #[allow(non_camel_case_types)]
+                    struct RegisterSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::SchemaServiceRegisterRequest>
+                    for RegisterSvc<T> {
+                        type Response = super::SchemaServiceRegisterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SchemaServiceRegisterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::register(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RegisterSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.SchemaService/Lookup" => {
+                    #[allow(non_camel_case_types)]
+                    struct LookupSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::SchemaServiceLookupRequest>
+                    for LookupSvc<T> {
+                        type Response = super::SchemaServiceLookupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SchemaServiceLookupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::lookup(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LookupSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.SchemaService/Check" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::SchemaServiceCheckRequest>
+                    for CheckSvc<T> {
+                        type Response = super::SchemaServiceCheckResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SchemaServiceCheckRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::check(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.SchemaService/GetSchema" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSchemaSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::SchemaServiceGetSchemaRequest>
+                    for GetSchemaSvc<T> {
+                        type Response = super::SchemaServiceGetSchemaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SchemaServiceGetSchemaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::get_schema(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSchemaSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.SchemaService/GetVersion" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetVersionSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::SchemaServiceGetVersionRequest>
+                    for GetVersionSvc<T> {
+                        type Response = super::SchemaServiceGetVersionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::SchemaServiceGetVersionRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::get_version(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetVersionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.SchemaService/ListSubjects" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSubjectsSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<
+                        super::SchemaServiceListSubjectsRequest,
+                    > for ListSubjectsSvc<T> {
+                        type Response = super::SchemaServiceListSubjectsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::SchemaServiceListSubjectsRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::list_subjects(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSubjectsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.SchemaService/ListVersions" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListVersionsSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<
+                        super::SchemaServiceListVersionsRequest,
+                    > for ListVersionsSvc<T> {
+                        type Response = super::SchemaServiceListVersionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::SchemaServiceListVersionsRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::list_versions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListVersionsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.SchemaService/Delete" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::SchemaServiceDeleteRequest>
+                    for DeleteSvc<T> {
+                        type Response = super::SchemaServiceDeleteResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SchemaServiceDeleteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::delete(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.SchemaService/GetSettings" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSettingsSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::SchemaServiceGetSettingsRequest>
+                    for GetSettingsSvc<T> {
+                        type Response = super::SchemaServiceGetSettingsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::SchemaServiceGetSettingsRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::get_settings(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSettingsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.SchemaService/UpdateSettings" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateSettingsSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<
+                        super::SchemaServiceUpdateSettingsRequest,
+                    > for UpdateSettingsSvc<T> {
+                        type Response = super::SchemaServiceUpdateSettingsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::SchemaServiceUpdateSettingsRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::update_settings(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateSettingsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for SchemaServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "highwater.v1.SchemaService";
+    impl<T> tonic::server::NamedService for SchemaServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// The producer that may write under a name.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransactionProducer {

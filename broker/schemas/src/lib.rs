@@ -1,0 +1,109 @@
+//! Parses, compares and decodes Avro, Protobuf and JSON schemas for Highwater's schema registry.
+//!
+//! Every input is untrusted: parsing, comparing and decoding are bounded by [`limits`], and nothing
+//! is read from a file or the network. The crate has no state and does no I/O.
+
+#[cfg(feature = "formats")]
+mod avro;
+mod error;
+#[cfg(feature = "formats")]
+mod formats;
+#[cfg(feature = "formats")]
+mod json_schema;
+pub mod limits;
+#[cfg(not(feature = "formats"))]
+#[path = "no_formats.rs"]
+mod formats;
+#[cfg(feature = "formats")]
+mod protobuf;
+
+use std::fmt;
+
+pub use error::{DecodeError, Incompatibility, SchemaError};
+
+use crate::formats::Parsed;
+
+/// The language of a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum SchemaType {
+    /// Apache Avro.
+    Avro,
+    /// Protocol Buffers.
+    Protobuf,
+    /// JSON Schema.
+    Json,
+}
+
+impl fmt::Display for SchemaType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Avro => "Avro",
+            Self::Protobuf => "Protobuf",
+            Self::Json => "JSON Schema",
+        })
+    }
+}
+
+/// A schema that another one refers to, directly or indirectly.
+#[derive(Clone, Copy, Debug)]
+pub struct Import<'a> {
+    /// An Avro type's full name, a Protobuf import path, or the URL in a JSON Schema `$ref`.
+    pub name: &'a str,
+    /// The schema's text.
+    pub text: &'a str,
+}
+
+/// A valid schema, with everything that it refers to.
+#[derive(Debug)]
+pub struct Schema(Parsed);
+
+impl Schema {
+    /// Parses and validates a schema. Each of `imports` must follow the ones that it refers to.
+    ///
+    /// A byte order mark and CRLF line endings make no difference. Protobuf is source text or a
+    /// base64 `FileDescriptorProto`.
+    pub fn parse(
+        schema_type: SchemaType,
+        text: &str,
+        imports: &[Import<'_>],
+    ) -> Result<Self, SchemaError> {
+        limits::check_size(text, imports)?;
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        Parsed::parse(schema_type, text, imports).map(Self)
+    }
+
+    /// Returns the schema's language.
+    pub fn schema_type(&self) -> SchemaType {
+        self.0.schema_type()
+    }
+
+    /// Prints the schema without its imports. Two schemas are the same if these texts are equal,
+    /// and parsing the text and printing it again does not change it.
+    pub fn text(&self) -> String {
+        self.0.text()
+    }
+
+    /// Prints the schema like [`text`](Self::text), with the elements sorted whose order has no
+    /// meaning.
+    pub fn normalized_text(&self) -> String {
+        self.0.normalized_text()
+    }
+
+    /// Returns a Protobuf schema as a base64 `FileDescriptorProto`, and `None` for other languages.
+    pub fn serialized(&self) -> Option<String> {
+        self.0.serialized()
+    }
+
+    /// Returns why this schema cannot read all data that was written with `writer`: nothing if it
+    /// can, and at most [`limits::INCOMPATIBILITIES_MAX`] reasons.
+    pub fn incompatibilities(&self, writer: &Self) -> Vec<Incompatibility> {
+        self.0.incompatibilities(&writer.0)
+    }
+
+    /// Converts a value that was written with this schema to compact JSON.
+    ///
+    /// `payload` follows the schema's identifier: for Protobuf, it begins with the message indexes.
+    pub fn decode(&self, payload: &[u8]) -> Result<String, DecodeError> {
+        self.0.decode(payload)
+    }
+}

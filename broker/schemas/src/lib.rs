@@ -9,6 +9,8 @@ mod error;
 #[cfg(feature = "formats")]
 mod formats;
 #[cfg(feature = "formats")]
+mod json;
+#[cfg(feature = "formats")]
 mod json_schema;
 pub mod limits;
 #[cfg(not(feature = "formats"))]

@@ -1,0 +1,188 @@
+//! Prints a schema as Java's `Schema.toString` does.
+//!
+//! A named type is defined where it is first used, and imported types appear only by name.
+
+use std::collections::HashSet;
+
+use super::name::Name;
+use super::types::{Field, Kind, Named, Primitive, Properties, Type, TypeId, Types};
+use crate::SchemaError;
+use crate::json::Json;
+use crate::limits::DEPTH_MAX;
+
+/// The order of properties, aliases and the keys of defaults.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Order {
+    AsWritten,
+    Sorted,
+}
+
+/// Prints a schema, or fails if the text could not be parsed to the same schema. That needs a type
+/// that is used before its definition, which therefore moves.
+pub(super) fn print(types: &Types, root: TypeId, order: Order) -> Result<String, SchemaError> {
+    let imported = types.all[..types.imported].iter().filter_map(Type::named);
+    let known = imported.map(|named| &named.name).collect();
+    let json = Printer { types, order, known }.any_type(root, "", 0)?;
+    if nesting(&json) > DEPTH_MAX {
+        return Err(too_deep());
+    }
+    Ok(json.to_string())
+}
+
+struct Printer<'a> {
+    types: &'a Types,
+    order: Order,
+    /// The types that are imported, or whose definitions have been printed.
+    known: HashSet<&'a Name>,
+}
+
+impl Printer<'_> {
+    fn any_type(&mut self, id: TypeId, namespace: &str, depth: usize) -> Result<Json, SchemaError> {
+        if depth > DEPTH_MAX {
+            return Err(too_deep());
+        }
+        let types = self.types;
+        let this = &types[id];
+        let mut object = Object::default();
+        object.text("type", this.keyword());
+        if let Some(Named { name, doc, .. }) = this.named() {
+            if !self.known.insert(name) {
+                return self.reference(name, namespace);
+            }
+            object.text("name", &name.simple);
+            if *name.namespace != *namespace {
+                object.text("namespace", &name.namespace);
+            }
+            object.optional_text("doc", doc.as_deref());
+        }
+        match &this.kind {
+            Kind::Primitive(_) if this.properties.is_empty() => return Ok(string(this.keyword())),
+            Kind::Primitive(_) => {}
+            Kind::Array(items) => object.put("items", self.any_type(*items, namespace, depth + 1)?),
+            Kind::Map(values) => object.put("values", self.any_type(*values, namespace, depth + 1)?),
+            Kind::Union(branches) => {
+                let branches = branches.iter().map(|id| self.any_type(*id, namespace, depth + 1));
+                return branches.collect::<Result<_, _>>().map(Json::Array);
+            }
+            Kind::Record { named, fields, .. } => {
+                let namespace = &named.name.namespace;
+                let fields = fields.iter().map(|field| self.field(field, namespace, depth + 2));
+                object.put("fields", Json::Array(fields.collect::<Result<_, _>>()?));
+            }
+            Kind::Enum { symbols, default, .. } => {
+                object.put("symbols", Json::Array(symbols.iter().map(string).collect()));
+                object.optional_text("default", default.map(|index| symbols[index].as_str()));
+            }
+            Kind::Fixed { size, .. } => object.put("size", Json::Number(size.to_string())),
+        }
+        self.properties(&mut object, &this.properties);
+        if let Some(Named { name, aliases, .. }) = this.named() {
+            self.aliases(&mut object, aliases.iter().map(|old| alias(old, name)).collect());
+        }
+        Ok(Json::Object(object.0))
+    }
+
+    fn field(&mut self, field: &Field, namespace: &str, depth: usize) -> Result<Json, SchemaError> {
+        let mut object = Object::default();
+        object.text("name", &field.name);
+        object.put("type", self.any_type(field.type_id, namespace, depth + 1)?);
+        object.optional_text("doc", field.doc.as_deref());
+        if let Some(default) = &field.default {
+            let is_sorted = self.order == Order::Sorted;
+            object.put("default", if is_sorted { default.sorted() } else { default.clone() });
+        }
+        object.optional_text("order", field.order);
+        self.aliases(&mut object, field.aliases.clone());
+        self.properties(&mut object, &field.properties);
+        Ok(Json::Object(object.0))
+    }
+
+    fn reference(&self, name: &Name, namespace: &str) -> Result<Json, SchemaError> {
+        if name.namespace.is_empty() && !namespace.is_empty() {
+            let local = Name { namespace: namespace.into(), simple: name.simple.clone() };
+            if self.known.contains(&local) {
+                return Err(SchemaError::Invalid(format!(
+                    "the type \"{name}\" has no namespace, and \"{local}\" hides it; rename one of \
+                     them"
+                )));
+            }
+        }
+        Ok(Json::String(relative(name, namespace)))
+    }
+
+    fn properties(&self, object: &mut Object, properties: &Properties) {
+        let start = object.0.len();
+        object.0.extend_from_slice(properties);
+        if self.order == Order::Sorted {
+            let added = &mut object.0[start..];
+            added.sort_by(|a, b| a.0.cmp(&b.0));
+            added.iter_mut().for_each(|(_, value)| *value = value.sorted());
+        }
+    }
+
+    fn aliases(&self, object: &mut Object, mut aliases: Vec<String>) {
+        if self.order == Order::Sorted {
+            aliases.sort();
+        }
+        if !aliases.is_empty() {
+            object.put("aliases", Json::Array(aliases.into_iter().map(Json::String).collect()));
+        }
+    }
+}
+
+/// Returns how the type `owner` lists `alias`.
+pub(super) fn alias(alias: &Name, owner: &Name) -> String {
+    // Java omits this dot, which moves the alias into the owner's namespace.
+    if alias.namespace.is_empty() && !owner.namespace.is_empty() {
+        return format!(".{alias}");
+    }
+    relative(alias, &owner.namespace)
+}
+
+fn relative(name: &Name, namespace: &str) -> String {
+    let is_keyword = Primitive::from_keyword(&name.simple).is_some()
+        || matches!(&*name.simple, "record" | "enum" | "array" | "map" | "union" | "fixed");
+    if *name.namespace == *namespace && !is_keyword {
+        name.simple.to_string()
+    } else {
+        name.to_string()
+    }
+}
+
+#[derive(Default)]
+struct Object(Vec<(String, Json)>);
+
+impl Object {
+    fn put(&mut self, key: &str, value: Json) {
+        self.0.push((key.to_owned(), value));
+    }
+
+    fn text(&mut self, key: &str, text: &str) {
+        self.put(key, string(text));
+    }
+
+    fn optional_text(&mut self, key: &str, text: Option<&str>) {
+        if let Some(text) = text {
+            self.text(key, text);
+        }
+    }
+}
+
+fn string(text: impl Into<String>) -> Json {
+    Json::String(text.into())
+}
+
+fn nesting(json: &Json) -> usize {
+    match json {
+        Json::Array(items) => 1 + items.iter().map(nesting).max().unwrap_or(0),
+        Json::Object(members) => 1 + members.iter().map(|(_, v)| nesting(v)).max().unwrap_or(0),
+        _ => 0,
+    }
+}
+
+fn too_deep() -> SchemaError {
+    SchemaError::Invalid(format!(
+        "the schema is nested more than {DEPTH_MAX} levels deep when each type is defined at its \
+         first use; define types before the types that use them"
+    ))
+}

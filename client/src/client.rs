@@ -9,6 +9,7 @@ use crate::env::{Env, clamp_duration};
 use crate::error::{ConnectError, Refusal, reason};
 use crate::metadata::{Metadata, NodeOrder};
 use crate::producer::HeldRecords;
+use crate::schema::PrefixCache;
 
 /// A connection to a cluster. It is cheap to clone, `Send + Sync`, and can be shared by any number
 /// of producers and consumers.
@@ -38,6 +39,7 @@ pub(crate) struct Shared {
     pub(crate) env: Env,
     pub(crate) connections: Connections,
     pub(crate) metadata: Metadata,
+    pub(crate) schema_prefixes: PrefixCache,
 }
 
 impl Client {
@@ -78,7 +80,8 @@ impl Client {
         let deadline = env.now() + after;
         let connections = Connections::new(&config, env.clone());
         let metadata = Metadata::new(&config, env.clone(), Arc::clone(&connections.routes));
-        let shared = Shared { config, env, connections, metadata };
+        let schema_prefixes = PrefixCache::default();
+        let shared = Shared { config, env, connections, metadata, schema_prefixes };
         let client = Self { shared: Arc::new(shared), held_records: None };
         let mut attempts = BTreeMap::new();
         let reached =
@@ -101,7 +104,7 @@ impl Client {
         &self,
         attempts: &mut BTreeMap<String, Refusal>,
     ) -> Result<(), ConnectError> {
-        let Shared { config, env, connections, metadata } = &*self.shared;
+        let Shared { config, env, connections, metadata, .. } = &*self.shared;
         let mut backoff = Backoff::default();
         loop {
             for address in metadata.candidates(NodeOrder::RoundRobin) {

@@ -63,6 +63,7 @@ pub(crate) struct ClientConfig {
     pub(crate) retry: RetryPolicy,
     pub(crate) breaker: BreakerPolicy,
     pub(crate) seed: Option<u64>,
+    pub(crate) registers_schemas: bool,
     /// `None` for plaintext connections.
     pub(crate) tls: Option<ClientTlsConfig>,
     /// The credentials sent with every call.
@@ -102,6 +103,7 @@ impl Default for ClientBuilder {
             retry: RetryPolicy::default(),
             breaker: BreakerPolicy::for_connections(),
             seed: None,
+            registers_schemas: true,
             tls: None,
             authorization: None,
         };
@@ -209,6 +211,14 @@ impl ClientBuilder {
     /// Sets how often consumers check for new partitions while nothing fails. Default: 30 s.
     pub fn metadata_age_max(mut self, age: Duration) -> Self {
         self.config.metadata_age_max = age;
+        self
+    }
+
+    /// Sets whether publishing registers the [schema](crate::schema::EventSchema) of an event type.
+    /// If false, the subject must already have it, or publishing fails with `UNKNOWN_SUBJECT` or
+    /// `UNKNOWN_SCHEMA`. Default: true.
+    pub fn auto_register_schemas(mut self, register: bool) -> Self {
+        self.config.registers_schemas = register;
         self
     }
 

@@ -28,6 +28,7 @@ use highwater_proto::v1::group_service_client::GroupServiceClient;
 use highwater_proto::v1::queue_service_client::QueueServiceClient;
 use highwater_proto::v1::registry_service_client::RegistryServiceClient;
 use highwater_proto::v1::schedule_service_client::ScheduleServiceClient;
+use highwater_proto::v1::schema_service_client::SchemaServiceClient;
 use highwater_proto::v1::share_group_service_client::ShareGroupServiceClient;
 use highwater_proto::v1::topic_service_client::TopicServiceClient;
 use highwater_proto::v1::transaction_service_client::TransactionServiceClient;
@@ -374,6 +375,10 @@ pub(crate) fn transaction_service(
 
 pub(crate) fn schedule_service(channel: GuardedChannel) -> ScheduleServiceClient<GuardedChannel> {
     ScheduleServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+pub(crate) fn schema_service(channel: GuardedChannel) -> SchemaServiceClient<GuardedChannel> {
+    SchemaServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 pub(crate) fn queue_service(channel: GuardedChannel) -> QueueServiceClient<GuardedChannel> {

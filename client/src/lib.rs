@@ -36,7 +36,7 @@
 //! [`event`] adds typed events, [`worker`] runs handlers for them, [`queue`] delivers single events
 //! to competing workers, and [`ask`] provides request and response between services.
 //! [`Client::transaction`] publishes to several partitions and commits consumer offsets atomically.
-//! [`ConditionalSend`] publishes only if a condition holds.
+//! [`ConditionalSend`] publishes only if a condition holds. [`schema`] covers the schema registry.
 //!
 //! # A complete example
 //!
@@ -108,6 +108,7 @@ mod record;
 mod refresher;
 mod registry;
 mod schedule;
+pub mod schema;
 mod spans;
 mod stored;
 mod stream_end;

@@ -5,7 +5,7 @@ use proc_macro2::{Span, TokenStream};
 use quote::{quote, quote_spanned};
 use syn::meta::ParseNestedMeta;
 use syn::spanned::Spanned;
-use syn::{Data, DeriveInput, Error, Fields, LitInt, LitStr, Result};
+use syn::{Data, DeriveInput, Error, Fields, LitInt, LitStr, Path, Result};
 
 /// Implements the `Event` trait. `highwater_client::event` documents the `#[event(...)]` options.
 #[proc_macro_derive(Event, attributes(event))]
@@ -21,6 +21,7 @@ struct Options {
     version: Option<LitInt>,
     key: Option<LitStr>,
     format: Option<LitStr>,
+    schema: Option<Path>,
 }
 
 impl Options {
@@ -41,8 +42,10 @@ impl Options {
             set_once(&mut self.key, meta)
         } else if meta.path.is_ident("format") {
             set_once(&mut self.format, meta)
+        } else if meta.path.is_ident("schema") {
+            set_once(&mut self.schema, meta)
         } else {
-            Err(meta.error("unknown option: expected name, version, key or format"))
+            Err(meta.error("unknown option: expected name, version, key, format or schema"))
         }
     }
 }
@@ -86,6 +89,12 @@ fn expand(input: &DeriveInput) -> Result<TokenStream> {
         Some(key) => key_expression(input, key)?,
         None => quote!(::core::option::Option::None),
     };
+    let schema = options.schema.as_ref().map(|schema| {
+        quote! {
+            const SCHEMA: ::core::option::Option<::highwater_client::schema::EventSchema> =
+                ::core::option::Option::Some(#schema);
+        }
+    });
     let ident = &input.ident;
     let (impl_generics, type_generics, where_clause) = input.generics.split_for_impl();
     Ok(quote! {
@@ -93,6 +102,7 @@ fn expand(input: &DeriveInput) -> Result<TokenStream> {
             const NAME: &'static str = #name;
             const VERSION: u32 = #version;
             type Format = ::highwater_client::event::#format;
+            #schema
 
             fn key(&self) -> ::core::option::Option<::highwater_client::event::Key> {
                 #key
@@ -181,7 +191,7 @@ mod tests {
             (r#"#[event(name = "order.placed", name = "order.paid")]"#, "duplicate option"),
             (
                 r#"#[event(name = "order.placed", topic = "orders")]"#,
-                "unknown option: expected name, version, key or format",
+                "unknown option: expected name, version, key, format or schema",
             ),
         ];
         for (attribute, expected) in cases {

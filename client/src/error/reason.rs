@@ -64,6 +64,34 @@ pub const QUEUE_EXISTS: &str = "QUEUE_EXISTS";
 pub const QUEUE_TOPIC_DELETED: &str = "QUEUE_TOPIC_DELETED";
 /// The lock on a queue's message was lost, so the message is or was delivered again.
 pub const STALE_RECEIPT: &str = "STALE_RECEIPT";
+/// The subject has no versions.
+pub const UNKNOWN_SUBJECT: &str = "UNKNOWN_SUBJECT";
+/// The subject does not have this version.
+pub const UNKNOWN_SCHEMA_VERSION: &str = "UNKNOWN_SCHEMA_VERSION";
+/// No schema has this ID, or the subject does not have this schema.
+pub const UNKNOWN_SCHEMA: &str = "UNKNOWN_SCHEMA";
+/// The subject is already soft-deleted.
+pub const SUBJECT_DELETED: &str = "SUBJECT_DELETED";
+/// The subject must be soft-deleted before it is deleted permanently.
+pub const SUBJECT_NOT_DELETED: &str = "SUBJECT_NOT_DELETED";
+/// The version is already soft-deleted.
+pub const SCHEMA_VERSION_DELETED: &str = "SCHEMA_VERSION_DELETED";
+/// The version must be soft-deleted before it is deleted permanently.
+pub const SCHEMA_VERSION_NOT_DELETED: &str = "SCHEMA_VERSION_NOT_DELETED";
+/// The schema breaks the subject's compatibility level.
+pub const INCOMPATIBLE_SCHEMA: &str = "INCOMPATIBLE_SCHEMA";
+/// The schema is malformed, or one of its references does not exist.
+pub const INVALID_SCHEMA: &str = "INVALID_SCHEMA";
+/// The version is neither positive nor -1.
+pub const INVALID_SCHEMA_VERSION: &str = "INVALID_SCHEMA_VERSION";
+/// The subject's name is not allowed.
+pub const INVALID_SUBJECT: &str = "INVALID_SUBJECT";
+/// The mode, or a limit of the schema registry, does not allow the operation.
+pub const SCHEMA_OPERATION_NOT_PERMITTED: &str = "SCHEMA_OPERATION_NOT_PERMITTED";
+/// Another schema refers to the version.
+pub const SCHEMA_REFERENCED: &str = "SCHEMA_REFERENCED";
+/// The schema exceeds a size limit.
+pub const SCHEMA_TOO_LARGE: &str = "SCHEMA_TOO_LARGE";
 /// The service instance is not registered, or its lease has expired.
 pub const UNKNOWN_INSTANCE: &str = "UNKNOWN_INSTANCE";
 /// The service has no instances. The request was not delivered.

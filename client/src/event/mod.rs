@@ -73,6 +73,8 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::schema::{EventSchema, SchemaType};
+
 pub use cloud::{Attributes, ID, SOURCE, SUBJECT, TIME, TRACEPARENT, TRACESTATE, TYPE};
 use structured::Mode;
 #[cfg(feature = "opentelemetry")]
@@ -92,6 +94,7 @@ pub use trace::{InvalidTrace, TraceContext};
 ///   unordered.
 /// - `format`: `"json"` (the default; requires serde's `Serialize` and `Deserialize`) or
 ///   `"protobuf"` (requires `prost::Message`).
+/// - `schema`: the path of an [`EventSchema`] constant, for [`Event::SCHEMA`].
 ///
 /// ```
 /// use highwater_client::event::Event;
@@ -114,6 +117,9 @@ pub trait Event: Sized + Send + 'static {
     const VERSION: u32;
     /// The serialization format.
     type Format: Format<Self>;
+    /// The schema in the [registry](crate::schema), if any. `publish` then puts its ID before each
+    /// value, and a worker also recognizes the type by it.
+    const SCHEMA: Option<EventSchema> = None;
 
     /// Returns the partition key. Events with the same key go to one partition and are handled in
     /// order. `None` allows any partition.
@@ -140,6 +146,9 @@ pub type Cause = Box<dyn std::error::Error + Send + Sync>;
 pub trait Format<E> {
     /// The value of the `content-type` header.
     const CONTENT_TYPE: &'static str;
+    /// The language of the format's schemas. If it is set, a schema ID before a value is removed
+    /// before [`decode`](Self::decode).
+    const SCHEMA_TYPE: Option<SchemaType> = None;
     /// Serializes an event.
     fn encode(event: &E) -> Result<Bytes, Cause>;
     /// Deserializes an event.
@@ -153,6 +162,7 @@ pub struct Json;
 #[diagnostic::do_not_recommend]
 impl<E: Serialize + DeserializeOwned> Format<E> for Json {
     const CONTENT_TYPE: &'static str = "application/json";
+    const SCHEMA_TYPE: Option<SchemaType> = Some(SchemaType::Json);
 
     fn encode(event: &E) -> Result<Bytes, Cause> {
         Ok(serde_json::to_vec(event)?.into())
@@ -170,6 +180,7 @@ pub struct Protobuf;
 #[diagnostic::do_not_recommend]
 impl<E: prost::Message + Default> Format<E> for Protobuf {
     const CONTENT_TYPE: &'static str = "application/protobuf";
+    const SCHEMA_TYPE: Option<SchemaType> = Some(SchemaType::Protobuf);
 
     fn encode(event: &E) -> Result<Bytes, Cause> {
         Ok(event.encode_to_vec().into())
@@ -210,6 +221,9 @@ pub struct DecodeError {
 
 impl crate::Record {
     /// Encodes a typed event as a record, with its attributes as headers.
+    ///
+    /// The value has no schema ID. For a type with a [schema](Event::SCHEMA), use
+    /// [`Schemas::record_of`](crate::schema::Schemas::record_of).
     pub fn of<E: Event>(event: &E, attributes: &Attributes) -> Result<Self, EncodeError> {
         let encoded = E::Format::encode(event).map_err(|cause| EncodeError {
             event_type: E::event_type(),
@@ -292,7 +306,7 @@ impl crate::Event {
     }
 
     /// Decodes the record as an event of type `E`. A record that declares no type is assumed to be
-    /// an `E`.
+    /// an `E`. JSON and Protobuf values may be in the [registry's](crate::schema) wire format.
     pub fn decode<E: Event>(&self) -> Result<E, DecodeError> {
         let found = self.attribute(TYPE);
         let error = |why: String| DecodeError {
@@ -316,7 +330,10 @@ impl crate::Event {
             Some(envelope) if structured::mode(self) == Mode::Json => {
                 structured::data(envelope).map_err(&error)?
             }
-            value => value.clone(),
+            value => match E::Format::SCHEMA_TYPE {
+                Some(schema_type) => self.unframed_value(schema_type).map_err(&error)?,
+                None => value.clone(),
+            },
         };
         let Some(data) = data else { return Err(error("it has no value".to_owned())) };
         E::Format::decode(&data).map_err(|cause| error(cause.to_string()))

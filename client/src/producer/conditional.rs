@@ -5,7 +5,7 @@ use highwater_proto::v1;
 use tonic::Code;
 
 use super::conditional_writer::ConditionalWriter;
-use super::{HeldOutput, Producer, encode};
+use super::{HeldOutput, Producer};
 use crate::error::{Refusal, SendError, reason};
 use crate::event::Event;
 use crate::record::{Ack, Record};
@@ -152,7 +152,7 @@ impl ConditionalSend<'_> {
 
     /// Writes one typed event, and waits for its acknowledgement.
     pub async fn publish<E: Event>(self, event: &E) -> Result<Ack, SendError> {
-        let record = self.encode(event)?;
+        let record = self.producer.encode(event).await?;
         self.send(record).await
     }
 
@@ -167,13 +167,11 @@ impl ConditionalSend<'_> {
 
     /// Writes typed events atomically, and waits for their acknowledgements.
     pub async fn publish_together<E: Event>(self, events: &[E]) -> Result<Vec<Ack>, SendError> {
-        let records = events.iter().map(|event| self.encode(event)).collect::<Result<_, _>>()?;
+        let mut records = Vec::with_capacity(events.len());
+        for event in events {
+            records.push(self.producer.encode(event).await?);
+        }
         self.write(records).await
-    }
-
-    fn encode<E: Event>(&self, event: &E) -> Result<Record, SendError> {
-        let plain = &self.producer.handle.0;
-        encode(plain.client(), plain.settings(), event)
     }
 
     /// Returns one acknowledgement for each record.

@@ -27,6 +27,7 @@ use crate::env::clamp_duration;
 use crate::error::SendError;
 use crate::event;
 use crate::record::{Acks, Compression, Record};
+use crate::schema::Framing;
 use crate::spans::PublishSpan;
 
 pub use completion::Ticket;
@@ -196,10 +197,28 @@ impl ProducerBuilder {
         (client, settings)
     }
 
-    /// Encodes a typed event as [`Producer::publish`] would.
-    pub(crate) fn encode<E: event::Event>(&self, event: &E) -> Result<Record, SendError> {
-        encode(&self.client, &self.settings, event)
+    /// Encodes a typed event as [`Producer::publish`] would for `topic`.
+    pub(crate) async fn encode<E: event::Event>(
+        &self,
+        topic: &str,
+        event: &E,
+    ) -> Result<Record, SendError> {
+        encode_for(topic, &self.client, &self.settings, event).await
     }
+}
+
+/// Encodes a typed event, and adds the ID of its schema if it has one.
+async fn encode_for<E: event::Event>(
+    topic: &str,
+    client: &Client,
+    settings: &Settings,
+    event: &E,
+) -> Result<Record, SendError> {
+    let mut record = encode(client, settings, event)?;
+    if let Some(framing) = Framing::of::<E>() {
+        framing.apply(client, topic, &mut record).await?;
+    }
+    Ok(record)
 }
 
 /// Encodes a typed event with a random id, the current time and the current trace context.
@@ -327,8 +346,12 @@ impl Producer {
     ///
     /// To set these attributes yourself, pass the result of [`Record::of`] to [`Producer::send`].
     pub async fn publish<E: event::Event>(&self, event: &E) -> Result<Ticket, SendError> {
-        let record = encode(self.handle.0.client(), self.handle.0.settings(), event)?;
+        let record = self.encode(event).await?;
         self.send(record).await
+    }
+
+    async fn encode<E: event::Event>(&self, event: &E) -> Result<Record, SendError> {
+        encode_for(self.topic(), self.handle.0.client(), self.handle.0.settings(), event).await
     }
 
     /// Queues an event like [`Producer::send`], for this partition regardless of its key.

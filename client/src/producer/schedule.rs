@@ -18,6 +18,7 @@ use crate::error::{AdminError, Refusal, SendError, reason};
 use crate::event;
 use crate::record::{Header, Record};
 use crate::schedule::{NewSchedule, PublishTime, Schedule};
+use crate::schema::Framing;
 
 /// The longest that a request is retried. Brokers recognise a retry for 5 minutes.
 const RETRY_MAX: Duration = Duration::from_secs(120);
@@ -29,6 +30,8 @@ const RETRY_MAX: Duration = Duration::from_secs(120);
 pub struct PendingSchedule<'a> {
     producer: &'a Producer,
     new: Result<NewSchedule, SendError>,
+    /// Set for an event with a schema, whose ID may take a request to find.
+    framing: Option<Framing>,
 }
 
 impl PendingSchedule<'_> {
@@ -45,7 +48,13 @@ impl<'a> IntoFuture for PendingSchedule<'a> {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let mut stored = self.producer.schedule_all(vec![self.new?]).await?;
+            let (producer, mut new) = (self.producer, self.new?);
+            if let Some(framing) = self.framing {
+                framing
+                    .apply(producer.handle.0.client(), producer.topic(), &mut new.record)
+                    .await?;
+            }
+            let mut stored = producer.schedule_all(vec![new]).await?;
             stored.pop().ok_or_else(|| malformed("the response has no schedule".to_owned()))
         })
     }
@@ -72,7 +81,8 @@ impl Producer {
         event: &E,
     ) -> PendingSchedule<'_> {
         let record = encode(self.handle.0.client(), self.handle.0.settings(), event);
-        PendingSchedule { producer: self, new: record.map(|it| NewSchedule::new(time, it)) }
+        let new = record.map(|it| NewSchedule::new(time, it));
+        PendingSchedule { producer: self, new, framing: Framing::of::<E>() }
     }
 
     /// Schedules a record, like [`Producer::publish_at`].
@@ -81,7 +91,7 @@ impl Producer {
         time: impl Into<PublishTime>,
         record: impl Into<Record>,
     ) -> PendingSchedule<'_> {
-        PendingSchedule { producer: self, new: Ok(NewSchedule::new(time, record)) }
+        PendingSchedule { producer: self, new: Ok(NewSchedule::new(time, record)), framing: None }
     }
 
     /// Schedules up to 10,000 events, of at most 4 MiB together, in one request. Those with

@@ -70,8 +70,12 @@ impl Transaction {
         topic: &str,
         event: &E,
     ) -> Result<PendingAck, TransactionError> {
-        let record = self.producer.settings.template.encode(event);
-        self.track(topic, async { self.writer(topic, None).send(record?).await }).await
+        let record = self.producer.settings.template.encode(topic, event);
+        let sending = async {
+            let record = record.await?;
+            self.writer(topic, None).send(record).await
+        };
+        self.track(topic, sending).await
     }
 
     /// Queues a record for `topic`, like [`Producer::send`](crate::Producer::send).

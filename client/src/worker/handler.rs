@@ -13,6 +13,7 @@ use super::Outcome;
 use crate::client::Client;
 use crate::event::{self, Cause, TYPE};
 use crate::record::Event;
+use crate::schema::SchemaRoutes;
 
 /// The context that a handler receives with each event. Cheap to clone.
 #[derive(Debug)]
@@ -55,11 +56,12 @@ type Handler<S> = Box<dyn Fn(Context<S>) -> BoxFuture<'static, Outcome> + Send +
 /// Handlers by event type.
 pub(super) struct Routes<S> {
     handlers: HashMap<String, Handler<S>>,
+    schemas: SchemaRoutes,
 }
 
 impl<S> Default for Routes<S> {
     fn default() -> Self {
-        Self { handlers: HashMap::new() }
+        Self { handlers: HashMap::new(), schemas: SchemaRoutes::default() }
     }
 }
 
@@ -81,6 +83,9 @@ impl<S: Send + Sync + 'static> Routes<S> {
                 Err(error) => Box::pin(std::future::ready(Outcome::DeadLetter(error.to_string()))),
             }
         });
+        if let Some(schema) = E::SCHEMA {
+            self.schemas.add(E::event_type(), schema);
+        }
         self.handlers.insert(E::event_type(), handler).is_none()
     }
 
@@ -88,12 +93,12 @@ impl<S: Send + Sync + 'static> Routes<S> {
         self.handlers.is_empty()
     }
 
-    /// Returns whether the event has a handler, or must be dead-lettered because its envelope is
-    /// unreadable.
+    /// Returns whether the event has a handler, may have one for its schema, or must be
+    /// dead-lettered because its envelope is unreadable.
     pub(super) fn accepts(&self, event: &Event) -> bool {
         match event.attribute(TYPE) {
             Some(name) => self.handlers.contains_key(&*name),
-            None => event.envelope_error().is_some(),
+            None => event.envelope_error().is_some() || self.schemas.may_match(event),
         }
     }
 }
@@ -121,6 +126,16 @@ impl<S: Send + Sync + 'static> Service<Context<S>> for Router<S> {
     fn call(&mut self, context: Context<S>) -> Self::Future {
         let event = Arc::clone(&context.event);
         let name = event.attribute(TYPE);
+        if name.is_none() && self.routes.schemas.may_match(&event) {
+            let routes = Arc::clone(&self.routes);
+            return Box::pin(async move {
+                let found = routes.schemas.event_type_of(&context.client, &context.event).await;
+                Ok(match found {
+                    Ok(event_type) => routes.handlers[event_type](context).await,
+                    Err(outcome) => outcome,
+                })
+            });
+        }
         match name.and_then(|name| self.routes.handlers.get(&*name)) {
             Some(handler) => {
                 let handling = handler(context);

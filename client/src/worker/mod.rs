@@ -201,6 +201,10 @@ impl<S: Send + Sync + 'static> WorkerBuilder<S> {
 
     /// Registers the handler for events of type `E`. Events without a handler are skipped, and an
     /// `E` that cannot be decoded is dead-lettered.
+    ///
+    /// If `E` has a [schema](event::Event::SCHEMA), the handler also receives events without a
+    /// `ce_type` whose schema has the same Protobuf message name. A JSON Schema must have the same
+    /// `title` or, if no handler's does, be in `E`'s subject.
     pub fn on<E, F, Fut>(mut self, handler: F) -> Self
     where
         E: event::Event,

@@ -167,7 +167,7 @@ impl FromStr for Right {
         };
         right.ok_or_else(|| {
             format!(
-                "'{text}' is not a valid permission: use see|publish|consume|admin, followed by topic NAME, group NAME, queue NAME, transaction NAME or cluster"
+                "'{text}' is not a valid permission: use see|publish|consume|admin, followed by topic NAME, group NAME, queue NAME, transaction NAME, subject NAME or cluster"
             )
         })
     }
@@ -424,6 +424,7 @@ mod tests {
             "see topic *",
             "publish transaction billing-*",
             "consume queue charges",
+            "publish subject orders-*",
         ] {
             assert_eq!(text.parse::<Right>().unwrap().to_string(), text);
         }

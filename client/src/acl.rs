@@ -128,6 +128,8 @@ named_enum! {
         User = "user",
         /// A work queue.
         Queue = "queue",
+        /// A subject in the schema registry.
+        Subject = "subject",
     }
 }
 
@@ -307,7 +309,7 @@ impl Right {
     /// permission that brokers reject, such as `publish group`.
     pub fn acls(&self, user: &str) -> Vec<Acl> {
         use AclOperation as Op;
-        use AclResourceType::{Cluster, Group, Queue, Topic, TransactionalId};
+        use AclResourceType::{Cluster, Group, Queue, Subject, Topic, TransactionalId};
         use v1::RightWord::{Admin, Consume, Publish, See};
 
         let (resource_type, name) = match ResourceType::of(&self.0) {
@@ -315,6 +317,7 @@ impl Right {
             Some(ResourceType::Group) => (Group, self.0.name.as_str()),
             Some(ResourceType::Queue) => (Queue, self.0.name.as_str()),
             Some(ResourceType::Transaction) => (TransactionalId, self.0.name.as_str()),
+            Some(ResourceType::Subject) => (Subject, self.0.name.as_str()),
             Some(ResourceType::Cluster) => (Cluster, Acl::CLUSTER_NAME),
             _ => return Vec::new(),
         };
@@ -323,12 +326,12 @@ impl Right {
         let operations: &[Op] = match (self.0.word(), resource_type) {
             (See, Topic) => &[Op::Describe, Op::DescribeConfigs],
             (See, _) => &[Op::Describe],
-            (Publish, Topic | TransactionalId) => &[Op::Write],
-            (Consume, Topic | Group | Queue) => &[Op::Read],
+            (Publish, Topic | TransactionalId | Subject) => &[Op::Write],
+            (Consume, Topic | Group | Queue | Subject) => &[Op::Read],
             (Admin, Topic) => &[Op::Create, Op::Delete, Op::Alter, Op::AlterConfigs],
             (Admin, Group) => &[Op::Delete, Op::Alter],
             (Admin, Queue) => &[Op::Create, Op::Delete, Op::Alter],
-            (Admin, TransactionalId) => &[Op::Alter],
+            (Admin, TransactionalId | Subject) => &[Op::Alter],
             (Admin, _) => {
                 let others =
                     [Topic, Group, TransactionalId].map(|other| allow(Op::All, other, WILDCARD));

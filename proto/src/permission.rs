@@ -25,14 +25,16 @@ pub enum ResourceType {
     Transaction = 4,
     /// A work queue.
     Queue = 5,
+    /// A subject in the schema registry.
+    Subject = 6,
 }
 
 impl ResourceType {
     /// Every type.
     pub const VALUES: &[Self] =
-        &[Self::Topic, Self::Group, Self::Queue, Self::Transaction, Self::Cluster];
+        &[Self::Topic, Self::Group, Self::Queue, Self::Transaction, Self::Subject, Self::Cluster];
     /// The type with the highest number.
-    pub const MAX: Self = Self::Queue;
+    pub const MAX: Self = Self::Subject;
 
     /// Returns a permission's type, or `None` if this version does not know it.
     pub fn of(right: &v1::Right) -> Option<Self> {
@@ -52,6 +54,7 @@ impl ResourceType {
             Self::Cluster => "cluster",
             Self::Transaction => "transaction",
             Self::Queue => "queue",
+            Self::Subject => "subject",
         }
     }
 }
@@ -71,7 +74,7 @@ mod tests {
     fn numbers_extend_the_released_enum() {
         let released = |value: &ResourceType| v1::ResourceKind::try_from(i32::from(*value)).ok();
         let found: Vec<_> = ResourceType::VALUES.iter().map(released).collect();
-        assert_eq!(found, [Some(Topic), Some(Group), None, None, Some(Cluster)]);
+        assert_eq!(found, [Some(Topic), Some(Group), None, None, None, Some(Cluster)]);
         let highest = ResourceType::VALUES.iter().copied().map(i32::from).max();
         assert_eq!(highest, Some(ResourceType::MAX.into()));
     }

@@ -3,7 +3,7 @@
 //! The decision is that of Kafka's `StandardAuthorizer`: a matching deny rule wins, and without a
 //! matching allow rule the request is denied. One difference: a wildcard or prefix does not allow
 //! access to an internal topic, unless the principal has `ALL` on the cluster. That rule also covers
-//! queues, which Kafka does not have, so that administrators from before queues need no new rule.
+//! the resource types that Kafka does not have, so that existing administrators need no new rule.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use highwater_proto::internal::RightImage;
 
 use super::Resource;
-use super::rights::{ANY, CLUSTER, Operation, QUEUE, TOPIC};
+use super::rights::{ANY, CLUSTER, Operation, SUBJECT, TOPIC, is_native_type};
 use crate::internal_topics::is_internal;
 use crate::shared_map::SharedMap;
 
@@ -118,7 +118,7 @@ impl AclRules {
                 allow_rule = Some(rule);
             }
         }
-        allow_rule.or_else(|| (kind == QUEUE).then(|| all_on_cluster(rules))?).ok_or(None)
+        allow_rule.or_else(|| is_native_type(kind).then(|| all_on_cluster(rules))?).ok_or(None)
     }
 
     /// Whether some topic name exists on which `principal` may do `operation`. Kafka requires
@@ -152,6 +152,10 @@ impl AclRules {
 }
 
 fn allows(rule: &RightImage, operation: Operation) -> bool {
+    // A schema is metadata, and serializers read before they register. So every rule that lets a
+    // user see a subject also lets the user read it.
+    let is_schema_read = rule.kind == SUBJECT && operation == Operation::READ;
+    let operation = if is_schema_read { Operation::DESCRIBE } else { operation };
     !rule.is_denied && Operation(rule.operation).implies(operation)
 }
 

@@ -187,6 +187,8 @@ pub(crate) enum Resource<'a> {
     Transaction(&'a str),
     /// A work queue.
     Queue(&'a str),
+    /// A subject in the schema registry.
+    Subject(&'a str),
     /// The cluster: everything that is not a topic or a group.
     Cluster,
 }

@@ -60,8 +60,14 @@ pub(crate) const TOPIC: u32 = 2;
 pub(crate) const GROUP: u32 = 3;
 pub(crate) const CLUSTER: u32 = 4;
 pub(crate) const TRANSACTIONAL_ID: u32 = 5;
-/// Kafka has no queues. The code leaves room for its future resource types.
+/// Resource types that Kafka does not have. The codes leave room for its future ones.
 pub(crate) const QUEUE: u32 = 100;
+pub(crate) const SUBJECT: u32 = 101;
+
+/// Whether a resource type exists only in Highwater.
+pub(crate) fn is_native_type(kind: u32) -> bool {
+    matches!(kind, QUEUE | SUBJECT)
+}
 
 /// Returns Kafka's code for a permission's resource type.
 fn kafka_code(resource_type: ResourceType) -> Option<u32> {
@@ -71,6 +77,7 @@ fn kafka_code(resource_type: ResourceType) -> Option<u32> {
         ResourceType::Cluster => Some(CLUSTER),
         ResourceType::Transaction => Some(TRANSACTIONAL_ID),
         ResourceType::Queue => Some(QUEUE),
+        ResourceType::Subject => Some(SUBJECT),
         _ => None,
     }
 }
@@ -87,15 +94,18 @@ impl Resource<'_> {
             Self::Group(_) => GROUP,
             Self::Transaction(_) => TRANSACTIONAL_ID,
             Self::Queue(_) => QUEUE,
+            Self::Subject(_) => SUBJECT,
             Self::Cluster => CLUSTER,
         }
     }
 
     pub(crate) fn name(&self) -> &str {
         match self {
-            Self::Topic(name) | Self::Group(name) | Self::Transaction(name) | Self::Queue(name) => {
-                name
-            }
+            Self::Topic(name)
+            | Self::Group(name)
+            | Self::Transaction(name)
+            | Self::Queue(name)
+            | Self::Subject(name) => name,
             Self::Cluster => CLUSTER_NAME,
         }
     }
@@ -119,6 +129,7 @@ impl Resource<'_> {
             }
             Self::Transaction(_) => &[Op::WRITE, Op::DESCRIBE],
             Self::Queue(_) => &[Op::READ, Op::CREATE, Op::DELETE, Op::ALTER, Op::DESCRIBE],
+            Self::Subject(_) => &[Op::READ, Op::WRITE, Op::ALTER, Op::DESCRIBE],
             Self::Cluster => &[
                 Op::CREATE,
                 Op::ALTER,
@@ -141,6 +152,7 @@ impl<'a> Resource<'a> {
             CLUSTER => Some(Self::Cluster),
             TRANSACTIONAL_ID => Some(Self::Transaction(name)),
             QUEUE => Some(Self::Queue(name)),
+            SUBJECT => Some(Self::Subject(name)),
             _ => None,
         }
     }
@@ -153,6 +165,7 @@ impl fmt::Display for Resource<'_> {
             Self::Group(name) => write!(formatter, "group '{name}'"),
             Self::Transaction(name) => write!(formatter, "transaction '{name}'"),
             Self::Queue(name) => write!(formatter, "queue '{name}'"),
+            Self::Subject(name) => write!(formatter, "subject '{name}'"),
             Self::Cluster => formatter.write_str("the cluster"),
         }
     }
@@ -185,14 +198,14 @@ impl Right {
         match (self, kind) {
             (Self::See, TOPIC) => &[Operation::DESCRIBE, Operation::DESCRIBE_CONFIGS],
             (Self::See, _) => &[Operation::DESCRIBE],
-            (Self::Publish, TOPIC | TRANSACTIONAL_ID) => &[Operation::WRITE],
-            (Self::Consume, TOPIC | GROUP | QUEUE) => &[Operation::READ],
+            (Self::Publish, TOPIC | TRANSACTIONAL_ID | SUBJECT) => &[Operation::WRITE],
+            (Self::Consume, TOPIC | GROUP | QUEUE | SUBJECT) => &[Operation::READ],
             (Self::Admin, TOPIC) => {
                 &[Operation::CREATE, Operation::DELETE, Operation::ALTER, Operation::ALTER_CONFIGS]
             }
             (Self::Admin, GROUP) => &[Operation::DELETE, Operation::ALTER],
             (Self::Admin, QUEUE) => &[Operation::CREATE, Operation::DELETE, Operation::ALTER],
-            (Self::Admin, TRANSACTIONAL_ID) => &[Operation::ALTER],
+            (Self::Admin, TRANSACTIONAL_ID | SUBJECT) => &[Operation::ALTER],
             (Self::Admin, _) => &[Operation::ALL],
             _ => &[],
         }
@@ -308,6 +321,7 @@ pub(crate) fn format_rule(rule: &RightImage) -> String {
         CLUSTER => "cluster",
         TRANSACTIONAL_ID => "transactional id",
         QUEUE => "queue",
+        SUBJECT => "subject",
         6 => "delegation token",
         7 => "user",
         _ => "an unknown resource type",
@@ -357,13 +371,40 @@ mod tests {
         assert!(!may(&acls, "billing", Right::Consume, Resource::Group("orders.eu")));
         assert!(may(&acls, "ops", Right::Admin, bills));
         assert!(!may(&acls, "ops", Right::Publish, bills), "admin does not imply publish");
-        for resource in [bills, Resource::Group("g"), Resource::Cluster, Resource::Topic("__audit")]
-        {
+        for resource in [
+            bills,
+            Resource::Group("g"),
+            Resource::Subject("s"),
+            Resource::Cluster,
+            Resource::Topic("__audit"),
+        ] {
             for right in [Right::See, Right::Publish, Right::Consume, Right::Admin] {
                 assert!(may(&acls, "ada", right, resource), "{right:?} {resource}");
             }
         }
         assert!(!may(&acls, "nobody", Right::See, bills));
+    }
+
+    #[test]
+    fn every_permission_on_a_subject_allows_reading_it_unless_that_is_denied() {
+        use v1::RightWord::{Admin, Consume, Publish, See};
+        let orders = Resource::Subject("orders-value");
+        for (permission, expected) in [
+            (See, [true, false, false]),
+            (Consume, [true, false, false]),
+            (Publish, [true, true, false]),
+            (Admin, [true, false, true]),
+        ] {
+            let mut acls = acls(&[("a", right(permission, ResourceType::Subject, "orders-*"))]);
+            let checked = [Right::Consume, Right::Publish, Right::Admin];
+            assert_eq!(checked.map(|it| may(&acls, "a", it, orders)), expected, "{permission:?}");
+            for other in [Resource::Subject("*"), Resource::Topic("orders-value")] {
+                assert_eq!(checked.map(|it| may(&acls, "a", it, other)), [false; 3], "{other}");
+            }
+            let read = to_rules("a", &right(Consume, ResourceType::Subject, "*")).remove(0);
+            acls.add(RightImage { is_denied: true, ..read });
+            assert!(!may(&acls, "a", Right::Consume, orders), "{permission:?}");
+        }
     }
 
     #[test]
@@ -391,6 +432,8 @@ mod tests {
             right(RightWord::See, Kind::Group, "g"),
             right(RightWord::Admin, Kind::Transaction, "billing-*"),
             right(RightWord::Publish, Kind::Transaction, "billing-*"),
+            right(RightWord::Publish, Kind::Subject, "bills-*"),
+            right(RightWord::Consume, Kind::Subject, "bills-*"),
         ];
         let mut stored: Vec<RightImage> = granted.iter().flat_map(|it| to_rules("a", it)).collect();
         let mut custom = stored[0].clone();

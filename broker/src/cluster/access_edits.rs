@@ -7,9 +7,11 @@ use highwater_proto::internal::{EditAccess, RightImage};
 use super::commands::{command, require_level};
 use super::metadata::CHECKED_COMMANDS_LEVEL;
 use super::node::Node;
-use super::queues::QUEUES_LEVEL;
-use crate::access::rights::QUEUE;
+use crate::access::rights::is_native_type;
 use crate::error::BrokerError;
+
+/// The feature level that rules on queues and subjects need.
+const NATIVE_RULES_LEVEL: u32 = 6;
 
 impl Node {
     /// Applies an edit, and returns the rules that it removed by name or by filter.
@@ -23,8 +25,8 @@ impl Node {
         let _one_at_a_time = self.inner.metadata.access_edit.lock().await;
         self.confirm_metadata().await?;
         let (_, change) = self.shared_view().access.edited(&edit)?;
-        if change.rights.iter().any(|rule| rule.kind == QUEUE) {
-            require_level(QUEUES_LEVEL, self.feature_level())?;
+        if change.rights.iter().any(|rule| is_native_type(rule.kind)) {
+            require_level(NATIVE_RULES_LEVEL, self.feature_level())?;
         }
         let removed_rules = change.removed_rights.clone();
         self.propose_metadata(command(Command::ChangeAccess(change))).await?;

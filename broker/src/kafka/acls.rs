@@ -5,7 +5,7 @@ use highwater_proto::internal::{RightImage, RuleFilter};
 use super::wire::{ProtocolError, Reader, THROTTLE_TIME_MS, Writer};
 use super::{Kafka, errors};
 use crate::access::filter_matches;
-use crate::access::rights::QUEUE;
+use crate::access::rights::is_native_type;
 use crate::error::BrokerError;
 use crate::service::check_rule;
 
@@ -31,10 +31,11 @@ fn concrete(value: i8, what: &str) -> Result<u32, Failure> {
     u32::try_from(value).ok().filter(|_| value > ANY).ok_or_else(|| invalid(value, what))
 }
 
-/// Validates the resource type of a new rule. Kafka's clients could not list a rule on a queue.
+/// Validates the resource type of a new rule. Kafka's clients could not list a rule on a queue or
+/// a subject.
 fn kafka_resource_type(value: i8) -> Result<u32, Failure> {
     match concrete(value, "resource type")? {
-        QUEUE => Err(invalid(value, "resource type")),
+        kind if is_native_type(kind) => Err(invalid(value, "resource type")),
         kind => Ok(kind),
     }
 }

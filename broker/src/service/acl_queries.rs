@@ -33,7 +33,7 @@ impl<'a> TryFrom<&'a v1::AclCheck> for AclCheck<'a> {
         else {
             return invalid(
                 "resource_type",
-                "must be topic, group, queue, transactional ID or cluster",
+                "must be topic, group, queue, transactional ID, subject or cluster",
             );
         };
         let operation = match check.operation() {

@@ -154,7 +154,17 @@ impl Service {
     /// Whether a resource may appear in a response to `principal`. Under `auth observe` it may, and
     /// the audit log records what `auth on` would omit.
     pub(super) fn may_see(&self, principal: &Principal, resource: Resource<'_>) -> bool {
-        let (access, operation) = (&self.node.shared_view().access, Operation::DESCRIBE);
+        self.may_list(principal, Operation::DESCRIBE, resource)
+    }
+
+    /// Like [`Self::may_see`], for a list that requires `operation` on its items.
+    pub(super) fn may_list(
+        &self,
+        principal: &Principal,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        let access = &self.node.shared_view().access;
         let state = access.state();
         if state == AuthState::Open || decide(access, principal, operation, resource).is_ok() {
             return true;
@@ -162,7 +172,10 @@ impl Service {
         // Ordinary clients are not meant to see the cluster's details or its internal topics.
         let is_user_data = match resource {
             Resource::Topic(name) => !is_internal(name),
-            Resource::Group(_) | Resource::Transaction(_) | Resource::Queue(_) => true,
+            Resource::Group(_)
+            | Resource::Transaction(_)
+            | Resource::Queue(_)
+            | Resource::Subject(_) => true,
             Resource::Cluster => false,
         };
         // Skip anonymous callers: `auth on` would deny their whole request, and that denial is
@@ -260,6 +273,7 @@ fn denial(
                 Resource::Group(name) => format!("group {}", shell_quote(name)),
                 Resource::Transaction(name) => format!("transaction {}", shell_quote(name)),
                 Resource::Queue(name) => format!("queue {}", shell_quote(name)),
+                Resource::Subject(name) => format!("subject {}", shell_quote(name)),
                 Resource::Cluster => "cluster".to_owned(),
             };
             let user = shell_quote(principal.name());

@@ -81,6 +81,7 @@ mod sessions;
 mod share;
 mod size_limits;
 mod statistics;
+mod subject_permissions;
 pub(crate) mod subscription;
 mod tail;
 mod throttle;

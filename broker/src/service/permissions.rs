@@ -9,7 +9,7 @@ use highwater_proto::v1;
 
 use super::Service;
 use super::users::{invalid, qualified};
-use crate::access::rights::{self, ANY, AclRules, CLUSTER, CLUSTER_NAME, Operation, QUEUE};
+use crate::access::rights::{self, ANY, AclRules, CLUSTER, CLUSTER_NAME, Operation};
 use crate::access::{AuthMethod, Principal, Resource, Right, filter_matches};
 use crate::error::BrokerError;
 
@@ -160,7 +160,7 @@ impl Service {
 /// Validates a new rule as Kafka does.
 pub(crate) fn check_rule(rule: &RightImage) -> Result<(), BrokerError> {
     let principal = rule.principal.split_once(':');
-    let why = if !RESOURCE_TYPES.contains(&rule.kind) && rule.kind != QUEUE {
+    let why = if !RESOURCE_TYPES.contains(&rule.kind) && !rights::is_native_type(rule.kind) {
         format!("{} is not a valid resource type", rule.kind)
     } else if !OPERATIONS.contains(&rule.operation) {
         format!("{} is not a valid operation", rule.operation)
@@ -196,7 +196,7 @@ pub(super) fn validated_rules(
 fn invalid_permission<T>() -> Result<T, BrokerError> {
     invalid(
         "right",
-        "is not a valid combination: a topic supports see, publish, consume and admin; \
+        "is not a valid combination: a topic or a subject supports see, publish, consume and admin; \
          a group or a queue supports see, consume and admin; \
          a transaction supports see, publish and admin; the cluster supports see and admin",
     )

@@ -207,7 +207,7 @@ pub(crate) struct RightArgs {
     /// Action: see, publish, consume or admin.
     #[arg(value_name = "ACTION")]
     pub(crate) action: String,
-    /// Resource type: topic, group, queue, transaction or cluster.
+    /// Resource type: topic, group, queue, transaction, subject or cluster.
     #[arg(value_name = "TYPE")]
     pub(crate) resource_type: String,
     /// Resource name; a trailing '*' matches a prefix, as in 'orders.*'. Omit it for the cluster.

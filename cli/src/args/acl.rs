@@ -75,6 +75,9 @@ pub(crate) struct Resource {
     /// A work queue.
     #[arg(long, value_name = "NAME")]
     queue: Option<String>,
+    /// A subject in the schema registry.
+    #[arg(long, value_name = "NAME")]
+    subject: Option<String>,
     /// The cluster.
     #[arg(
         long,
@@ -102,6 +105,7 @@ impl Resource {
             (AclResourceType::Topic, &self.topic),
             (AclResourceType::Group, &self.group),
             (AclResourceType::Queue, &self.queue),
+            (AclResourceType::Subject, &self.subject),
             (AclResourceType::Cluster, &self.cluster),
             (AclResourceType::TransactionalId, &self.transactional_id),
             (AclResourceType::DelegationToken, &self.delegation_token),

@@ -107,13 +107,14 @@ pub(super) async fn explain(
         ("topic", Some(name)) => (AclResourceType::Topic, name),
         ("group", Some(name)) => (AclResourceType::Group, name),
         ("queue", Some(name)) => (AclResourceType::Queue, name),
+        ("subject", Some(name)) => (AclResourceType::Subject, name),
         ("transaction" | "transactional-id", Some(name)) => {
             (AclResourceType::TransactionalId, name)
         }
         ("cluster", None) => (AclResourceType::Cluster, client::Acl::CLUSTER_NAME),
         _ => {
             return Err(Failure::usage(
-                "specify the resource: topic NAME, group NAME, queue NAME, transaction NAME or cluster",
+                "specify the resource: topic NAME, group NAME, queue NAME, transaction NAME, subject NAME or cluster",
             ));
         }
     };

@@ -296,9 +296,9 @@ impl RightWord {
         }
     }
 }
-/// The type of resource that a permission applies to. The numbers 4 (a transaction's name) and 5 (a
-/// queue) are valid too. They have no values here, because generated enums may be matched
-/// exhaustively.
+/// The type of resource that a permission applies to. The numbers 4 (a transaction's name), 5 (a
+/// queue) and 6 (a subject in the schema registry) are valid too. They have no values here, because
+/// generated enums may be matched exhaustively.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ResourceKind {
@@ -15669,6 +15669,8 @@ pub enum AclResourceType {
     User = 7,
     /// A queue. Kafka has no such type, so its clients do not see these rules.
     Queue = 100,
+    /// A subject in the schema registry. Kafka's clients do not see these rules either.
+    Subject = 101,
 }
 impl AclResourceType {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -15685,6 +15687,7 @@ impl AclResourceType {
             Self::DelegationToken => "ACL_RESOURCE_TYPE_DELEGATION_TOKEN",
             Self::User => "ACL_RESOURCE_TYPE_USER",
             Self::Queue => "ACL_RESOURCE_TYPE_QUEUE",
+            Self::Subject => "ACL_RESOURCE_TYPE_SUBJECT",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -15698,6 +15701,7 @@ impl AclResourceType {
             "ACL_RESOURCE_TYPE_DELEGATION_TOKEN" => Some(Self::DelegationToken),
             "ACL_RESOURCE_TYPE_USER" => Some(Self::User),
             "ACL_RESOURCE_TYPE_QUEUE" => Some(Self::Queue),
+            "ACL_RESOURCE_TYPE_SUBJECT" => Some(Self::Subject),
             _ => None,
         }
     }

@@ -2,10 +2,10 @@
 
 use highwater_proto::internal::{RightImage, RuleFilter};
 
-use crate::access::rights::{ANY, QUEUE};
+use crate::access::rights::{ANY, is_native_type};
 
 /// Whether `filter` selects `rule`. Kafka's clients fail on a resource type that they do not know,
-/// so no filter selects a rule on a queue.
+/// so no filter selects a rule on a queue or a subject.
 pub(crate) fn filter_matches(filter: &RuleFilter, rule: &RightImage) -> bool {
     fn is<T: PartialEq>(wanted: &Option<T>, value: &T) -> bool {
         wanted.as_ref().is_none_or(|wanted| wanted == value)
@@ -15,7 +15,7 @@ pub(crate) fn filter_matches(filter: &RuleFilter, rule: &RightImage) -> bool {
         (true, false) => rule.name == *name || rule.name == ANY,
         (true, true) => name.starts_with(&rule.name),
     };
-    rule.kind != QUEUE
+    !is_native_type(rule.kind)
         && filter.name.as_ref().is_none_or(is_named)
         && is(&filter.kind, &rule.kind)
         && is(&filter.is_prefix, &rule.is_prefix)

@@ -58,7 +58,7 @@ pub(super) fn parse_permission(fields: &Parameters) -> Result<Option<v1::Right>,
     let (Some(action), Some(kind)) = (action, kind) else {
         return Err(HttpError::invalid(
             "right",
-            "needs an action (publish, consume, see, admin) and a resource (topic, group, transaction, cluster)",
+            "needs an action (publish, consume, see, admin) and a resource (topic, group, queue, transaction, subject, cluster)",
         ));
     };
     let is_complete = !name.is_empty() || kind == ResourceType::Cluster;

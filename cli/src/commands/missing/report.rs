@@ -183,6 +183,9 @@ fn grant_command(check: &AclCheck) -> Option<String> {
         (AclOperation::Read, AclResourceType::Topic) => Some("consume topic"),
         (AclOperation::Read, AclResourceType::Group) => Some("consume group"),
         (AclOperation::Read, AclResourceType::Queue) => Some("consume queue"),
+        (AclOperation::Read, AclResourceType::Subject) => Some("consume subject"),
+        (AclOperation::Write, AclResourceType::Subject) => Some("publish subject"),
+        (AclOperation::Alter, AclResourceType::Subject) => Some("admin subject"),
         _ => None,
     };
     // `user may` treats a trailing `*` as a prefix match.

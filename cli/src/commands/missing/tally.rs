@@ -152,6 +152,7 @@ impl Record {
             "the cluster" => (AclResourceType::Cluster, Acl::CLUSTER_NAME),
             on if on.starts_with("topic") => (AclResourceType::Topic, name("topic '")?),
             on if on.starts_with("queue") => (AclResourceType::Queue, name("queue '")?),
+            on if on.starts_with("subject") => (AclResourceType::Subject, name("subject '")?),
             on if on.starts_with("transaction") => {
                 (AclResourceType::TransactionalId, name("transaction '")?)
             }

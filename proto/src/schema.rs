@@ -4,6 +4,8 @@
 //! [`VALUE_SCHEMA_HEADER`]. It is a zero byte and a big-endian ID of four bytes, or a byte 1 and a
 //! GUID of 16 bytes. For Protobuf, the message indexes follow it.
 
+mod names;
+
 use std::fmt;
 
 /// The header that identifies the schema of an event's key.
@@ -146,7 +148,8 @@ mod tests {
 
     #[test]
     fn guid_needs_exactly_32_hexadecimal_digits() {
-        for text in ["", "1", "+0010203040506070809000000000000", &"g".repeat(32), &"0".repeat(33)] {
+        for text in ["", "1", "+0010203040506070809000000000000", &"g".repeat(32), &"0".repeat(33)]
+        {
             assert_eq!(Guid::parse(text), None, "{text}");
         }
     }

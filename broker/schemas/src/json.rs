@@ -43,13 +43,16 @@ impl Json {
     /// Parses one value, after an optional byte order mark. A duplicate key keeps its first
     /// position and its last value.
     pub(crate) fn parse(text: &str, comments: Comments) -> Result<Self, JsonError> {
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        let mut parser = Parser { text, position: 0, comments };
-        let value = parser.value(0)?;
-        match parser.next_token()? {
-            None => Ok(value),
-            Some(_) => Err(parser.expected("the end of the text")),
-        }
+        Parser::read(text, comments, |parser| parser.value(0))
+    }
+
+    /// Checks a text without comments, and prints it without whitespace. Duplicate keys remain.
+    ///
+    /// It builds no tree, which could take 30 times the text's memory.
+    pub(crate) fn compact(text: &str) -> Result<String, JsonError> {
+        let mut out = String::with_capacity(text.len());
+        Parser::read(text, Comments::Rejected, |parser| parser.copy(0, &mut out))?;
+        Ok(out)
     }
 
     /// Returns an object's member, in time proportional to the number of members.
@@ -152,6 +155,21 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
+    /// Reads a text that must consist of one value.
+    fn read<T>(
+        text: &'a str,
+        comments: Comments,
+        value: impl FnOnce(&mut Self) -> Result<T, JsonError>,
+    ) -> Result<T, JsonError> {
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let mut parser = Parser { text, position: 0, comments };
+        let value = value(&mut parser)?;
+        match parser.next_token()? {
+            None => Ok(value),
+            Some(_) => Err(parser.expected("the end of the text")),
+        }
+    }
+
     fn rest(&self) -> &'a str {
         &self.text[self.position..]
     }
@@ -214,34 +232,56 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn array(&mut self, depth: usize) -> Result<Json, JsonError> {
-        self.position += 1;
-        let mut items = Vec::new();
-        while !self.eat_token(b']')? {
-            if !items.is_empty() && !self.eat_token(b',')? {
-                return Err(self.expected("',' or ']'"));
+    /// Appends the next value to `out`.
+    fn copy(&mut self, depth: usize, out: &mut String) -> Result<(), JsonError> {
+        let (start, end) = match self.next_token()? {
+            Some(b'[') if depth < DEPTH_MAX => ('[', b']'),
+            Some(b'{') if depth < DEPTH_MAX => ('{', b'}'),
+            _ => return self.value(depth).map(|scalar| out.push_str(&scalar.to_string())),
+        };
+        out.push(start);
+        let mut separator = "";
+        self.elements(end, |parser| {
+            out.push_str(std::mem::replace(&mut separator, ","));
+            if start == '{' {
+                write_string(out, &parser.key()?);
+                out.push(':');
             }
-            items.push(self.value(depth)?);
+            parser.copy(depth + 1, out)
+        })?;
+        out.push(char::from(end));
+        Ok(())
+    }
+
+    /// Reads an array or an object, from its opening bracket to `end`.
+    fn elements(
+        &mut self,
+        end: u8,
+        mut element: impl FnMut(&mut Self) -> Result<(), JsonError>,
+    ) -> Result<(), JsonError> {
+        self.position += 1;
+        let mut is_first = true;
+        while !self.eat_token(end)? {
+            if !is_first && !self.eat_token(b',')? {
+                return Err(self.expected(&format!("',' or '{}'", char::from(end))));
+            }
+            is_first = false;
+            element(self)?;
         }
+        Ok(())
+    }
+
+    fn array(&mut self, depth: usize) -> Result<Json, JsonError> {
+        let mut items = Vec::new();
+        self.elements(b']', |parser| parser.value(depth).map(|item| items.push(item)))?;
         Ok(Json::Array(items))
     }
 
     fn object(&mut self, depth: usize) -> Result<Json, JsonError> {
-        self.position += 1;
         let mut members: Vec<(String, Json)> = Vec::new();
         let mut positions: HashMap<String, usize> = HashMap::new();
-        while !self.eat_token(b'}')? {
-            if !members.is_empty() && !self.eat_token(b',')? {
-                return Err(self.expected("',' or '}'"));
-            }
-            if self.next_token()? != Some(b'"') {
-                return Err(self.expected("a key in double quotes"));
-            }
-            let key = self.string()?;
-            if !self.eat_token(b':')? {
-                return Err(self.expected("':'"));
-            }
-            let value = self.value(depth)?;
+        self.elements(b'}', |parser| {
+            let (key, value) = (parser.key()?, parser.value(depth)?);
             match positions.entry(key) {
                 Entry::Occupied(first) => members[*first.get()].1 = value,
                 Entry::Vacant(new) => {
@@ -249,8 +289,18 @@ impl<'a> Parser<'a> {
                     new.insert(members.len() - 1);
                 }
             }
-        }
+            Ok(())
+        })?;
         Ok(Json::Object(members))
+    }
+
+    /// Reads a key and its colon.
+    fn key(&mut self) -> Result<String, JsonError> {
+        if self.next_token()? != Some(b'"') {
+            return Err(self.expected("a key in double quotes"));
+        }
+        let key = self.string()?;
+        if self.eat_token(b':')? { Ok(key) } else { Err(self.expected("':'")) }
     }
 
     fn number(&mut self) -> Result<Json, JsonError> {

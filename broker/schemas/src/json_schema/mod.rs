@@ -1,15 +1,108 @@
-//! Placeholder.
+//! JSON Schema, from draft 4 to 2020-12.
+//!
+//! [`compile`] turns a schema and its imports into a [`Graph`] of constraints, which no longer
+//! depends on the draft and has no annotations. [`compare`] proves that one graph accepts
+//! everything that another accepts.
 
+mod compare;
+mod compile;
+mod decimal;
+mod graph;
+mod pattern;
+mod value;
+
+use self::graph::Graph;
+use crate::json::{Comments, Json};
+use crate::limits::DECODED_BYTES_MAX;
 use crate::{DecodeError, Import, Incompatibility, SchemaError};
 
 #[derive(Debug)]
-pub(crate) enum JsonSchema {}
+pub(crate) struct JsonSchema {
+    document: Json,
+    graph: Graph,
+}
 
 impl JsonSchema {
-    pub(crate) fn parse(_: &str, _: &[Import<'_>]) -> Result<Self, SchemaError> { Err(SchemaError::Unsupported) }
-    pub(crate) fn text(&self) -> String { match *self {} }
-    pub(crate) fn normalized_text(&self) -> String { match *self {} }
-    
-    pub(crate) fn incompatibilities(&self, _: &Self) -> Vec<Incompatibility> { match *self {} }
-    pub(crate) fn decode(&self, _: &[u8]) -> Result<String, DecodeError> { match *self {} }
+    pub(crate) fn parse(text: &str, imports: &[Import<'_>]) -> Result<Self, SchemaError> {
+        let parse = |name: Option<&str>, text| {
+            Json::parse(text, Comments::Allowed).map_err(|error| {
+                let document = compile::describe_document(name);
+                SchemaError::Invalid(format!("{document} is not valid JSON: {error}"))
+            })
+        };
+        let document = parse(None, text)?;
+        let imports = imports
+            .iter()
+            .map(|import| Ok((import.name, parse(Some(import.name), import.text)?)))
+            .collect::<Result<Vec<_>, SchemaError>>()?;
+        let graph = compile::compile(&document, &imports)?;
+        Ok(Self { document, graph })
+    }
+
+    pub(crate) fn text(&self) -> String {
+        self.document.to_string()
+    }
+
+    pub(crate) fn normalized_text(&self) -> String {
+        let mut document = self.document.sorted();
+        sort_required(&mut document);
+        document.to_string()
+    }
+
+    pub(crate) fn incompatibilities(&self, writer: &Self) -> Vec<Incompatibility> {
+        compare::incompatibilities(&self.graph, &writer.graph)
+    }
+
+    /// Compacts a JSON payload. It is not validated against the schema.
+    pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, DecodeError> {
+        // Compacting never lengthens a text.
+        if payload.len() > DECODED_BYTES_MAX {
+            return Err(DecodeError(format!(
+                "the value has {} bytes, and at most {DECODED_BYTES_MAX} can be decoded",
+                payload.len()
+            )));
+        }
+        let text = std::str::from_utf8(payload)
+            .map_err(|error| DecodeError(format!("the value is not UTF-8: {error}")))?;
+        Json::compact(text)
+            .map_err(|error| DecodeError(format!("the value is not valid JSON: {error}")))
+    }
+}
+
+/// Sorts every `required` keyword, but not a member of that name in literal data.
+fn sort_required(schema: &mut Json) {
+    match schema {
+        Json::Array(schemas) => schemas.iter_mut().for_each(sort_required),
+        Json::Object(members) => {
+            for (keyword, value) in members {
+                match (keyword.as_str(), value) {
+                    ("const" | "default" | "enum" | "examples", _) => {}
+                    ("required", Json::Array(names)) => {
+                        names.sort_by(|a, b| a.as_str().cmp(&b.as_str()));
+                    }
+                    (
+                        "$defs" | "definitions" | "dependencies" | "dependentSchemas"
+                        | "patternProperties" | "properties",
+                        Json::Object(schemas),
+                    ) => schemas.iter_mut().for_each(|(_, schema)| sort_required(schema)),
+                    (_, value) => sort_required(value),
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Shortens a user's text for an error message.
+fn excerpt(text: &str) -> String {
+    const CHARACTERS_MAX: usize = 120;
+    match text.char_indices().nth(CHARACTERS_MAX) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+/// Shortens, escapes and quotes a user's text for an error message.
+fn quoted(text: &str) -> String {
+    format!("{:?}", excerpt(text))
 }

@@ -1,0 +1,131 @@
+//! A pass over source text that removes comments and bounds the parser's stack and memory.
+
+use super::Problem;
+use super::bounds::{Budget, EDITIONS, NAME_BYTES_MAX, NESTING_MAX};
+
+/// The maximum length of the words between two punctuation marks: a label, a type and a name. The
+/// parser copies the name in `extend NAME` for each field of the block.
+const PHRASE_BYTES_MAX: usize = 2 * NAME_BYTES_MAX + 16;
+
+/// Returns `text` with spaces in place of its comments, so that positions stay the same.
+pub(super) fn clean(text: &str, budget: &mut Budget) -> Result<String, Problem> {
+    let mut scanner = Scanner { out: String::with_capacity(text.len()), ..Scanner::default() };
+    let mut offset = 0;
+    while offset < text.len() {
+        offset += scanner
+            .token(&text[offset..], budget)
+            .map_err(|problem| problem.at_offset(text, offset))?;
+    }
+    Ok(scanner.out)
+}
+
+#[derive(Default)]
+struct Scanner<'a> {
+    out: String,
+    /// The last token that was not whitespace or a comment.
+    previous: &'a str,
+    /// The closing brackets that are due. A wrong one is left for the parser to report.
+    brackets: Vec<&'static str>,
+    phrase_bytes: usize,
+    extensions: Option<ExtensionsStatement>,
+}
+
+/// An `extensions` statement in progress. The parser copies its options for each range.
+struct ExtensionsStatement {
+    depth: usize,
+    commas: usize,
+}
+
+impl<'a> Scanner<'a> {
+    /// Consumes the first token of `rest`, and returns its length.
+    fn token(&mut self, rest: &'a str, budget: &mut Budget) -> Result<usize, Problem> {
+        if let Some(length) = blank_length(rest)? {
+            self.out.extend(rest[..length].chars().map(|it| if it == '\n' { it } else { ' ' }));
+            return Ok(length);
+        }
+        let token = &rest[..token_length(rest)?];
+        if token == "edition" && self.previous.is_empty() {
+            return Err(Problem::new(EDITIONS));
+        }
+        let is_phrase = token.starts_with(|it| is_word(it) || it == '.');
+        self.phrase_bytes = if is_phrase { self.phrase_bytes + token.len() } else { 0 };
+        if self.phrase_bytes > PHRASE_BYTES_MAX {
+            return Err(Problem::new(format!("a name is longer than {NAME_BYTES_MAX} bytes")));
+        }
+        if matches!(token, ";" | "," | ":" | "{" | "<") {
+            budget.add_elements(1)?;
+        }
+        self.count_copied_options(token, budget)?;
+        self.count_brackets(token)?;
+        // The parser rejects `-inf` as an option's value, but rounds this number to it.
+        self.out.push_str(if (self.previous, token) == ("-", "inf") { "1e999" } else { token });
+        self.previous = token;
+        Ok(token.len())
+    }
+
+    fn count_brackets(&mut self, token: &str) -> Result<(), Problem> {
+        match token {
+            "{" => self.brackets.push("}"),
+            "<" => self.brackets.push(">"),
+            "[" => self.brackets.push("]"),
+            _ if self.brackets.last() == Some(&token) => drop(self.brackets.pop()),
+            _ => {}
+        }
+        if self.brackets.len() > NESTING_MAX {
+            return Err(Problem::new(format!("brackets are nested more than {NESTING_MAX} deep")));
+        }
+        Ok(())
+    }
+
+    fn count_copied_options(&mut self, token: &str, budget: &mut Budget) -> Result<(), Problem> {
+        let depth = self.brackets.len();
+        match &mut self.extensions {
+            Some(statement) if depth > statement.depth => {
+                budget.add_elements(statement.commas.saturating_mul(token.len()))?;
+            }
+            Some(statement) if token == "," => statement.commas += 1,
+            Some(_) if matches!(token, ";" | ":" | "=" | "}") => self.extensions = None,
+            None if token == "extensions" => {
+                self.extensions = Some(ExtensionsStatement { depth, commas: 0 });
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+/// Returns the length of the whitespace or comment at the start of `text`.
+fn blank_length(text: &str) -> Result<Option<usize>, Problem> {
+    if text.starts_with("//") {
+        Ok(Some(text.find('\n').unwrap_or(text.len())))
+    } else if let Some(comment) = text.strip_prefix("/*") {
+        let end = comment.find("*/").ok_or_else(|| Problem::new("this comment is not closed"))?;
+        Ok(Some(end + "/**/".len()))
+    } else {
+        let rest = text.trim_start_matches([' ', '\t', '\r', '\n', '\x0b', '\x0c']);
+        Ok(Some(text.len() - rest.len()).filter(|&length| length > 0))
+    }
+}
+
+fn token_length(text: &str) -> Result<usize, Problem> {
+    match text.chars().next().unwrap_or_default() {
+        first if is_word(first) => Ok(text.find(|it| !is_word(it)).unwrap_or(text.len())),
+        quote @ ('"' | '\'') => {
+            let mut is_escaped = false;
+            for (offset, character) in text.char_indices().skip(1) {
+                match character {
+                    '\n' => break,
+                    _ if character == quote && !is_escaped => return Ok(offset + 1),
+                    _ => is_escaped = character == '\\' && !is_escaped,
+                }
+            }
+            Err(Problem::new("this string is not closed on its line"))
+        }
+        first if ".-+(){}[]<>,=:;/".contains(first) => Ok(1),
+        first => Err(Problem::new(format!("unexpected character {first:?}"))),
+    }
+}
+
+fn is_word(character: char) -> bool {
+    character.is_ascii_alphanumeric() || character == '_'
+}

@@ -1,0 +1,71 @@
+//! Reads a file from `.proto` source text.
+
+use prost::Message as _;
+use prost_types::{FileDescriptorProto, UninterpretedOption};
+
+use super::bounds::Budget;
+use super::file::{self, File};
+use super::{Problem, scan};
+
+/// The maximum number of parts in an option's name. Each part nests the value one level deeper.
+const OPTION_NAME_PARTS_MAX: usize = 16;
+
+pub(super) fn read(text: &str, budget: &mut Budget) -> Result<File, Problem> {
+    let text = scan::clean(text, budget)?;
+    let mut proto = protox_parse::parse("", &text).map_err(|error| {
+        let offset = error.span().map_or(text.trim_end().len(), |span| span.start);
+        Problem::new(error.to_string()).at_offset(&text, offset)
+    })?;
+    let locations = proto.source_code_info.take().unwrap_or_default().location;
+    let dependencies = file::take_header(&mut proto)?;
+    interpret_structural_options(&mut proto);
+
+    let mut parts_max = 0;
+    file::each_option_list(&mut proto, |options| {
+        for option in options {
+            parts_max = parts_max.max(option.name.len());
+            // The linker takes these words only as enum values, unless the number is there too.
+            match option.identifier_value() {
+                "inf" => option.double_value = Some(f64::INFINITY),
+                "nan" => option.double_value = Some(f64::NAN),
+                _ => {}
+            }
+        }
+    });
+    if parts_max > OPTION_NAME_PARTS_MAX {
+        return Err(Problem::new(format!(
+            "an option's name has {parts_max} parts, and at most {OPTION_NAME_PARTS_MAX} are allowed"
+        )));
+    }
+    let body = proto.encode_to_vec();
+    file::each_option_list(&mut proto, Vec::clear);
+    Ok(File { dependencies, bare: proto, body, locations })
+}
+
+/// Sets the two options that a file cannot be linked without. The Java client writes a map as a
+/// repeated message with `option map_entry = true`.
+fn interpret_structural_options(proto: &mut FileDescriptorProto) {
+    file::each_message(&mut proto.message_type, &mut |message| {
+        if let Some(options) = &mut message.options
+            && let Some(flag) = take_flag(&mut options.uninterpreted_option, "map_entry")
+        {
+            options.map_entry = Some(flag);
+        }
+    });
+    file::each_enum(proto, |enumeration| {
+        if let Some(options) = &mut enumeration.options
+            && let Some(flag) = take_flag(&mut options.uninterpreted_option, "allow_alias")
+        {
+            options.allow_alias = Some(flag);
+        }
+    });
+}
+
+fn take_flag(options: &mut Vec<UninterpretedOption>, name: &str) -> Option<bool> {
+    let index = options.iter().position(|option| {
+        matches!(option.name.as_slice(), [part] if !part.is_extension && part.name_part == name)
+    })?;
+    let flag = options[index].identifier_value().parse().ok()?;
+    options.remove(index);
+    Some(flag)
+}

@@ -1,0 +1,199 @@
+//! The messages and enums of a schema and its imports, as flat tables for comparing and decoding.
+//!
+//! Unlike in descriptors, extensions are ordinary fields here, and no lookup is linear.
+
+use std::collections::{BTreeMap, HashMap};
+
+use prost_reflect::{
+    Cardinality, DescriptorPool, EnumDescriptor, FileDescriptor, Kind, MessageDescriptor,
+};
+use prost_types::field_descriptor_proto::Type;
+
+#[derive(Debug)]
+pub(super) struct Types {
+    pub(super) package: String,
+    pub(super) messages: Vec<Message>,
+    pub(super) enums: Vec<Enum>,
+    /// The indexes in `messages` of the schema's own top-level messages, in order.
+    pub(super) top_level: Vec<usize>,
+    by_name: HashMap<String, usize>,
+}
+
+#[derive(Debug)]
+pub(super) struct Message {
+    pub(super) name: String,
+    /// Sorted by number.
+    pub(super) fields: Vec<Field>,
+    /// The indexes of the fields that every value has: all but optional ones and extensions.
+    pub(super) always_present: Vec<usize>,
+    pub(super) oneofs: Vec<String>,
+    /// The indexes of the nested messages, in order, including map entries.
+    pub(super) nested: Vec<usize>,
+    pub(super) is_map_entry: bool,
+    pub(super) is_imported: bool,
+    /// Whether it has the name and the fields of a message in `google/protobuf/*`.
+    pub(super) is_well_known: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Field {
+    /// An extension's name is `[full.name]`, as in JSON.
+    pub(super) name: String,
+    pub(super) number: u32,
+    pub(super) shape: Shape,
+    pub(super) kind: Type,
+    /// The index in `messages` or `enums`, if `kind` is a message, a group or an enum.
+    pub(super) target: usize,
+    /// The index in `oneofs`. A proto3 `optional` field is in none.
+    pub(super) oneof: Option<usize>,
+}
+
+/// How many values a field has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Shape {
+    /// One, which is not written if it is the type's default.
+    Implicit,
+    Optional,
+    Required,
+    Repeated,
+    Map,
+}
+
+#[derive(Debug)]
+pub(super) struct Enum {
+    pub(super) name: String,
+    /// The first name of each number.
+    pub(super) values: BTreeMap<i32, String>,
+}
+
+impl Types {
+    pub(super) fn new(file: &FileDescriptor) -> Self {
+        let pool = file.parent_pool();
+        let messages = pool.all_messages().map(|it| it.full_name().to_owned()).zip(0..).collect();
+        let enums = pool.all_enums().map(|it| it.full_name().to_owned()).zip(0..).collect();
+        let indexes = Indexes { messages, enums };
+        Self {
+            package: file.package_name().to_owned(),
+            messages: pool.all_messages().map(|it| Message::new(&it, file, &indexes)).collect(),
+            enums: pool.all_enums().map(|it| Enum::new(&it)).collect(),
+            top_level: file.messages().map(|it| indexes.messages[it.full_name()]).collect(),
+            by_name: indexes.messages,
+        }
+    }
+
+    pub(super) fn message(&self, name: &str) -> Option<&Message> {
+        self.by_name.get(name).map(|&index| &self.messages[index])
+    }
+
+    /// Returns a field's type as a .proto file has it.
+    pub(super) fn type_name(&self, field: &Field) -> String {
+        match field.kind {
+            Type::Message if field.shape == Shape::Map => {
+                let (key, value) = self.map_fields(field);
+                format!("map<{}, {}>", self.type_name(key), self.type_name(value))
+            }
+            Type::Message => self.messages[field.target].name.clone(),
+            Type::Group => format!("group {}", self.messages[field.target].name),
+            Type::Enum => self.enums[field.target].name.clone(),
+            scalar => scalar.as_str_name().trim_start_matches("TYPE_").to_ascii_lowercase(),
+        }
+    }
+
+    /// Returns the key and the value of a map field's entries.
+    pub(super) fn map_fields(&self, map: &Field) -> (&Field, &Field) {
+        let fields = &self.messages[map.target].fields;
+        (&fields[0], &fields[1])
+    }
+}
+
+struct Indexes {
+    messages: HashMap<String, usize>,
+    enums: HashMap<String, usize>,
+}
+
+impl Indexes {
+    fn of(&self, kind: &Kind) -> usize {
+        match kind {
+            Kind::Message(message) => self.messages[message.full_name()],
+            Kind::Enum(enumeration) => self.enums[enumeration.full_name()],
+            _ => 0,
+        }
+    }
+}
+
+impl Message {
+    fn new(message: &MessageDescriptor, root: &FileDescriptor, indexes: &Indexes) -> Self {
+        let declared = message.fields().map(|field| {
+            let proto = field.field_descriptor_proto();
+            let oneof = proto.oneof_index.filter(|_| !proto.proto3_optional());
+            Field {
+                name: field.name().to_owned(),
+                number: field.number(),
+                shape: match field.cardinality() {
+                    Cardinality::Repeated if field.is_map() => Shape::Map,
+                    Cardinality::Repeated => Shape::Repeated,
+                    Cardinality::Required => Shape::Required,
+                    Cardinality::Optional if field.supports_presence() => Shape::Optional,
+                    Cardinality::Optional => Shape::Implicit,
+                },
+                kind: proto.r#type(),
+                target: indexes.of(&field.kind()),
+                oneof: oneof.and_then(|index| usize::try_from(index).ok()),
+            }
+        });
+        let extensions = message.extensions().map(|extension| Field {
+            name: extension.json_name().to_owned(),
+            number: extension.number(),
+            shape: if extension.is_list() { Shape::Repeated } else { Shape::Optional },
+            kind: extension.field_descriptor_proto().r#type(),
+            target: indexes.of(&extension.kind()),
+            oneof: None,
+        });
+        let mut fields: Vec<Field> = declared.chain(extensions).collect();
+        fields.sort_unstable_by_key(|field| field.number);
+        let is_always_present =
+            |it: &Field| it.shape != Shape::Optional && !it.name.starts_with('[');
+        Self {
+            name: message.full_name().to_owned(),
+            always_present: (0..fields.len())
+                .filter(|&it| is_always_present(&fields[it]))
+                .collect(),
+            fields,
+            oneofs: message.oneofs().map(|oneof| oneof.name().to_owned()).collect(),
+            nested: message.child_messages().map(|it| indexes.messages[it.full_name()]).collect(),
+            is_map_entry: message.is_map_entry(),
+            is_imported: message.parent_file() != *root,
+            is_well_known: message.package_name() == "google.protobuf" && is_unchanged(message),
+        }
+    }
+
+    pub(super) fn field(&self, number: u32) -> Option<&Field> {
+        let index = self.fields.binary_search_by_key(&number, |field| field.number).ok()?;
+        Some(&self.fields[index])
+    }
+}
+
+/// Returns whether a message has the fields of its namesake in `google/protobuf/*`, which a
+/// reference may have replaced.
+fn is_unchanged(message: &MessageDescriptor) -> bool {
+    let layout = |message: &MessageDescriptor| -> Vec<_> {
+        let fields = message.fields().map(|field| {
+            let proto = field.field_descriptor_proto();
+            let kind = (proto.r#type(), proto.type_name().to_owned(), field.is_map());
+            (field.number(), field.cardinality(), kind, proto.oneof_index)
+        });
+        fields.collect()
+    };
+    let standard = DescriptorPool::global().get_message_by_name(message.full_name());
+    message.extensions().len() == 0 && standard.is_some_and(|it| layout(&it) == layout(message))
+}
+
+impl Enum {
+    fn new(enumeration: &EnumDescriptor) -> Self {
+        let mut values = BTreeMap::new();
+        for value in &enumeration.enum_descriptor_proto().value {
+            values.entry(value.number()).or_insert_with(|| value.name().to_owned());
+        }
+        Self { name: enumeration.full_name().to_owned(), values }
+    }
+}

@@ -1,6 +1,6 @@
 //! The names of the topics that the broker itself writes.
 
-/// The internal topics, including names reserved for later features. Other names that begin with
+/// The internal topics, and the name that Kafka uses for `__transactions`. Other names that begin with
 /// `__` belong to users: Debezium and other connectors create such topics.
 const INTERNAL_TOPICS: [&str; 6] = [
     "__consumer_offsets",

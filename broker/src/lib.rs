@@ -39,6 +39,7 @@ mod relay;
 pub mod replica;
 mod rpc;
 mod schedules;
+mod schemas;
 mod service;
 pub mod service_manager;
 mod shared_map;

@@ -10,6 +10,7 @@ mod plain;
 mod process;
 mod queues;
 mod schedules;
+mod schemas;
 mod transactions;
 
 use std::fmt;
@@ -35,6 +36,8 @@ pub(crate) use queues::QueueFigures;
 use queues::QueueSeries;
 use schedules::ScheduleSeries;
 pub(crate) use schedules::{ScheduleCounts, ScheduleFigures};
+use schemas::SchemaSeries;
+pub(crate) use schemas::SchemaUsage;
 pub(crate) use transactions::TransactionFigures;
 use transactions::TransactionSeries;
 
@@ -190,6 +193,7 @@ pub struct Metrics {
     groups: GroupSeries,
     transactions: TransactionSeries,
     schedules: ScheduleSeries,
+    schemas: SchemaSeries,
     queues: QueueSeries,
     access: AccessSeries,
     conditions: ConditionSeries,
@@ -258,6 +262,7 @@ impl Metrics {
             groups: GroupSeries::default(),
             transactions: TransactionSeries::default(),
             schedules: ScheduleSeries::default(),
+            schemas: SchemaSeries::default(),
             queues: QueueSeries::default(),
             access: AccessSeries::default(),
             conditions: ConditionSeries::default(),
@@ -269,6 +274,7 @@ impl Metrics {
         metrics.groups.register(&mut metrics.registry);
         metrics.transactions.register(&mut metrics.registry);
         metrics.schedules.register(&mut metrics.registry);
+        metrics.schemas.register(&mut metrics.registry);
         metrics.queues.register(&mut metrics.registry);
         metrics.access.register(&mut metrics.registry);
         metrics.conditions.register(&mut metrics.registry);

@@ -296,6 +296,15 @@ pub trait PeerCalls: Send + Sync + 'static {
         let why = "CallScheduleCoordinator is not implemented".to_owned();
         Err(PeerError::Unreachable { address: address.to_owned(), why })
     }
+    /// NodeService.CallSchemaRegistry. By default it fails, as it does on an older node.
+    async fn call_schema_registry(
+        &self,
+        address: &str,
+        _request: internal::CallSchemaRegistryRequest,
+    ) -> Result<internal::CallSchemaRegistryResponse, PeerError> {
+        let why = "CallSchemaRegistry is not implemented".to_owned();
+        Err(PeerError::Unreachable { address: address.to_owned(), why })
+    }
     /// NodeService.AppendRelayed. By default it fails, as it does on an older node.
     async fn append_relayed(
         &self,

@@ -27,6 +27,7 @@ mod registry;
 mod responder;
 mod response_memory;
 mod schedules;
+mod schemas;
 mod serve;
 mod status;
 mod subscribe;
@@ -214,6 +215,7 @@ impl Servers {
         registry::register_methods(&mut calls, &context);
         transactions::register_methods(&mut calls, &context);
         schedules::register_methods(&mut calls, &context);
+        schemas::register_methods(&mut calls, &context);
         queues::register_methods(&mut calls, &context);
         ask::register_methods(&mut calls, &context);
         let services = calls.methods.services();

@@ -76,6 +76,7 @@ mod retention_gaps;
 mod revocation;
 mod scan;
 mod schedules;
+mod schemas;
 mod scrape;
 mod sessions;
 mod share;
@@ -190,6 +191,7 @@ pub(crate) use crate::replica::{
     process_deferred_inputs, with_deferred_inputs,
 };
 use crate::schedules::Schedules;
+use crate::schemas::{SchemaOptions, Schemas};
 use crate::traces::Traces;
 use crate::transactions::{Dependencies, Transactions};
 pub(crate) use crate::transactions::{Enlist, Protocol};
@@ -214,6 +216,7 @@ pub(crate) struct Service {
     groups: Groups,
     transactions: Transactions,
     schedules: Schedules,
+    schemas: Arc<Schemas>,
     queues: Queues,
     queue_workers: queues::ConnectedWorkers,
     share_sessions: share::ShareSessions,
@@ -272,6 +275,17 @@ impl Service {
             config.schedules.partitions,
             config.groups.offsets_replication_factor,
         );
+        let schemas = Schemas::start(
+            node.clone(),
+            Arc::clone(&calls),
+            Arc::clone(&clock),
+            tasks.clone(),
+            Arc::clone(&metrics),
+            SchemaOptions {
+                compatibility: v1::CompatibilityLevel::Backward,
+                replication_factor: config.groups.offsets_replication_factor,
+            },
+        );
         let queues = Queues::start(crate::queues::Dependencies {
             node: node.clone(),
             calls: Arc::clone(&calls),
@@ -291,6 +305,7 @@ impl Service {
             groups,
             transactions,
             schedules,
+            schemas,
             share_sessions: share::ShareSessions::new(queues.clone()),
             queues,
             queue_workers: queues::ConnectedWorkers::default(),

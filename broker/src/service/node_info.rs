@@ -11,6 +11,7 @@ use super::{NodeId, NodeView, Service};
 use crate::cluster::{Node, ReadyState};
 use crate::groups::Groups;
 use crate::schedules::Schedules;
+use crate::schemas::Schemas;
 use crate::transactions::Transactions;
 
 /// The node and its coordinators, without authorization. See [`Service::internals_for_node`].
@@ -19,6 +20,7 @@ pub(crate) struct Internals<'a> {
     pub(crate) groups: &'a Groups,
     pub(crate) transactions: &'a Transactions,
     pub(crate) schedules: &'a Schedules,
+    pub(crate) schemas: &'a Schemas,
 }
 
 impl Service {
@@ -72,6 +74,7 @@ impl Service {
             groups: &self.groups,
             transactions: &self.transactions,
             schedules: &self.schedules,
+            schemas: &self.schemas,
         }
     }
 }

@@ -17,10 +17,11 @@ const DIRECTORIES: &[(&str, &str)] = &[
     // The layers below them, from the top down.
     (
         "service",
-        "queues schedules transactions groups cluster replica access budget config error metrics net traces",
+        "queues schedules schemas transactions groups cluster replica access budget config error metrics net traces",
     ),
     ("queues", "relay coordinator cluster replica budget error metrics"),
     ("schedules", "relay coordinator cluster replica error metrics"),
+    ("schemas", "coordinator cluster replica error metrics"),
     ("transactions", "groups coordinator cluster replica access error metrics"),
     ("groups", "coordinator cluster replica error metrics"),
     ("relay", "cluster replica error metrics"),

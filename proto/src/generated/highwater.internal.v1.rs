@@ -1254,14 +1254,14 @@ pub struct StoredSchema {
     /// 16 bytes.
     #[prost(bytes = "bytes", tag = "2")]
     pub guid: ::prost::bytes::Bytes,
-    /// Whether its last version was deleted permanently. Only `guid` and `digest` remain, so that an
-    /// import cannot give the ID to another schema.
+    /// Whether its last version was deleted permanently. Only `guid` and the digests remain, so that
+    /// the ID cannot be given to another schema.
     #[prost(bool, tag = "3")]
     pub is_removed: bool,
-    /// The first 16 bytes of the SHA-256 of `definition`.
+    /// The first 16 bytes of the SHA-256 of `definition` and of its references' digests.
     #[prost(bytes = "bytes", tag = "4")]
     pub digest: ::prost::bytes::Bytes,
-    /// The same for the normalized definition.
+    /// The same for the normalized definition without its metadata.
     #[prost(bytes = "bytes", tag = "5")]
     pub normalized_digest: ::prost::bytes::Bytes,
 }
@@ -1274,6 +1274,9 @@ pub struct StoredSchemaVersion {
     /// Whether the version is soft-deleted.
     #[prost(bool, tag = "2")]
     pub is_deleted: bool,
+    /// Whether the version was deleted permanently.
+    #[prost(bool, tag = "3")]
+    pub is_removed: bool,
 }
 /// The value of the key `highest-id`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1281,6 +1284,9 @@ pub struct StoredHighestSchemaId {
     /// The highest ID that was ever assigned or imported.
     #[prost(int32, tag = "1")]
     pub id: i32,
+    /// The leader epoch of the partition's last recovery before that; 0 if it had none.
+    #[prost(uint64, tag = "2")]
+    pub recovery_epoch: u64,
 }
 /// A registration whose schema the sending node has parsed and checked.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1288,7 +1294,7 @@ pub struct CheckedRegistration {
     /// The subject.
     #[prost(string, tag = "1")]
     pub subject: ::prost::alloc::string::String,
-    /// The schema. Its GUID is the imported one, or its digest.
+    /// The schema. Its GUID is empty unless it is imported.
     #[prost(message, optional, tag = "2")]
     pub schema: ::core::option::Option<StoredSchema>,
     /// Whether the request asked for normalization.
@@ -1337,7 +1343,7 @@ pub struct FollowSchemas {
     /// The first offset.
     #[prost(uint64, tag = "1")]
     pub offset: u64,
-    /// How long the leader may wait for a record.
+    /// How long the leader may wait for a record. With 0, it confirms its leadership instead.
     #[prost(uint32, tag = "2")]
     pub wait_ms: u32,
 }
@@ -1347,21 +1353,23 @@ pub struct SchemaRecord {
     /// The key.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: ::prost::bytes::Bytes,
-    /// The value; absent in a tombstone.
-    #[prost(bytes = "bytes", optional, tag = "2")]
-    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The value. The topic has no tombstones.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+    /// The offset.
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
 }
 /// The leader's response.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CallSchemaRegistryResponse {
-    /// A write's records, or the records that were committed when `follow` arrived, end before this
-    /// offset.
+    /// For `follow`: the end of the committed records.
     #[prost(uint64, tag = "1")]
     pub end_offset: u64,
     /// For `register`: the state has changed since the check, and nothing was written.
     #[prost(bool, tag = "2")]
     pub is_stale: bool,
-    /// For `register`: the version, without its text.
+    /// For `register`.
     #[prost(message, optional, tag = "3")]
     pub registered: ::core::option::Option<
         super::super::v1::SchemaServiceRegisterResponse,
@@ -1369,9 +1377,11 @@ pub struct CallSchemaRegistryResponse {
     /// For `delete`: the versions.
     #[prost(int32, repeated, tag = "4")]
     pub deleted: ::prost::alloc::vec::Vec<i32>,
-    /// For `update_settings`: the settings before the change.
+    /// For `update_settings`.
     #[prost(message, optional, tag = "5")]
-    pub previous_settings: ::core::option::Option<super::super::v1::SchemaSettings>,
+    pub updated: ::core::option::Option<
+        super::super::v1::SchemaServiceUpdateSettingsResponse,
+    >,
     /// For `follow`: the records.
     #[prost(message, repeated, tag = "6")]
     pub records: ::prost::alloc::vec::Vec<SchemaRecord>,

@@ -13210,7 +13210,7 @@ pub struct Subject {
 /// Registers a schema.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SchemaServiceRegisterRequest {
-    /// The subject, which is created if necessary: 1 to 255 bytes, without control characters.
+    /// The subject, which is created if necessary: 1 to 1,024 bytes, without control characters.
     #[prost(string, tag = "1")]
     pub subject: ::prost::alloc::string::String,
     /// The schema.

@@ -39,6 +39,7 @@ node_methods! {
     CALL_TRANSACTION_COORDINATOR = "CallTransactionCoordinator",
     WRITE_MARKERS = "WriteMarkers",
     CALL_SCHEDULE_COORDINATOR = "CallScheduleCoordinator",
+    CALL_SCHEMA_REGISTRY = "CallSchemaRegistry",
     APPEND_RELAYED = "AppendRelayed",
     FORWARD_DELETE_GROUP = "ForwardDeleteGroup",
     FORWARD_RESET_OFFSETS = "ForwardResetOffsets",

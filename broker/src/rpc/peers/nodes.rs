@@ -90,6 +90,7 @@ impl NodeService {
         calls.unary(node_methods::CALL_TRANSACTION_COORDINATOR, &service, Self::call_coordinator);
         calls.unary(node_methods::WRITE_MARKERS, &service, Self::write_markers);
         calls.unary(node_methods::CALL_SCHEDULE_COORDINATOR, &service, Self::call_schedules);
+        calls.unary(node_methods::CALL_SCHEMA_REGISTRY, &service, Self::call_schemas);
         calls.unary(node_methods::APPEND_RELAYED, &service, Self::append_relayed);
         calls.unary(node_methods::FORWARD_DELETE_GROUP, &service, Self::forward_delete_group);
         calls.unary(node_methods::FORWARD_RESET_OFFSETS, &service, Self::forward_reset_offsets);
@@ -453,6 +454,14 @@ impl NodeService {
     ) -> Result<Response<internal::CallScheduleCoordinatorResponse>, Status> {
         self.check(&request)?;
         respond(self.context.internals_for_node().schedules.serve(request.into_inner()).await)
+    }
+
+    async fn call_schemas(
+        self: Arc<Self>,
+        request: Request<internal::CallSchemaRegistryRequest>,
+    ) -> Result<Response<internal::CallSchemaRegistryResponse>, Status> {
+        self.check(&request)?;
+        respond(self.context.internals_for_node().schemas.serve(request.into_inner()).await)
     }
 
     async fn append_relayed(

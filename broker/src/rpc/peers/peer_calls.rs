@@ -448,6 +448,14 @@ impl PeerCalls for GrpcPeerCalls {
         self.call(address, node_methods::CALL_SCHEDULE_COORDINATOR, request).await
     }
 
+    async fn call_schema_registry(
+        &self,
+        address: &str,
+        request: internal::CallSchemaRegistryRequest,
+    ) -> Result<internal::CallSchemaRegistryResponse, PeerError> {
+        self.call(address, node_methods::CALL_SCHEMA_REGISTRY, request).await
+    }
+
     async fn append_relayed(
         &self,
         address: &str,

@@ -8,7 +8,7 @@ use highwater_storage::StoredEntry;
 
 use super::driver::outcome_of;
 use super::write::encode_batches;
-use super::{EncodedRecord, Layout, Now, StoredRecord, TransactionalWrite, WriteOutcome};
+use super::{EncodedRecord, Layout, Now, Output, StoredRecord, TransactionalWrite, WriteOutcome};
 use crate::error::BrokerError;
 use crate::replica::simulation::{Cluster, Pending, poll_now};
 use crate::replica::{
@@ -153,6 +153,11 @@ impl SimulatedDriver {
         }
         Ok(batches)
     }
+}
+
+/// Runs the actions of an iteration whose records are committed.
+pub(crate) fn run_actions<M>(output: Output<M>, machine: &mut M) {
+    output.actions.into_iter().for_each(|action| action(machine));
 }
 
 /// Returns the records of a stored batch.

@@ -14,6 +14,8 @@ mod follower;
 mod leader;
 mod local;
 mod machine;
+#[cfg(test)]
+mod model_tests;
 mod parser;
 mod queries;
 mod reads;
@@ -22,6 +24,12 @@ mod registration;
 mod registry;
 mod settings;
 mod shard;
+#[cfg(test)]
+mod simulation;
+#[cfg(test)]
+mod testing;
+#[cfg(test)]
+mod tests;
 mod writes;
 
 use std::sync::Arc;

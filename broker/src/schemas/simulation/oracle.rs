@@ -1,0 +1,128 @@
+//! Checks the registry's invariants against the committed log and the clients' responses.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Arguments;
+
+use highwater_proto::internal::{SchemaRecord, StoredSchemaVersion};
+use highwater_proto::v1::{CompatibilityLevel, SchemaDefinition};
+
+use super::{Operation, Outcome};
+use crate::coordinator::simulation::decode_records;
+use crate::replica::simulation::Cluster;
+use crate::schemas::records::Change;
+use crate::schemas::testing::Shape;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Invariant {
+    /// An ID identifies one schema forever.
+    R1,
+    /// Every version is compatible with the versions that precede it in the log, so of two
+    /// incompatible schemas that are registered concurrently, one is rejected.
+    R2,
+    /// Once a registration is acknowledged, every node resolves its ID, until it is deleted
+    /// permanently.
+    R3,
+}
+
+#[derive(Default)]
+pub(super) struct Oracle {
+    /// If set, violations of other invariants are ignored.
+    only: Option<Invariant>,
+    pub(super) level: CompatibilityLevel,
+    schemas: BTreeMap<i32, Shape>,
+    /// The IDs of each subject's versions that are not deleted.
+    subjects: BTreeMap<String, BTreeMap<i32, i32>>,
+    /// Every subject, version and ID that was ever committed.
+    committed: BTreeSet<(String, i32, i32)>,
+    /// The IDs of which a version was ever deleted permanently.
+    removed: BTreeSet<i32>,
+}
+
+impl Oracle {
+    pub(super) fn reporting_only(invariant: Invariant) -> Self {
+        Self { only: Some(invariant), ..Self::default() }
+    }
+
+    #[track_caller]
+    fn require(&self, invariant: Invariant, holds: bool, violation: Arguments<'_>) {
+        let is_checked = self.only.is_none_or(|only| only == invariant);
+        assert!(holds || !is_checked, "{invariant:?} is violated: {violation}");
+    }
+
+    pub(super) fn follow_commits(&mut self, cluster: &mut Cluster<'_>, group: u64) {
+        for entry in cluster.take_committed(group) {
+            for record in decode_records(entry.payload).into_iter().map(SchemaRecord::from) {
+                match Change::decode(&record.key, &record.value).expect("the record is valid") {
+                    Some(Change::Schema { id, stored }) if !stored.is_removed => {
+                        self.bind(id, stored.definition.as_ref());
+                    }
+                    Some(Change::Version { subject, version, stored }) => {
+                        self.apply_version(cluster, subject, version, stored);
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    /// Records that `id` was seen with a schema.
+    fn bind(&mut self, id: i32, definition: Option<&SchemaDefinition>) {
+        let shape = Shape::of(&definition.expect("the schema is included").text);
+        let first = *self.schemas.entry(id).or_insert(shape);
+        self.require(Invariant::R1, first == shape, format_args!("{id} is {first:?} and {shape:?}"));
+    }
+
+    fn apply_version(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        subject: String,
+        version: i32,
+        StoredSchemaVersion { id, is_deleted, is_removed }: StoredSchemaVersion,
+    ) {
+        if is_deleted {
+            self.subjects.entry(subject).or_default().remove(&version);
+            self.removed.extend(is_removed.then_some(id));
+            return cluster.count(if is_removed { "versions removed" } else { "versions deleted" });
+        }
+        let earlier = self.subjects.get(&subject).into_iter().flat_map(BTreeMap::values);
+        let earlier: Vec<Shape> = earlier.map(|id| self.schemas[id]).collect();
+        let new = self.schemas[&id];
+        self.require(
+            Invariant::R2,
+            new.may_follow(&earlier, self.level),
+            format_args!("{new:?} follows {earlier:?} in {subject}"),
+        );
+        self.subjects.entry(subject.clone()).or_default().insert(version, id);
+        self.committed.insert((subject, version, id));
+        cluster.count("versions registered");
+    }
+
+    pub(super) fn check_outcome(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        operation: &Operation,
+        outcome: &Outcome,
+    ) {
+        match (operation, outcome) {
+            (Operation::Register(request), Ok(Some(version))) => {
+                self.bind(version.id, request.definition.as_ref());
+                let key = (request.subject.clone(), version.version, version.id);
+                let is_committed = self.committed.contains(&key);
+                self.require(Invariant::R3, is_committed, format_args!("{key:?} is not committed"));
+            }
+            (Operation::Register(_), Err(reason)) => {
+                assert!(*reason == "INCOMPATIBLE_SCHEMA" || self.only.is_some(), "{reason}");
+                cluster.count("registrations rejected");
+            }
+            (Operation::Resolve(id), Ok(Some(version))) => {
+                self.bind(*id, version.definition.as_ref());
+                cluster.count("IDs resolved");
+            }
+            (Operation::Resolve(id), _) => {
+                let was_removed = self.removed.contains(id);
+                self.require(Invariant::R3, was_removed, format_args!("{id} was not found"));
+            }
+            _ => {}
+        }
+    }
+}

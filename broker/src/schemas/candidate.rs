@@ -74,7 +74,8 @@ impl Candidate {
         // determine a schema.
         reference_digests.sort_by(|(a, _), (b, _)| a.cmp(b));
         let referenced = Digest::of(reference_digests.iter().map(|(_, digest)| digest.0));
-        let digest_of = |it: &SchemaDefinition| Digest::of([&*it.encode_to_vec(), &referenced.0[..]]);
+        let digest_of =
+            |it: &SchemaDefinition| Digest::of([&*it.encode_to_vec(), &referenced.0[..]]);
         let stored = StoredSchema {
             digest: digest_of(&definition).to_bytes(),
             normalized_digest: digest_of(&normalized).to_bytes(),
@@ -92,7 +93,9 @@ fn checked(definition: Option<&SchemaDefinition>) -> Result<SchemaDefinition, Br
     match v1::SchemaType::try_from(definition.r#type) {
         Ok(v1::SchemaType::Unspecified) => definition.set_type(v1::SchemaType::Avro),
         Ok(_) => {}
-        Err(_) => return Err(invalid_schema(format!("{} is not a schema type", definition.r#type))),
+        Err(_) => {
+            return Err(invalid_schema(format!("{} is not a schema type", definition.r#type)));
+        }
     }
     if definition.references.len() > IMPORTS_MAX {
         let why = format!("a schema may have at most {IMPORTS_MAX} references");
@@ -127,7 +130,11 @@ fn canonical_metadata(text: &str) -> Result<String, BrokerError> {
     let mut object: serde_json::Map<_, _> = serde_json::from_str(text)
         .map_err(|error| invalid_schema(format!("its metadata is not a JSON object: {error}")))?;
     object.retain(|_, value| !value.is_null());
-    Ok(if object.is_empty() { String::new() } else { serde_json::Value::Object(object).to_string() })
+    Ok(if object.is_empty() {
+        String::new()
+    } else {
+        serde_json::Value::Object(object).to_string()
+    })
 }
 
 impl Registry {

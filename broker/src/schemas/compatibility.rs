@@ -75,12 +75,16 @@ impl Comparison {
             let mut messages = Vec::new();
             if is_backward {
                 messages.extend(new.incompatibilities(&old).iter().map(|reason| {
-                    format!("the new schema (reader) cannot read version {number} (writer): {reason}")
+                    format!(
+                        "the new schema (reader) cannot read version {number} (writer): {reason}"
+                    )
                 }));
             }
             if is_forward {
                 messages.extend(old.incompatibilities(new).iter().map(|reason| {
-                    format!("version {number} (reader) cannot read the new schema (writer): {reason}")
+                    format!(
+                        "version {number} (reader) cannot read the new schema (writer): {reason}"
+                    )
                 }));
             }
             if !messages.is_empty() {

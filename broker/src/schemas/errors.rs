@@ -28,7 +28,8 @@ pub(super) fn check_version(version: i32) -> Result<(), BrokerError> {
     if version > 0 || version == LATEST_VERSION {
         return Ok(());
     }
-    let why = format!("{version} is not a valid version: use a number from 1, or -1 for the latest");
+    let why =
+        format!("{version} is not a valid version: use a number from 1, or -1 for the latest");
     Err(SchemaErrorKind::InvalidVersion.error(why))
 }
 

@@ -2,8 +2,8 @@
 //!
 //! Nodes fetch the records from the leader, because not every node has a replica of `__schemas`.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Weak;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use highwater_proto::internal::FollowSchemas;

@@ -57,8 +57,12 @@ impl LocalCopy {
     ) -> Result<Prepared, BrokerError> {
         let subject = &request.subject;
         check_subject(subject)?;
-        let Candidate { schema, mut stored, is_normalized, reference_ids } =
-            Candidate::parse(&self.registry, subject, request.definition.as_ref(), request.normalize)?;
+        let Candidate { schema, mut stored, is_normalized, reference_ids } = Candidate::parse(
+            &self.registry,
+            subject,
+            request.definition.as_ref(),
+            request.normalize,
+        )?;
         if !request.guid.is_empty() {
             stored.guid = parse_guid(&request.guid)?.0.to_vec().into();
         }
@@ -101,8 +105,12 @@ impl LocalCopy {
         if !self.registry.read().versions(subject).iter().any(|it| is_included(it.is_deleted)) {
             return Err(unknown_subject(subject));
         }
-        let candidate =
-            Candidate::parse(&self.registry, subject, request.definition.as_ref(), request.normalize)?;
+        let candidate = Candidate::parse(
+            &self.registry,
+            subject,
+            request.definition.as_ref(),
+            request.normalize,
+        )?;
         let registry = self.registry.read();
         let found = registry.find_version(subject, &candidate.stored, candidate.is_normalized);
         let version = found.filter(|it| is_included(it.is_deleted)).ok_or_else(|| {
@@ -117,8 +125,12 @@ impl LocalCopy {
         request: &v1::SchemaServiceCheckRequest,
     ) -> Result<v1::SchemaServiceCheckResponse, BrokerError> {
         let subject = &request.subject;
-        let candidate =
-            Candidate::parse(&self.registry, subject, request.definition.as_ref(), request.normalize)?;
+        let candidate = Candidate::parse(
+            &self.registry,
+            subject,
+            request.definition.as_ref(),
+            request.normalize,
+        )?;
         let registry = self.registry.read();
         let comparison = match request.version {
             Some(number) => {

@@ -121,7 +121,9 @@ fn serve(
             response.updated = Some(updated);
             changes.extend(record);
         }
-        Request::Follow(_) => return Err(BrokerError::Internal("follow is not a write".to_owned())),
+        Request::Follow(_) => {
+            return Err(BrokerError::Internal("follow is not a write".to_owned()));
+        }
     }
     Ok(response)
 }

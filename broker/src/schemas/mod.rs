@@ -136,7 +136,8 @@ impl Schemas {
             let _permit = permit;
             work(&local)
         });
-        let failed = |error| Err(BrokerError::Internal(format!("parsing a schema failed: {error}")));
+        let failed =
+            |error| Err(BrokerError::Internal(format!("parsing a schema failed: {error}")));
         result.await.unwrap_or_else(failed)
     }
 }

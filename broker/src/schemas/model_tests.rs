@@ -50,7 +50,8 @@ impl Model {
     fn delete(&mut self, subject: &str, number: Option<i32>, permanent: bool) -> Option<Vec<i32>> {
         let versions = self.subjects.get_mut(subject)?;
         let named = || versions.iter().filter(|(it, _)| number.is_none_or(|n| n == **it));
-        let deleted: Vec<i32> = named().filter(|(_, it)| it.1 == permanent).map(|it| *it.0).collect();
+        let deleted: Vec<i32> =
+            named().filter(|(_, it)| it.1 == permanent).map(|it| *it.0).collect();
         if deleted.is_empty() || (permanent && deleted.len() < named().count()) {
             return None;
         }

@@ -70,7 +70,8 @@ impl Registry {
         let summarize = |(name, subject): &(&str, &Subject)| {
             let is_deleted = subject.versions.iter().all(|it| it.is_deleted);
             let is_included = filter != DeletedFilter::Only || is_deleted;
-            let versions = || subject.versions.iter().filter(|it| is_included && passes(filter, it));
+            let versions =
+                || subject.versions.iter().filter(|it| is_included && passes(filter, it));
             let latest = versions().next_back().map(|it| self.describe(name, *it, false));
             let has_settings = subject.settings != SchemaSettings::default();
             let is_listed = latest.is_some() || (request.include_settings_only && has_settings);
@@ -105,7 +106,8 @@ impl Registry {
         let selected = self.select_versions(request, start.0)?;
         let remaining = selected.skip_while(|(subject, it)| (*subject, it.number) < start);
         let (versions, next) = take_page(remaining, describe);
-        let next_page_token = next.map(|(subject, version)| format!("{}/{subject}", version.number));
+        let next_page_token =
+            next.map(|(subject, version)| format!("{}/{subject}", version.number));
         let next_page_token = next_page_token.unwrap_or_default();
         Ok(v1::SchemaServiceListVersionsResponse { versions, next_page_token })
     }
@@ -179,7 +181,8 @@ fn parse_page_token(token: &str) -> Result<(&str, i32), BrokerError> {
     if token.is_empty() {
         return Ok(("", 0));
     }
-    let parsed = token.split_once('/').and_then(|(number, name)| Some((name, number.parse().ok()?)));
+    let parsed =
+        token.split_once('/').and_then(|(number, name)| Some((name, number.parse().ok()?)));
     parsed.ok_or_else(|| BrokerError::InvalidArgument {
         field: "page_token".to_owned(),
         why: "is not the `next_page_token` of an earlier response".to_owned(),

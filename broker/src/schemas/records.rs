@@ -18,10 +18,20 @@ const HIGHEST_ID_KEY: &str = "highest-id";
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Change {
     HighestId(StoredHighestSchemaId),
-    Schema { id: i32, stored: StoredSchema },
-    Version { subject: String, version: i32, stored: StoredSchemaVersion },
+    Schema {
+        id: i32,
+        stored: StoredSchema,
+    },
+    Version {
+        subject: String,
+        version: i32,
+        stored: StoredSchemaVersion,
+    },
     /// An empty subject means the whole registry.
-    Settings { subject: String, settings: SchemaSettings },
+    Settings {
+        subject: String,
+        settings: SchemaSettings,
+    },
 }
 
 impl Change {

@@ -19,7 +19,8 @@ use crate::error::{BrokerError, SchemaErrorKind};
 use crate::metrics::SchemaUsage;
 
 /// What every node must be able to hold in memory.
-pub(super) const USAGE_MAX: SchemaUsage = SchemaUsage { schemas: 100_000, bytes: 1 << 30, versions: 1_000_000 };
+pub(super) const USAGE_MAX: SchemaUsage =
+    SchemaUsage { schemas: 100_000, bytes: 1 << 30, versions: 1_000_000 };
 /// The IDs that are skipped after a recovery, whose lost records may have assigned them.
 const IDS_SKIPPED_AFTER_RECOVERY: i32 = 100_000;
 
@@ -162,7 +163,8 @@ fn choose_id(
         return Ok((id, StoredHighestSchemaId { id: id.max(highest.id), ..highest }));
     }
     let recovery_epoch = registry.log.recovery_epoch.max(highest.recovery_epoch);
-    let skipped = if recovery_epoch > highest.recovery_epoch { IDS_SKIPPED_AFTER_RECOVERY } else { 0 };
+    let skipped =
+        if recovery_epoch > highest.recovery_epoch { IDS_SKIPPED_AFTER_RECOVERY } else { 0 };
     let id = highest.id.checked_add(skipped + 1);
     let id = id.ok_or_else(|| not_permitted("the registry has used its last schema ID"))?;
     Ok((id, StoredHighestSchemaId { id, recovery_epoch }))
@@ -183,7 +185,10 @@ fn choose_guid(registry: &Registry, id: i32, schema: &StoredSchema) -> Result<Gu
 }
 
 /// Counts one more version, and its schema if that is new.
-fn add_usage(mut usage: SchemaUsage, schema: Option<&StoredSchema>) -> Result<SchemaUsage, BrokerError> {
+fn add_usage(
+    mut usage: SchemaUsage,
+    schema: Option<&StoredSchema>,
+) -> Result<SchemaUsage, BrokerError> {
     usage.versions += 1;
     if let Some(definition) = schema.and_then(|it| it.definition.as_ref()) {
         usage.schemas += 1;

@@ -34,7 +34,8 @@ pub(super) fn check_request(
     if !request.subject.is_empty() {
         check_subject(&request.subject)?;
     }
-    let unknown_level = request.compatibility.filter(|it| CompatibilityLevel::try_from(*it).is_err());
+    let unknown_level =
+        request.compatibility.filter(|it| CompatibilityLevel::try_from(*it).is_err());
     let unknown_mode = request.mode.filter(|it| SchemaMode::try_from(*it).is_err());
     match unknown_level.map(|it| ("compatibility", it)).or(unknown_mode.map(|it| ("mode", it))) {
         None => Ok(()),

@@ -90,7 +90,8 @@ impl StateMachine for Shard {
             let encoded = records.iter().map(|it| (it.key.clone(), Some(it.value.clone())));
             self.output.records = encoded.collect();
             self.output.layout = Layout { base_offset: Some(self.log_end), ..Layout::default() };
-            self.output.after_commit(move |shard| shard.output.failure = shard.apply(&records).err());
+            self.output
+                .after_commit(move |shard| shard.output.failure = shard.apply(&records).err());
         }
         for (caller, result) in responses {
             self.output.respond(caller, result);

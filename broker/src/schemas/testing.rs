@@ -134,7 +134,8 @@ impl Fixture {
         version: Option<i32>,
         permanent: bool,
     ) -> Result<Vec<i32>, &'static str> {
-        let request = v1::SchemaServiceDeleteRequest { subject: subject.into(), version, permanent };
+        let request =
+            v1::SchemaServiceDeleteRequest { subject: subject.into(), version, permanent };
         Ok(self.write(Request::Delete(request))?.deleted)
     }
 

@@ -43,7 +43,10 @@ fn files_as_people_save_them_get_the_id_of_the_clean_text() {
         let windows = format!("\u{feff}{}", saved.replace('\n', "\r\n"));
         for (index, text) in [clean, saved, windows.as_str()].into_iter().enumerate() {
             let definition = v1::SchemaDefinition { r#type: r#type.into(), ..avro(text) };
-            assert_eq!(fixture.register(request(&format!("{id}-{index}"), definition)), Ok((id, 1)));
+            assert_eq!(
+                fixture.register(request(&format!("{id}-{index}"), definition)),
+                Ok((id, 1))
+            );
         }
     }
 }
@@ -55,7 +58,8 @@ fn normalization_finds_a_version_that_was_registered_without_it() {
         let definition = v1::SchemaDefinition { r#type: v1::SchemaType::Json.into(), ..avro(text) };
         Request { normalize, ..request("a", definition) }
     };
-    let (first, reordered) = (r#"{"type":"string","title":"A"}"#, r#"{"title":"A","type":"string"}"#);
+    let (first, reordered) =
+        (r#"{"type":"string","title":"A"}"#, r#"{"title":"A","type":"string"}"#);
     assert_eq!(fixture.register(json(first, false)), Ok((1, 1)));
     assert_eq!(fixture.register(json(reordered, true)), Ok((1, 1)));
     assert_eq!(fixture.register(json(reordered, false)), Ok((2, 2)));
@@ -218,11 +222,13 @@ fn pages_cover_every_visible_subject_and_version_once() {
     let visible: Vec<&str> = names.iter().map(String::as_str).filter(|it| is_visible(it)).collect();
     let registry = fixture.local.registry.read();
 
-    let mut request = v1::SchemaServiceListSubjectsRequest { prefix: "s/".into(), ..Default::default() };
+    let mut request =
+        v1::SchemaServiceListSubjectsRequest { prefix: "s/".into(), ..Default::default() };
     let first = registry.list_subjects(&request, &is_visible);
     request.page_token = first.next_page_token;
     let second = registry.list_subjects(&request, &is_visible);
-    let listed: Vec<&str> = first.subjects.iter().chain(&second.subjects).map(|it| &*it.name).collect();
+    let listed: Vec<&str> =
+        first.subjects.iter().chain(&second.subjects).map(|it| &*it.name).collect();
     assert_eq!((&listed, &*second.next_page_token), (&visible, ""));
 
     let filter = Some(Filter::Prefix("s/".into()));

@@ -60,7 +60,10 @@ impl Service {
             Ok(()) => Ok(v1::SchemaServiceGetSchemaResponse { version: Some(version) }),
             // The denial would reveal the subject's name.
             Err(BrokerError::NotAllowed { .. }) => {
-                let why = format!("reading schema {} needs a permission on one of its subjects", version.id);
+                let why = format!(
+                    "reading schema {} needs a permission on one of its subjects",
+                    version.id
+                );
                 Err(BrokerError::NotAllowed { why }.into())
             }
             Err(error) => Err(error.into()),
@@ -174,7 +177,9 @@ impl Service {
 fn describe_update(request: &v1::SchemaServiceUpdateSettingsRequest) -> String {
     let mode_name = request.mode().as_str_name().trim_start_matches("SCHEMA_MODE_");
     let changes = [
-        request.compatibility.map(|_| format!("compatibility={}", level_name(request.compatibility()))),
+        request
+            .compatibility
+            .map(|_| format!("compatibility={}", level_name(request.compatibility()))),
         request.mode.map(|_| format!("mode={mode_name}")),
         request.normalize.map(|normalize| format!("normalize={normalize}")),
     ];

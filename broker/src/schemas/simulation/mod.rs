@@ -56,11 +56,23 @@ type Outcome = Result<Option<v1::SchemaVersion>, &'static str>;
 
 #[derive(Clone, Debug)]
 enum Message {
-    Operation { id: u64, operation: Operation },
-    Outcome { id: u64, outcome: Outcome },
+    Operation {
+        id: u64,
+        operation: Operation,
+    },
+    Outcome {
+        id: u64,
+        outcome: Outcome,
+    },
     /// A node's request to the leader.
-    Call { id: u64, request: Request },
-    Response { id: u64, result: Result<Box<CallSchemaRegistryResponse>, &'static str> },
+    Call {
+        id: u64,
+        request: Request,
+    },
+    Response {
+        id: u64,
+        result: Result<Box<CallSchemaRegistryResponse>, &'static str>,
+    },
 }
 
 /// What clients and nodes share.
@@ -124,7 +136,9 @@ impl Feature for Simulation {
         self.nodes.retain(|id, node| cluster.process(*id) == Some(node.process));
         for id in cluster.nodes() {
             if let Some(process) = cluster.process(id) {
-                self.nodes.entry(id).or_insert_with(|| Node::new(id, process, context.oracle.level));
+                self.nodes
+                    .entry(id)
+                    .or_insert_with(|| Node::new(id, process, context.oracle.level));
             }
         }
         while let Some(Delivery { from, to, message }) = context.rpcs.receive(cluster) {

@@ -69,7 +69,11 @@ impl Oracle {
     fn bind(&mut self, id: i32, definition: Option<&SchemaDefinition>) {
         let shape = Shape::of(&definition.expect("the schema is included").text);
         let first = *self.schemas.entry(id).or_insert(shape);
-        self.require(Invariant::R1, first == shape, format_args!("{id} is {first:?} and {shape:?}"));
+        self.require(
+            Invariant::R1,
+            first == shape,
+            format_args!("{id} is {first:?} and {shape:?}"),
+        );
     }
 
     fn apply_version(

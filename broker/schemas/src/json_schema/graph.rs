@@ -126,10 +126,26 @@ impl Node {
         }
     }
 
+    /// Whether the node is of a type that never has subschemas.
+    pub(super) fn is_leaf(&self) -> bool {
+        matches!(
+            self,
+            Self::Type(_)
+                | Self::Enum(_)
+                | Self::Bound(_)
+                | Self::MultipleOf(_)
+                | Self::Size(..)
+                | Self::Pattern(_)
+                | Self::UniqueItems
+                | Self::Required { .. }
+        )
+    }
+
     /// The number of steps that reading the node, without its children, costs a comparison.
     pub(super) fn weight(&self) -> usize {
         1 + match self {
             Self::Enum(values) => values.iter().map(Value::weight).sum(),
+            Self::MultipleOf(divisor) => divisor.digit_count() / 8,
             Self::Pattern(pattern) => text_weight(pattern),
             Self::Required { names, .. } => names.iter().map(|name| text_weight(name)).sum(),
             Self::Properties(Properties { named, patterns, .. }) => {

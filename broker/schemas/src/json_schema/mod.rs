@@ -77,7 +77,9 @@ fn sort_required(schema: &mut Json) {
             for (keyword, value) in members {
                 match (keyword.as_str(), value) {
                     ("const" | "default" | "enum" | "examples", _) => {}
-                    ("required", Json::Array(names)) => {
+                    ("required", Json::Array(names))
+                        if names.iter().all(|name| name.as_str().is_some()) =>
+                    {
                         names.sort_by(|a, b| a.as_str().cmp(&b.as_str()));
                     }
                     (

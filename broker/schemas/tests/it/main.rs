@@ -2,3 +2,4 @@
 #![cfg(feature = "formats")]
 
 mod avro;
+mod json_schema;

@@ -7,6 +7,9 @@ use std::mem::discriminant;
 use super::{Bounded, Comparison};
 use crate::json_schema::graph::{Node, Subschema};
 
+/// The steps that a stored verdict on a pair of nodes costs.
+pub(super) const PAIR_STEPS: usize = 4;
+
 impl<'a> Comparison<'a> {
     /// Whether one of `candidates` is identical to `schema`.
     pub(super) fn is_among(
@@ -28,13 +31,17 @@ impl<'a> Comparison<'a> {
         if discriminant(a.node()) != discriminant(b.node()) {
             return Ok(false);
         }
+        if a.node().is_leaf() {
+            self.spend(a.weight().min(b.weight()))?;
+            return Ok(have_equal_labels(a.node(), b.node()));
+        }
         // Each pair, with the index of the pair that led to it.
         let mut queue = vec![((a, b), None::<usize>)];
         let mut seen = HashSet::from([(a, b)]);
         let mut index = 0;
         while let Some(&((a, b), _)) = queue.get(index) {
             let known = if a == b { Some(true) } else { self.identical.get(&(a, b)).copied() };
-            self.spend(if known.is_some() { 1 } else { 2 + a.weight() })?;
+            self.spend(if known.is_some() { 1 } else { PAIR_STEPS + a.weight() })?;
             if !known.unwrap_or_else(|| have_equal_labels(a.node(), b.node())) {
                 let mut ancestor = Some(index);
                 while let Some((pair, parent)) = ancestor.map(|index| queue[index]) {

@@ -29,15 +29,15 @@ use crate::Incompatibility;
 
 /// Bounds the time and memory of one comparison. A step is about one lookup, or 16 retained bytes.
 const STEPS_MAX: usize = 5_000_000;
-/// Bounds the stack. A level of nested values takes one or two levels, and a union one more.
-const DEPTH_MAX: usize = 300;
+/// Bounds the stack to about 1 MiB in a debug build. Each nested value or combinator takes a level.
+const DEPTH_MAX: usize = 150;
 /// The steps that a stored result costs.
 const RESULT_STEPS: usize = 10;
 
 pub(super) fn incompatibilities(reader: &Graph, writer: &Graph) -> Vec<Incompatibility> {
     // Recognizing an unchanged schema takes linear time, and must succeed at any size.
-    let mut comparison =
-        Comparison { steps_left: STEPS_MAX + 4 * reader.weight(), ..Comparison::default() };
+    let steps_left = STEPS_MAX + (identity::PAIR_STEPS + 1) * reader.weight();
+    let mut comparison = Comparison { steps_left, ..Comparison::default() };
     let problems = comparison
         .check_value(vec![writer.root()], Kinds::ALL, reader.root(), Defaults::Apply)
         .unwrap_or_else(|TooComplex| problem::too_complex());

@@ -27,7 +27,7 @@ impl<'a> Compiler<'a> {
             source.string(keyword)?;
         }
         for keyword in ["$defs", "definitions"] {
-            for (_, definition) in members(source.get(keyword))? {
+            for definition in members(source.get(keyword))?.into_values() {
                 self.schema(definition, source)?;
             }
         }
@@ -79,7 +79,7 @@ impl<'a> Compiler<'a> {
         keyword: &str,
     ) -> Compiled<'a, BTreeMap<String, NodeId>> {
         members(source.get(keyword))?
-            .iter()
+            .into_iter()
             .map(|(name, json)| Ok((name.clone(), self.schema(json, source)?)))
             .collect()
     }
@@ -157,9 +157,7 @@ impl<'a> Compiler<'a> {
 
     fn dependencies(&mut self, source: &Source<'a>, nodes: &mut Vec<Node>) -> Compiled<'a, ()> {
         for keyword in ["dependencies", "dependentRequired", "dependentSchemas"] {
-            let mut entries: Vec<_> = members(source.get(keyword))?.iter().collect();
-            entries.sort_by(|a, b| a.0.cmp(&b.0));
-            for (name, json) in entries {
+            for (name, json) in members(source.get(keyword))? {
                 let then = match (keyword, json) {
                     ("dependentRequired", _) | ("dependencies", Json::Array(_)) => {
                         self.add(required(json)?)
@@ -264,10 +262,13 @@ fn required(json: &Json) -> Compiled<'_, Node> {
     Ok(Node::Required { names: names.collect::<Compiled<'_, _>>()?, defaulted: BTreeSet::new() })
 }
 
-fn members(json: Option<&Json>) -> Compiled<'_, &[(String, Json)]> {
+/// Returns an object's members by name, so that the order of keys cannot affect the graph.
+fn members(json: Option<&Json>) -> Compiled<'_, BTreeMap<&String, &Json>> {
     match json {
-        None => Ok(&[]),
-        Some(Json::Object(members)) => Ok(members),
+        None => Ok(BTreeMap::new()),
+        Some(Json::Object(members)) => {
+            Ok(members.iter().map(|(name, json)| (name, json)).collect())
+        }
         Some(json) => Err(Error::expected("an object", json)),
     }
 }

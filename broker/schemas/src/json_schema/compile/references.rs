@@ -12,7 +12,7 @@ use crate::json_schema::quoted;
 
 /// Each resource stores its absolute URI, so these two limits bound the memory for URIs.
 const RESOURCES_MAX: usize = 10_000;
-const URI_BYTES_MAX: usize = 2_048;
+const URI_BYTES_MAX: usize = 1_024;
 
 /// The name under which `$recursiveAnchor` is stored as a dynamic anchor.
 const RECURSIVE_ANCHOR: &str = "";

@@ -37,7 +37,7 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
     // The micro-benchmarks measure the codec and the log themselves.
     ("bench", &["client", "proto", "storage"]),
     // A separate workspace, because it needs a nightly compiler.
-    ("fuzz", &["proto", "storage"]),
+    ("fuzz", &["proto", "schemas", "storage"]),
 ];
 
 /// Third-party crates that each workspace crate must not depend on.

@@ -12,9 +12,10 @@ stop_started() {
     if [ -n "${ERL_EPMD_PORT:-}" ]; then sleep 0.5; epmd -kill >/dev/null 2>&1 || true; fi
 }
 
-rabbitmq_server=/usr/lib/rabbitmq/bin/rabbitmq-server
+rabbitmq_server=${RABBITMQ_SERVER:-/usr/lib/rabbitmq/bin/rabbitmq-server}
 need_rabbitmq() {
     [ -x "$rabbitmq_server" ] && return
+    [ -z "${RABBITMQ_SERVER:-}" ] || die "RABBITMQ_SERVER=$RABBITMQ_SERVER is not an executable file"
     [ -n "$install" ] || die "RabbitMQ is missing: apt-get install rabbitmq-server, or --install, or leave it out of --sides"
     # Debian would start one of its own.
     apt-get update -qq &&

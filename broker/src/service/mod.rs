@@ -140,7 +140,9 @@ pub(crate) use positions::{FoundOffset, OffsetQuery};
 pub(crate) use produce::{PublishPermit, Published};
 pub(crate) use progress::{Backlog, Lag, Progress, Rate, Total};
 pub(crate) use provider::Provider;
-pub(crate) use queues::{SettleFailure, WorkEvent, WorkSession, summarize as summarize_queue};
+pub(crate) use queues::{
+    SettleFailure, WorkEvent, WorkSession, check_settle_delay, summarize as summarize_queue,
+};
 pub(crate) use quotas::format_quota;
 pub(crate) use reassignments::{MovingTopic, Reassignment};
 pub(crate) use responders::ResponderSession;

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use highwater_proto::v1;
 
 pub(crate) use self::describe::summarize;
-pub(crate) use self::settle::SettleFailure;
+pub(crate) use self::settle::{SettleFailure, check_settle_delay};
 pub(crate) use self::work::{WorkEvent, WorkSession};
 pub(super) use self::workers::ConnectedWorkers;
 use super::Service;

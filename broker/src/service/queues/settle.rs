@@ -53,11 +53,26 @@ pub(super) fn receipts(settlements: &[v1::Settlement]) -> impl Iterator<Item = v
     settlements.iter().flat_map(|settlement| &settlement.receipts).copied()
 }
 
+/// Checks that an action may have this delay. `field` is the delay's name in the request.
+pub(crate) fn check_settle_delay(
+    field: &str,
+    action: SettleAction,
+    delay: Duration,
+) -> Result<(), BrokerError> {
+    if !matches!(action, SettleAction::Retry | SettleAction::Release) {
+        return Err(invalid(field, "applies only to a retry or a release"));
+    }
+    if !QUEUE_DELAYS.contains(&delay) {
+        let hours = QUEUE_DELAYS.end().as_secs() / 3_600;
+        return Err(invalid(field, format!("must be at most {hours} hours")));
+    }
+    Ok(())
+}
+
 fn parse_action(settlement: &v1::Settlement) -> Result<Action, BrokerError> {
     let (delay, reason) = (settlement.delay_ms.map(Duration::from_millis), &settlement.reason);
-    if delay.is_some_and(|delay| !QUEUE_DELAYS.contains(&delay)) {
-        let hours = QUEUE_DELAYS.end().as_secs() / 3_600;
-        return Err(invalid("delay_ms", format!("must be at most {hours} hours")));
+    if let Some(delay) = delay {
+        check_settle_delay("delay_ms", settlement.action(), delay)?;
     }
     match settlement.action() {
         SettleAction::Retry => Ok(Action::Retry { delay, reason: reason.clone() }),
@@ -65,7 +80,6 @@ fn parse_action(settlement: &v1::Settlement) -> Result<Action, BrokerError> {
         SettleAction::Unspecified => {
             Err(invalid("action", format!("{} is not a valid action", settlement.action)))
         }
-        _ if delay.is_some() => Err(invalid("delay_ms", "applies only to a retry or a release")),
         SettleAction::Acknowledge => Ok(Action::Acknowledge),
         SettleAction::Reject => Ok(Action::Reject { reason: reason.clone() }),
         SettleAction::Extend => Ok(Action::Extend),

@@ -1,7 +1,6 @@
 //! Receiving a queue's messages, and settling them by their receipts.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use axum::Json;
@@ -11,11 +10,13 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use highwater_proto::quantity::parse_duration;
 use highwater_proto::queue::RECEIPTS_MAX;
+use highwater_proto::typed::excerpt;
 use highwater_proto::v1::{self, SettleAction};
 use serde::{Deserialize, Serialize};
 
 use super::listing::page_size;
 use super::{duration_parameter, query};
+use crate::service::check_settle_delay;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
 use crate::web::parameters::Parameters;
@@ -165,38 +166,48 @@ impl AcknowledgeRequest {
     }
 }
 
-/// Returns one settlement for each distinct, well-formed receipt.
-fn settlements(requested: &[Requested]) -> Result<Vec<v1::Settlement>, HttpError> {
-    if requested.len() > RECEIPTS_MAX {
-        return Err(HttpError::invalid(
-            "body",
-            format!("may have at most {RECEIPTS_MAX} receipts"),
-        ));
-    }
-    let (mut seen, mut settlements) = (HashMap::new(), Vec::new());
-    for Requested { action, list, item } in requested {
-        let delay = item.delay.as_deref().map(|text| {
-            parse_duration(text)
-                .ok_or_else(|| HttpError::invalid("delay", "needs a unit, as in 30s"))
-        });
-        let delay_ms =
-            delay.transpose()?.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
-        if item.reason.is_some() && !matches!(action, SettleAction::Retry | SettleAction::Reject) {
+impl Requested {
+    /// Returns the settlement of this one receipt. An error fails no other receipt.
+    fn parse(&self) -> Result<v1::Settlement, HttpError> {
+        let DetailedItem { receipt, reason, delay } = &self.item;
+        let receipt = parse_receipt(receipt).ok_or_else(|| {
+            HttpError::invalid("receipt", "is not a receipt that 'receive' returned")
+        })?;
+        if reason.is_some() && !matches!(self.action, SettleAction::Retry | SettleAction::Reject) {
             return Err(HttpError::invalid("reason", "applies only to a retry or a reject"));
         }
-        let Some(receipt) = parse_receipt(&item.receipt) else { continue };
-        match seen.entry(&item.receipt) {
-            Entry::Vacant(entry) => _ = entry.insert(list),
-            Entry::Occupied(entry) if *entry.get() == list => continue,
-            Entry::Occupied(entry) => {
-                let why = format!("receipt {} is also in '{}'", item.receipt, entry.get());
-                return Err(HttpError::invalid(list, why));
-            }
-        }
-        let (action, reason) = (i32::from(*action), item.reason.clone().unwrap_or_default());
-        settlements.push(v1::Settlement { action, receipts: vec![receipt], reason, delay_ms });
+        let delay_ms = delay.as_deref().map(|text| self.parse_delay_ms(text)).transpose()?;
+        let (action, reason) = (self.action.into(), reason.clone().unwrap_or_default());
+        Ok(v1::Settlement { action, receipts: vec![receipt], reason, delay_ms })
     }
-    Ok(settlements)
+
+    fn parse_delay_ms(&self, text: &str) -> Result<u64, HttpError> {
+        let delay = parse_duration(text).ok_or_else(|| {
+            let why = format!("'{}' is not a duration with a unit, such as 30s", excerpt(text));
+            HttpError::invalid("delay", why)
+        })?;
+        check_settle_delay("delay", self.action, delay)?;
+        Ok(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX))
+    }
+}
+
+/// Rejects a request that is too large, or that has different actions for one receipt.
+fn check_request(requested: &[Requested]) -> Result<(), HttpError> {
+    if requested.len() > RECEIPTS_MAX {
+        let why = format!("may have at most {RECEIPTS_MAX} receipts");
+        return Err(HttpError::invalid("body", why));
+    }
+    let mut lists = HashMap::new();
+    for Requested { list, item: DetailedItem { receipt, .. }, .. } in requested {
+        let first = *lists.entry(receipt).or_insert(list);
+        if first != list && parse_receipt(receipt).is_some() {
+            return Err(HttpError::invalid(
+                list,
+                format!("receipt {receipt} is also in '{first}'"),
+            ));
+        }
+    }
+    Ok(())
 }
 
 pub(super) async fn acknowledge(
@@ -208,7 +219,12 @@ pub(super) async fn acknowledge(
     let (head, body) = request.into_parts();
     Parameters::read(query(&head.uri), &[])?;
     let requested = web.read_json::<AcknowledgeRequest>(&head.headers, body).await?.flatten();
-    let settlements = settlements(&requested)?;
+    check_request(&requested)?;
+    let parsed: Vec<_> = requested.iter().map(Requested::parse).collect();
+    // A repeated receipt shares the outcome of its first settlement.
+    let mut seen = HashSet::new();
+    let settlements = parsed.iter().flatten().filter(|it| seen.insert(it.receipts[0]));
+    let settlements = settlements.cloned().collect();
     let request = v1::QueueServiceAcknowledgeRequest { queue, queue_id: 0, settlements };
     let failures = web.service.acknowledge_messages(&caller.principal, request).await?;
     let failures: Vec<(Vec<v1::QueueReceipt>, HttpError)> =
@@ -217,10 +233,11 @@ pub(super) async fn acknowledge(
     for (receipts, error) in &failures {
         errors.extend(receipts.iter().map(|receipt| (*receipt, error)));
     }
-    let malformed = HttpError::invalid("receipt", "is not a receipt that 'receive' returned");
-    let outcomes = requested.iter().map(|Requested { list, item, .. }| {
-        let receipt = parse_receipt(&item.receipt);
-        let error = receipt.map_or(Some(&malformed), |receipt| errors.get(&receipt).copied());
+    let outcomes = requested.iter().zip(&parsed).map(|(Requested { list, item, .. }, parsed)| {
+        let error = match parsed {
+            Ok(settlement) => errors.get(&settlement.receipts[0]).copied(),
+            Err(invalid) => Some(invalid),
+        };
         OutcomeView { receipt: &item.receipt, action: list, ok: error.is_none(), error }
     });
     Ok(Json(OutcomesView { outcomes: outcomes.collect() }).into_response())

@@ -84,6 +84,29 @@ async fn each_receipt_gets_its_own_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn invalid_delay_or_reason_fails_only_its_own_receipt() {
+    let site = start_site().await;
+    site.broker.clients().publish("orders", 0, &["a", "b", "c", "d", "e"]).await;
+    let messages = receive(&site, "wait=60s&max=5").await;
+    let [a, b, c, d, e] = std::array::from_fn(|index| &messages[index]["receipt"]);
+    let body = json!({
+        "acknowledge": [a, { "receipt": b, "reason": "done" }],
+        "retry": [{ "receipt": c, "delay": "30" }, { "receipt": d, "delay": "13h" }],
+        "extend": [{ "receipt": e, "delay": "1s" }],
+    });
+    let expected = [
+        "acknowledge",
+        "acknowledge INVALID_ARGUMENT",
+        "retry INVALID_ARGUMENT",
+        "retry INVALID_ARGUMENT",
+        "extend INVALID_ARGUMENT",
+    ];
+    assert_eq!(settle(&site, &body).await, expected);
+    let partition = &site.page_of(CHARGES).await["partitions"][0];
+    assert_eq!([&partition["acknowledged"], &partition["in_flight"]], [1, 4], "{partition}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn waiting_request_gets_the_next_message() {
     let site = start_site().await;
     let clients = site.broker.clients();
@@ -102,8 +125,6 @@ async fn mistakes_are_problems_and_definitions_can_be_changed() {
         ("acknowledge", json!({ "ack": [] })),
         ("acknowledge", json!({ "acknowledge": [7] })),
         ("acknowledge", json!({ "acknowledge": [receipt], "retry": [receipt] })),
-        ("acknowledge", json!({ "retry": [{ "receipt": receipt, "delay": "13h" }] })),
-        ("acknowledge", json!({ "extend": [{ "receipt": receipt, "delay": "1s" }] })),
     ] {
         let response = site.send_json("POST", &format!("{CHARGES}/{path}"), &body).await;
         assert_eq!(response.reason(), (400, "INVALID_ARGUMENT".into()), "{path} {body}");

@@ -23,6 +23,7 @@ pub fn state_name(state: QueuePartitionState) -> &'static str {
         QueuePartitionState::BlockedByTransaction => "blocked by transaction",
         QueuePartitionState::TooManyUnacknowledged => "too many unacknowledged",
         QueuePartitionState::WorkersReconnecting => "workers reconnecting",
+        QueuePartitionState::Stuck => "stuck",
         QueuePartitionState::Paused => "paused",
         QueuePartitionState::LeaderMissing => "leader missing",
     }

@@ -240,7 +240,7 @@ impl Redrive<'_> {
                 return Err(self.source.call(|queue| queue.too_many_unacknowledged()).await?);
             }
             Reopening::Full | Reopening::Busy => return Ok(Outcome::Postponed),
-            Reopening::Gone if is_placeholder(letter) => self.response.missing += 1,
+            Reopening::Gone if is_placeholder(letter) => self.response.lost += 1,
             Reopening::Gone if !self.republishes => {
                 self.response.missing += 1;
                 return Ok(Outcome::Missing);

@@ -208,13 +208,14 @@ async fn redrive(
             session.with_timeout(&context, admin.redrive_queue(name, step, republish)).await?;
         total.reopened += step.reopened;
         total.republished += step.republished;
+        total.lost += step.lost;
         // Each call counts the letters without an original again.
         total.missing = step.missing;
         if !step.has_more {
             break;
         }
     }
-    let RedriveView { reopened, republished, missing } = total;
+    let RedriveView { reopened, republished, missing, lost } = total;
     let summary = match republished {
         0 => format!("returned {reopened} dead letter(s) to queue {name}"),
         _ => format!(
@@ -225,6 +226,11 @@ async fn redrive(
     if missing > 0 {
         notice(&format!(
             "warning: the originals of {missing} dead letter(s) were deleted; --republish publishes those again"
+        ));
+    }
+    if lost > 0 {
+        notice(&format!(
+            "warning: {lost} dead letter(s) cannot be returned: their originals were deleted before they could be copied"
         ));
     }
     Ok(())

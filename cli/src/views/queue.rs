@@ -179,6 +179,7 @@ pub(crate) struct RedriveView {
     pub(crate) reopened: u64,
     pub(crate) republished: u64,
     pub(crate) missing: u64,
+    pub(crate) lost: u64,
 }
 
 /// One message, as `consume --queue` prints it.

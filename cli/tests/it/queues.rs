@@ -114,7 +114,7 @@ fn consume_settles_exactly_the_messages_that_it_prints() {
     assert_eq!(consume(&cluster, "jobs", &[]), "3\n7\n");
 
     let redrive = ["queue", "redrive", "jobs", "-o", "json"];
-    assert_eq!(cluster.json(&redrive), json!({"reopened": 1, "republished": 0, "missing": 0}));
+    assert_eq!(cluster.json(&redrive), json!({"reopened": 1, "republished": 0, "missing": 0, "lost": 0}));
     assert_eq!(consume(&cluster, "jobs", &[]), "2\n");
     assert_eq!(cluster.json(&redrive)["reopened"], 0);
 

@@ -227,9 +227,9 @@ impl Admin {
         let request =
             v1::QueueServiceRedriveRequest { queue: name.to_owned(), count_max, republish };
         let call = async |channel, request| queue_service(channel).redrive(request).await;
-        let v1::QueueServiceRedriveResponse { reopened, republished, missing, has_more } =
+        let v1::QueueServiceRedriveResponse { reopened, republished, missing, lost, has_more } =
             self.call(RetryMode::IfNotApplied, request, call).await?;
-        Ok(Redriven { reopened, republished, missing, has_more })
+        Ok(Redriven { reopened, republished, missing, lost, has_more })
     }
 }
 

@@ -101,7 +101,7 @@ state_enum! {
     QueueState(v1::QueuePartitionState, state_name) {
         /// Messages are ready, and workers are connected.
         Flowing,
-        /// No message is ready, in flight or delayed.
+        /// No message is ready, in flight, delayed or stuck.
         CaughtUp,
         /// Messages are ready, but no worker is connected.
         NoWorkers,
@@ -121,6 +121,8 @@ state_enum! {
         LeaderMissing,
         /// The remaining messages follow the first event of an open transaction.
         BlockedByTransaction,
+        /// Only stuck messages remain, until an operator retries or skips them.
+        Stuck,
     }
 }
 
@@ -349,7 +351,11 @@ pub struct Redriven {
     /// The number of dead letters that were published to the topic again.
     pub republished: u64,
     /// The number of dead letters that were not returned, because the original has been deleted.
+    /// They can be republished.
     pub missing: u64,
+    /// The number of dead letters that cannot be returned, because the original was deleted before
+    /// it could be copied. Each is counted by one call only.
+    pub lost: u64,
     /// Whether a limit ended the call before the last dead letter.
     pub has_more: bool,
 }

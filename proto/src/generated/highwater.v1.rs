@@ -2350,12 +2350,17 @@ pub struct QueueServiceRedriveResponse {
     /// The number of dead letters that were published again.
     #[prost(uint64, tag = "2")]
     pub republished: u64,
-    /// The number of dead letters that were not returned because the original has been deleted.
+    /// The number of dead letters that were not returned because the original has been deleted. A
+    /// call with `republish` returns them.
     #[prost(uint64, tag = "3")]
     pub missing: u64,
     /// Whether a limit ended the call before the last dead letter; call again to continue.
     #[prost(bool, tag = "4")]
     pub has_more: bool,
+    /// The number of dead letters that cannot be returned, because the original was deleted before it
+    /// could be copied. Each is counted by one call only.
+    #[prost(uint64, tag = "5")]
+    pub lost: u64,
 }
 /// Why a partition is or is not delivering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -2365,7 +2370,7 @@ pub enum QueuePartitionState {
     Unspecified = 0,
     /// Messages are ready, and workers are connected.
     Flowing = 1,
-    /// No message is ready, in flight or delayed.
+    /// No message is ready, in flight, delayed or stuck.
     CaughtUp = 2,
     /// Messages are ready, but no worker is connected.
     NoWorkers = 3,
@@ -2385,6 +2390,8 @@ pub enum QueuePartitionState {
     LeaderMissing = 10,
     /// The remaining messages follow the first event of an open transaction, at `blocking_offset`.
     BlockedByTransaction = 11,
+    /// Nothing can be delivered, and messages are stuck until an operator retries or skips them.
+    Stuck = 12,
 }
 impl QueuePartitionState {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -2407,6 +2414,7 @@ impl QueuePartitionState {
             Self::Paused => "QUEUE_PARTITION_STATE_PAUSED",
             Self::LeaderMissing => "QUEUE_PARTITION_STATE_LEADER_MISSING",
             Self::BlockedByTransaction => "QUEUE_PARTITION_STATE_BLOCKED_BY_TRANSACTION",
+            Self::Stuck => "QUEUE_PARTITION_STATE_STUCK",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2430,6 +2438,7 @@ impl QueuePartitionState {
             "QUEUE_PARTITION_STATE_BLOCKED_BY_TRANSACTION" => {
                 Some(Self::BlockedByTransaction)
             }
+            "QUEUE_PARTITION_STATE_STUCK" => Some(Self::Stuck),
             _ => None,
         }
     }

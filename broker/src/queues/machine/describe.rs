@@ -49,6 +49,7 @@ impl Queue {
             () if open_transaction.is_some() && counts.ready > 0 => {
                 QueuePartitionState::BlockedByTransaction
             }
+            () if counts.stuck > 0 => QueuePartitionState::Stuck,
             () => QueuePartitionState::CaughtUp,
         };
         let blocking_offset = match state {

@@ -314,6 +314,16 @@ fn an_open_transaction_is_named_once_the_messages_before_it_are_finished() {
 }
 
 #[test]
+fn a_queue_with_only_stuck_messages_is_not_caught_up() {
+    let mut partition = with_messages(2, |settings| settings.on_failure = OnFailure::Keep);
+    let delivered = partition.take(1);
+    partition.act(reject(), delivered[0]);
+    assert_eq!(partition.explanation(), (State::AllInFlight, None));
+    partition.act(Action::Acknowledge, delivered[1]);
+    assert_eq!(partition.explanation(), (State::Stuck, None));
+}
+
+#[test]
 fn a_new_leader_delivers_new_messages_at_once_and_old_ones_after_the_grace_period() {
     let mut partition = with_messages(2, |_| {});
     let held = partition.take(1);

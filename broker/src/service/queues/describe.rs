@@ -31,7 +31,7 @@ const PARTITIONS_WAIT_MAX: Duration = Duration::from_secs(2);
 const NODE_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// The states of partitions, from the one that most needs attention to the one that needs none.
-const STATES_BY_URGENCY: [State; 11] = [
+const STATES_BY_URGENCY: [State; 12] = [
     State::LeaderMissing,
     State::Paused,
     State::TooManyUnacknowledged,
@@ -42,6 +42,7 @@ const STATES_BY_URGENCY: [State; 11] = [
     State::AllInFlight,
     State::Delayed,
     State::BlockedByTransaction,
+    State::Stuck,
     State::CaughtUp,
 ];
 

@@ -148,6 +148,7 @@ impl Service {
             total.reopened += part.reopened;
             total.republished += part.republished;
             total.missing += part.missing;
+            total.lost += part.lost;
             total.has_more |= part.has_more;
         }
         let (reopened, republished) = (total.reopened, total.republished);

@@ -135,6 +135,7 @@ fn diagnosis(queue: &v1::Queue, state: QueuePartitionState, counts: &v1::QueueCo
         State::BlockedByTransaction => {
             (false, "The remaining messages wait until an open transaction ends.")
         }
+        State::Stuck => (false, "Only stuck messages remain."),
         State::CaughtUp => (false, "No message is waiting for a worker."),
     };
     html! {

@@ -13,7 +13,7 @@ use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
 
-pub(super) const OUTCOMES: [(&str, &str); 8] = [
+pub(super) const OUTCOMES: [(&str, &str); 9] = [
     ("paused", "The queue is paused."),
     ("resumed", "The queue delivers again."),
     ("retried", "Ready again, with a full set of deliveries."),
@@ -24,6 +24,10 @@ pub(super) const OUTCOMES: [(&str, &str); 8] = [
     (
         "missing",
         "Some dead letters were not returned, because their originals have been deleted. 'broker-cli queue redrive --republish' publishes them again.",
+    ),
+    (
+        "lost",
+        "Some dead letters cannot be returned, because their originals were deleted before they could be copied. All others are back in the queue.",
     ),
 ];
 
@@ -89,6 +93,7 @@ pub(super) async fn change(
             match service.redrive_queue(principal, request).await? {
                 redriven if redriven.has_more => "more",
                 redriven if redriven.missing > 0 => "missing",
+                redriven if redriven.lost > 0 => "lost",
                 _ => "redriven",
             }
         }

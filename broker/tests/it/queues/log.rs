@@ -149,12 +149,12 @@ async fn a_dead_letter_without_its_original_waits_to_be_republished() {
     assert_eq!(values(&letters), ["deleted", "kept", ""]);
     assert!(letters[2].headers.iter().any(|header| header.key == "dead-letter-lost"));
 
-    // Reopened, republished and missing.
-    for (republish, expected) in [(false, (1, 0, 2)), (true, (0, 1, 0)), (true, (0, 0, 0))] {
+    // Reopened, republished, missing and lost.
+    for (republish, expected) in [(false, [1, 0, 1, 1]), (true, [0, 1, 0, 0]), (true, [0; 4])] {
         let request =
             v1::QueueServiceRedriveRequest { queue: QUEUE.into(), republish, count_max: 0 };
         let response = queue.grpc().redrive(request).await.unwrap().into_inner();
-        assert_eq!((response.reopened, response.republished, response.missing), expected);
+        assert_eq!([response.reopened, response.republished, response.missing, response.lost], expected);
     }
     assert_eq!(delivered(&queue.take(2).await), ["kept 1", "deleted 1"]);
 }

@@ -5,7 +5,9 @@
 //! ready. A caller that gives up in between leaves nothing behind.
 
 use std::ops::Range;
+use std::time::Duration;
 
+use super::LOCK_RELIANCE;
 use super::messages::{Receipt, Worker};
 use super::queue::{Lock, Queue};
 use super::stamp::Stamp;
@@ -168,6 +170,7 @@ impl Queue {
             return Vec::new();
         }
         self.deliveries += 1;
+        let reliance = self.definition.settings.lock.min(LOCK_RELIANCE);
         let mut deliveries = Vec::with_capacity(offsets.len());
         for &offset in offsets {
             let is_alone = offsets.len() == 1 && self.ready_alone.contains(&offset);
@@ -179,7 +182,7 @@ impl Queue {
             }
             let (epoch, failures) = (self.context.takeover.leader_epoch, self.failures(offset));
             let stamp = Stamp::new(epoch, self.state.resets, failures, self.deliveries);
-            self.lock(offset, self.new_lock(worker, stamp));
+            self.lock(offset, self.new_lock(worker, stamp, reliance));
             let delivery_id = stamp.delivery_id(self.scope(), offset);
             let receipt = Receipt { offset, delivery_id, generation: self.state.generation };
             deliveries.push(Delivery { receipt, count: failures + 1 });
@@ -187,10 +190,10 @@ impl Queue {
         deliveries
     }
 
-    pub(super) fn new_lock(&self, worker: &Worker, stamp: Stamp) -> Lock {
+    pub(super) fn new_lock(&self, worker: &Worker, stamp: Stamp, reliance: Duration) -> Lock {
         let settings = &self.definition.settings;
-        let limit_at = self.now() + settings.lock_max;
-        let expires_at = limit_at.min(self.now() + settings.lock);
-        Lock { worker: worker.clone(), stamp, expires_at, limit_at, orphaned_until: None }
+        let limit_at = self.now() + settings.lock_max.max(reliance);
+        let expires_at = limit_at.min(self.now() + settings.lock.max(reliance));
+        Lock { worker: worker.clone(), stamp, expires_at, limit_at, reliance, orphaned_until: None }
     }
 }

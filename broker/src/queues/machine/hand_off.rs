@@ -13,7 +13,7 @@ use prost::Message as _;
 use super::messages::{Worker, WorkerKind};
 use super::queue::{Lock, Queue};
 use super::stamp::Stamp;
-use super::{GRACE_PERIOD, Machine};
+use super::{GRACE_PERIOD, LOCK_RELIANCE, Machine};
 use crate::cluster::QueueId;
 use crate::replica::queue_limits::HAND_OFF_BYTES_MAX;
 
@@ -176,6 +176,7 @@ impl Queue {
                     stamp: Stamp(locks.stamp),
                     expires_at: now + Duration::from_millis(locks.expires_in_ms),
                     limit_at: now + Duration::from_millis(locks.limit_in_ms),
+                    reliance: LOCK_RELIANCE,
                     orphaned_until: handed_off
                         .has_stream
                         .then_some(self.context.running + GRACE_PERIOD),

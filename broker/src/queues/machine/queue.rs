@@ -34,6 +34,9 @@ pub(super) struct Lock {
     pub(super) expires_at: Duration,
     /// It cannot be extended beyond this time.
     pub(super) limit_at: Duration,
+    /// For how long its worker relies on a confirmation. The worker does not learn of a shorter
+    /// `lock` setting, so every extension lasts at least this long.
+    pub(super) reliance: Duration,
     /// While its worker has no stream: the running time at which that worker counts as lost.
     pub(super) orphaned_until: Option<Duration>,
 }

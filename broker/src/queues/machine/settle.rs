@@ -77,7 +77,8 @@ impl Queue {
             && !self.is_exhausted(offset)
             && self.admit_delivered(offset);
         if is_adopted {
-            self.lock(offset, self.new_lock(worker, stamp));
+            // The setting under which the lock was granted is unknown.
+            self.lock(offset, self.new_lock(worker, stamp, LOCK_RELIANCE));
         }
         is_adopted
     }
@@ -150,6 +151,7 @@ impl Queue {
     fn extend(&mut self, worker: &Worker, offset: u64) -> Outcome {
         let (now, duration) = (self.now(), self.definition.settings.lock);
         let Some(lock) = self.locks.get_mut(&offset) else { return Outcome::Stale };
+        let duration = duration.max(lock.reliance);
         // Only the request that received the message carried the name that its worker chose.
         if (lock.worker.kind, worker.kind) != (WorkerKind::Request, WorkerKind::Request) {
             lock.worker.clone_from(worker);

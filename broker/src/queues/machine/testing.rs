@@ -111,6 +111,13 @@ impl TestPartition {
         self.commit_all();
     }
 
+    /// Changes the settings of the first queue.
+    pub(super) fn alter(&mut self, change: impl FnOnce(&mut QueueSettings)) {
+        self.definitions.metadata_index += 1;
+        change(&mut self.definitions.by_id.get_mut(&QUEUE).unwrap().settings);
+        self.machine.configure(&self.definitions, &BTreeMap::new());
+    }
+
     pub(super) fn publish<'a>(&mut self, keys: impl IntoIterator<Item = &'a str>) {
         let key = |key: &str| (!key.is_empty()).then(|| key.as_bytes().to_vec());
         self.log.extend(keys.into_iter().map(|it| Slot::Message { key: key(it) }));

@@ -7,7 +7,7 @@ use prost::Message as _;
 
 use super::testing::{QUEUE, Slot, TestPartition};
 use super::{
-    Action, Delivery, Disconnect, GRACE_PERIOD, Intent, Outcome, Receipt, RelayResult, RelayStep,
+    Action, Delivery, Disconnect, GRACE_PERIOD, Intent, LOCK_RELIANCE, Outcome, Receipt, RelayResult, RelayStep,
     Reopening, Selection, Worker,
 };
 use crate::cluster::{OnFailure, QueueOrder, QueueSettings};
@@ -130,6 +130,27 @@ fn a_lock_can_be_extended_only_up_to_lock_max() {
     }
     partition.wait(SECOND);
     assert_eq!(partition.take(2)[0].count, 2);
+}
+
+#[test]
+fn a_shorter_lock_setting_does_not_end_a_lock_on_which_its_worker_relies() {
+    let events: [fn(&mut TestPartition); 3] =
+        [|_| (), TestPartition::transfer, TestPartition::fail_over];
+    for event in events {
+        let mut partition = with_messages(1, |settings| settings.lock = SECOND);
+        let held = partition.take(1)[0];
+        partition.alter(|settings| settings.lock = SECOND / 10);
+        event(&mut partition);
+        for _ in 0..4 {
+            assert_eq!(partition.act(Action::Extend, held), Outcome::Done);
+            partition.wait(LOCK_RELIANCE - MOMENT);
+            assert_eq!(offsets(&partition.take(2)), NONE);
+        }
+        partition.wait(MOMENT);
+        assert_eq!(partition.take(2)[0].count, 2);
+        partition.wait(SECOND / 10);
+        assert_eq!(partition.take(3)[0].count, 3, "a new lock follows the new setting");
+    }
 }
 
 #[test]

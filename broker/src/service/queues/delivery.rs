@@ -80,7 +80,10 @@ impl Service {
                 .extend(acquired.messages.into_iter().map(|it| to_wire(partition, it)));
             let bytes = held_bytes(&delivery.messages[taken_before..]);
             self.count_messages(queue, partition, &delivery.messages[taken_before..]);
-            (delivery.lock_ms, delivery.must_drain) = (lock_ms(acquired.lock), acquired.must_drain);
+            // While the setting changes, partitions may differ.
+            let shortest_ms = if taken_before == 0 { u64::MAX } else { delivery.lock_ms };
+            delivery.lock_ms = lock_ms(acquired.lock).min(shortest_ms);
+            delivery.must_drain = acquired.must_drain;
             demand = Demand {
                 count_max: demand.count_max.saturating_sub(count),
                 bytes_max: demand.bytes_max.saturating_sub(bytes),

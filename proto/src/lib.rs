@@ -11,6 +11,7 @@ pub mod client_id;
 pub mod conditions;
 mod convert;
 pub mod coverage;
+pub mod dead_letter;
 pub mod deletion;
 pub mod epochs;
 #[doc(hidden)]

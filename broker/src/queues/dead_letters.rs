@@ -4,6 +4,9 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use highwater_proto::batch::{BatchBuilder, BatchError, Compression, RecordView};
+use highwater_proto::dead_letter::{
+    ATTEMPTS, GROUP, LOST, OFFSET, PARTITION, PREFIX, REASON, TOPIC,
+};
 
 use super::Dependencies;
 use super::leader::Leader;
@@ -14,17 +17,8 @@ use crate::cluster::{GroupId, TopicView};
 use crate::error::BrokerError;
 use crate::relay::{self, INTENT_BYTES_MAX, RelaySender, Route};
 
-/// The headers of a dead letter, which the Rust client's workers write too.
-const REASON: &str = "dead-letter-reason";
-const ATTEMPTS: &str = "dead-letter-attempts";
-const GROUP: &str = "dead-letter-group";
-const TOPIC: &str = "dead-letter-topic";
-const PARTITION: &str = "dead-letter-partition";
-const OFFSET: &str = "dead-letter-offset";
-/// Marks a placeholder for a message that was deleted before it could be copied.
-const LOST: &str = "dead-letter-lost";
 /// Headers with these prefixes are from an earlier dead-lettering, and are replaced.
-const PREFIXES: [&str; 2] = ["dead-letter-", "__dlq.errors."];
+const PREFIXES: [&str; 2] = [PREFIX, "__dlq.errors."];
 
 /// Where a queue's dead letters come from.
 #[derive(Clone, Copy)]

@@ -2,6 +2,7 @@
 //! failure.
 
 use highwater_proto::batch::{LARGE_RECORD_BYTES_MAX, RECORD_BYTES_MAX};
+use highwater_proto::dead_letter;
 
 use crate::client::Client;
 use crate::error::{AdminError, Refusal, SendError, reason};
@@ -10,17 +11,17 @@ use crate::record::{Event, Header, Record};
 use crate::types::NewTopic;
 
 /// The header with the reason why an event was dead-lettered.
-pub const DEAD_LETTER_REASON: &str = "dead-letter-reason";
+pub const DEAD_LETTER_REASON: &str = dead_letter::REASON;
 /// The header with the number of attempts.
-pub const DEAD_LETTER_ATTEMPTS: &str = "dead-letter-attempts";
+pub const DEAD_LETTER_ATTEMPTS: &str = dead_letter::ATTEMPTS;
 /// The header with the consumer group that gave up on the event.
-pub const DEAD_LETTER_GROUP: &str = "dead-letter-group";
+pub const DEAD_LETTER_GROUP: &str = dead_letter::GROUP;
 /// The header with the event's original topic.
-pub const DEAD_LETTER_TOPIC: &str = "dead-letter-topic";
+pub const DEAD_LETTER_TOPIC: &str = dead_letter::TOPIC;
 /// The header with the event's original partition.
-pub const DEAD_LETTER_PARTITION: &str = "dead-letter-partition";
+pub const DEAD_LETTER_PARTITION: &str = dead_letter::PARTITION;
 /// The header with the event's original offset.
-pub const DEAD_LETTER_OFFSET: &str = "dead-letter-offset";
+pub const DEAD_LETTER_OFFSET: &str = dead_letter::OFFSET;
 
 /// The length at which the reason header is truncated.
 const REASON_BYTES_MAX: usize = 4 << 10;
@@ -120,7 +121,7 @@ pub(super) async fn send_to_dead_letter(
     for names in HEADERS {
         let mut headers = event.headers.clone();
         // Replace the headers of an earlier dead-lettering.
-        headers.retain(|header| !header.key.starts_with("dead-letter-"));
+        headers.retain(|header| !header.key.starts_with(dead_letter::PREFIX));
         let details = details.iter().filter(|(name, _)| names.contains(name));
         headers.extend(details.map(|(name, value)| Header::new(*name, value.clone())));
         let record = Record {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_proto::batch::{BatchView, RecordView};
+use highwater_proto::dead_letter;
 use highwater_proto::internal::{FailedMessageState, QueueChange, QueuesEntry};
 use highwater_proto::v1;
 use highwater_storage::StoredEntry;
@@ -144,8 +145,8 @@ impl Oracle {
         }
         let batches = cluster.take_committed(letters);
         for letter in batches.iter().filter(|it| it.meta.offset_span > 0).flat_map(records) {
-            let (checks, queue) = (self.checks, numeric_header(&letter, "dead-letter-group"));
-            let offset = numeric_header(&letter, "dead-letter-offset");
+            let (checks, queue) = (self.checks, numeric_header(&letter, dead_letter::GROUP));
+            let offset = numeric_header(&letter, dead_letter::OFFSET);
             let history = self.history(queue, offset);
             history.letters += 1;
             let is_due = history.letters <= history.exhaustions;

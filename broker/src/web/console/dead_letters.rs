@@ -9,6 +9,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_proto::dead_letter;
 use highwater_proto::v1;
 use maud::{Markup, html};
 use parking_lot::Mutex;
@@ -52,12 +53,12 @@ impl Origin {
         };
         let or_unknown = |name: &str| header_value(name).unwrap_or_else(|| UNKNOWN.to_owned());
         Some(Self {
-            topic: header_value("dead-letter-topic")?,
-            partition: header_value("dead-letter-partition")?.parse().ok()?,
-            offset: header_value("dead-letter-offset")?.parse().ok()?,
-            group: or_unknown("dead-letter-group"),
-            reason: or_unknown("dead-letter-reason"),
-            attempts: or_unknown("dead-letter-attempts"),
+            topic: header_value(dead_letter::TOPIC)?,
+            partition: header_value(dead_letter::PARTITION)?.parse().ok()?,
+            offset: header_value(dead_letter::OFFSET)?.parse().ok()?,
+            group: or_unknown(dead_letter::GROUP),
+            reason: or_unknown(dead_letter::REASON),
+            attempts: or_unknown(dead_letter::ATTEMPTS),
         })
     }
 

@@ -15,7 +15,7 @@ use crate::service::JoinError;
 const LOOKUP_RETRIES_MAX: u32 = 30;
 const LOOKUP_BACKOFF: Duration = Duration::from_millis(50);
 
-/// The coordinator key type of groups, the only one that is supported.
+/// The key types of FindCoordinator.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 

@@ -62,7 +62,8 @@ impl Default for BrokerOptions {
 }
 
 /// A running broker: one node of a cluster. Shut it down with [`Broker::stop`]. Dropping it stops
-/// serving without transferring leaderships.
+/// serving without transferring leaderships; its threads then exit in the background, and unlock
+/// its directory.
 pub struct Broker {
     node: Node,
     service: Arc<Service>,
@@ -74,6 +75,12 @@ pub struct Broker {
     serving: Mutex<Vec<JoinHandle<()>>>,
     streams: Arc<GrpcPeerStreams>,
     tasks: Tasks,
+}
+
+impl Drop for Broker {
+    fn drop(&mut self) {
+        self.node.abandon_in_background();
+    }
 }
 
 impl std::fmt::Debug for Broker {

@@ -38,6 +38,7 @@ use super::saved_message::SavedMessage;
 use super::shared_view::SharedView;
 use super::throttle::Shaper;
 use super::{METADATA_GROUP, NodeId, commands};
+use crate::env::spawn_thread;
 use crate::error::BrokerError;
 use crate::replica::{
     Engine, EngineConfig, NewReplica, PartitionSettings, PeerSender, ReplicaError, SegmentTransfer,
@@ -653,6 +654,18 @@ impl Node {
         self.inner.deps.streams.close();
         self.engine().stop();
         self.inner.membership.unlock();
+    }
+
+    /// Like [`Node::abandon`], but does not wait. Does nothing if the node has stopped, or after a
+    /// fatal fault, because stopping the threads writes to the disk.
+    pub(crate) fn abandon_in_background(&self) {
+        if self.inner.cancel.is_cancelled() || self.inner.fault.borrow().is_some() {
+            return;
+        }
+        let node = self.clone();
+        if let Err(error) = spawn_thread("abandon", move || node.abandon()) {
+            tracing::error!(%error, "cannot stop the threads of a dropped broker");
+        }
     }
 
     /// Transfers leadership of every group that has a replica on another node.

@@ -308,6 +308,16 @@ async fn idle_connection_times_out_and_frees_its_slot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn dropped_broker_unlocks_its_directory() {
+    let TestBroker { broker, dir } = TestBroker::start().await;
+    drop(broker);
+    until("a start in the same directory", || async {
+        highwater_broker::Broker::start(quick_config(&dir)).await.is_ok()
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn published_records_survive_a_restart() {
     let TestBroker { broker, dir } = TestBroker::start().await;
     let clients = Clients::connect(broker.client_addr());

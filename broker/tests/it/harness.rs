@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
-use highwater_broker::cluster::Node;
 use highwater_broker::config::Config;
-use highwater_broker::env::spawn_thread;
 use highwater_broker::{Broker, StartError};
 use highwater_proto::batch::{BatchBuilder, Compression};
 use highwater_proto::v1;
@@ -56,17 +54,6 @@ pub(crate) fn quick_config(dir: &TempDir) -> Config {
     config
 }
 
-/// Stops a node's threads when it is dropped. They outlive a dropped broker, and the ticks of
-/// hundreds of them would starve the later tests.
-struct AbandonOnDrop(Node);
-
-impl Drop for AbandonOnDrop {
-    fn drop(&mut self) {
-        let node = self.0.clone();
-        spawn_thread("abandon", move || node.abandon()).unwrap();
-    }
-}
-
 /// A broker with a data directory of its own.
 pub(crate) struct TestBroker {
     pub(crate) broker: Broker,
@@ -84,11 +71,6 @@ impl TestBroker {
         let mut config = quick_config(&dir);
         change(&mut config);
         let broker = Broker::start(config).await.unwrap();
-        let until_the_test_ends = AbandonOnDrop(broker.node().clone());
-        tokio::runtime::Handle::current().spawn(async move {
-            let _guard = until_the_test_ends;
-            std::future::pending::<()>().await;
-        });
         soon("readiness", broker.wait_ready()).await;
         Self { broker, dir }
     }

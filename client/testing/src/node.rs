@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use highwater_broker::env::spawn_thread;
 use highwater_broker::{BrokerOptions, config::Config};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -21,20 +20,17 @@ struct Process {
 }
 
 impl Process {
-    /// Returns whether the runtime was still running.
-    fn shut_down_runtime(&mut self) -> bool {
+    fn shut_down_runtime(&mut self) {
         // Blocking on a runtime's shutdown from inside another runtime panics.
-        self.runtime.take().map(Runtime::shutdown_background).is_some()
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
-        if self.shut_down_runtime() {
-            // The broker's own threads would otherwise keep ticking through all later tests.
-            let broker = Arc::clone(&self.broker);
-            let _ = spawn_thread("abandon", move || broker.abandon());
-        }
+        self.shut_down_runtime();
     }
 }
 

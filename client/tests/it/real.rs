@@ -42,9 +42,7 @@ impl TestNode {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
-        if let Some(broker) = self.broker.take() {
-            highwater_broker::env::spawn_thread("abandon", move || broker.abandon()).unwrap();
-        }
+        self.broker = None;
     }
 }
 

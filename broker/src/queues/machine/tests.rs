@@ -7,8 +7,8 @@ use prost::Message as _;
 
 use super::testing::{QUEUE, Slot, TestPartition};
 use super::{
-    Action, Delivery, Disconnect, GRACE_PERIOD, Intent, LOCK_RELIANCE, Outcome, Receipt, RelayResult, RelayStep,
-    Reopening, Selection, Worker,
+    Action, Delivery, Disconnect, GRACE_PERIOD, Intent, LOCK_RELIANCE, Outcome, Receipt,
+    RelayResult, RelayStep, Reopening, Selection, Worker,
 };
 use crate::cluster::{OnFailure, QueueOrder, QueueSettings};
 use crate::error::BrokerError;
@@ -76,10 +76,10 @@ fn acknowledgements_share_an_entry_and_take_a_few_bytes() {
 
 #[test]
 fn a_backlog_takes_no_memory_and_an_idle_queue_needs_no_tick() {
-    let mut partition = with_messages(100_000, |settings| settings.order = QueueOrder::Key);
+    let mut partition = with_messages(1_000_000, |settings| settings.order = QueueOrder::Key);
     assert_eq!((partition.commit_all(), partition.machine.next_deadline()), (0, None));
     assert_eq!(offsets(&partition.acquire(&worker(1), 3)), [0, 1, 2]);
-    assert_eq!((partition.queue().frontier, partition.counts().ready), (3, 99_997));
+    assert_eq!((partition.queue().frontier, partition.counts().ready), (3, 999_997));
 }
 
 #[test]

@@ -154,7 +154,10 @@ async fn a_dead_letter_without_its_original_waits_to_be_republished() {
         let request =
             v1::QueueServiceRedriveRequest { queue: QUEUE.into(), republish, count_max: 0 };
         let response = queue.grpc().redrive(request).await.unwrap().into_inner();
-        assert_eq!([response.reopened, response.republished, response.missing, response.lost], expected);
+        assert_eq!(
+            [response.reopened, response.republished, response.missing, response.lost],
+            expected
+        );
     }
     assert_eq!(delivered(&queue.take(2).await), ["kept 1", "deleted 1"]);
 }
@@ -177,4 +180,38 @@ async fn a_message_is_stuck_while_no_topic_accepts_its_dead_letter() {
     queue.settle(SettleAction::Reject, &queue.take(1).await).await;
     queue.until_counts(|counts| counts.dead_lettered == 2).await;
     assert_eq!(values(&first_page(&clients, DEAD_LETTERS).await.records), ["after"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_million_waiting_events_are_counted_and_delivered_from_either_end() {
+    const BATCH_EVENTS: usize = 10_000;
+    const EVENTS: u32 = 1_000_000;
+    let (_broker, clients, queue) = start(&[], &[("order", "key")]).await;
+    let request = v1::ProduceRequest {
+        topic: TOPIC.into(),
+        partition: Some(0),
+        records: vec![record(""); BATCH_EVENTS],
+        ..Default::default()
+    };
+    for _ in (0..EVENTS).step_by(BATCH_EVENTS) {
+        clients.producer().produce(request.clone()).await.unwrap();
+    }
+    let events = u64::from(EVENTS);
+    queue.until_counts(|counts| counts.ready == events).await;
+
+    let finish_three_from = async |first: i64| {
+        let messages = queue.take(3).await;
+        let offsets = messages.iter().map(|message| message.receipt.unwrap().offset);
+        assert_eq!(Vec::from_iter(offsets), [first, first + 1, first + 2]);
+        assert!(queue.settle(SettleAction::Acknowledge, &messages).await.is_empty());
+    };
+    finish_three_from(0).await;
+    queue.until_counts(|counts| (counts.ready, counts.acknowledged) == (events - 3, 3)).await;
+    let last_three = i64::from(EVENTS) - 3;
+    let to = position(position::At::Offset(last_three));
+    let seek =
+        v1::QueueServiceSeekRequest { queue: QUEUE.into(), partition: Some(0), position: to };
+    queue.grpc().seek(seek).await.unwrap();
+    finish_three_from(last_three).await;
+    queue.until_counts(|counts| (counts.ready, counts.in_flight) == (0, 0)).await;
 }

@@ -35,6 +35,8 @@ pub(crate) struct Manifest {
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "entries")]
     pub(crate) queues: BTreeMap<String, QueueEntry>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "entries")]
+    pub(crate) share_groups: BTreeMap<String, ShareGroupEntry>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "entries")]
     pub(crate) users: BTreeMap<String, UserEntry>,
     /// The quotas that all users share, by client ID.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "entries")]
@@ -65,6 +67,12 @@ pub(crate) struct TopicEntry {
 pub(crate) struct QueueEntry {
     pub(crate) topic: String,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) config: BTreeMap<String, Setting>,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+pub(crate) struct ShareGroupEntry {
     pub(crate) config: BTreeMap<String, Setting>,
 }
 
@@ -142,10 +150,11 @@ impl fmt::Display for AuthSetting {
 
 /// The scope of `--prune`, as names or as prefixes that end in `*`.
 #[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields, default)]
+#[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
 pub(crate) struct Prune {
     pub(crate) topics: Vec<String>,
     pub(crate) queues: Vec<String>,
+    pub(crate) share_groups: Vec<String>,
     pub(crate) users: Vec<String>,
     /// The users whose rules the files declare completely, including deny rules.
     pub(crate) acls: Vec<String>,
@@ -236,6 +245,8 @@ impl Manifest {
             let read = Self::parse(&text).map_err(invalid)?;
             let names = read.topics.keys().map(|name| format!("topic '{name}'"));
             let names = names.chain(read.queues.keys().map(|name| format!("queue '{name}'")));
+            let names =
+                names.chain(read.share_groups.keys().map(|name| format!("share group '{name}'")));
             let names = names.chain(read.auth.map(|_| "'auth'".to_owned()));
             let names =
                 names.chain(read.client_quotas.keys().map(|id| format!("client ID '{id}'")));
@@ -252,6 +263,7 @@ impl Manifest {
             }
             merged.topics.extend(read.topics);
             merged.queues.extend(read.queues);
+            merged.share_groups.extend(read.share_groups);
             for (name, mut user) in read.users {
                 // Resolve the password file relative to the manifest.
                 let dir = path.parent().unwrap_or(Path::new(""));
@@ -263,6 +275,7 @@ impl Manifest {
             merged.auth = merged.auth.or(read.auth);
             merged.prune.acls.extend(read.prune.acls);
             merged.prune.queues.extend(read.prune.queues);
+            merged.prune.share_groups.extend(read.prune.share_groups);
             merged.prune.topics.extend(read.prune.topics);
             merged.prune.users.extend(read.prune.users);
         }

@@ -64,6 +64,11 @@ pub(crate) enum Action {
         unset: Vec<String>,
     },
     DeleteQueue(String),
+    ConfigureShareGroup {
+        name: String,
+        set: BTreeMap<String, String>,
+        unset: Vec<String>,
+    },
     AddUser {
         name: String,
         password_file: Option<PathBuf>,

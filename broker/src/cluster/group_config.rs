@@ -206,6 +206,11 @@ impl GroupConfig {
         Ok(changed)
     }
 
+    /// Returns the keys that are set.
+    pub(crate) fn overrides(&self) -> BTreeMap<String, String> {
+        BTreeMap::clone(&self.0)
+    }
+
     fn value(&self, name: &str) -> &str {
         let default = || KEYS.iter().find(|key| key.name == name).map(|key| key.default);
         self.0.get(name).map(String::as_str).or_else(default).unwrap_or_default()

@@ -20,6 +20,8 @@ pub(super) fn register_methods(calls: &mut Calls, context: &ListenerContext) {
     calls.unary("/highwater.v1.GroupService/FetchOffsets", context, fetch_offsets);
     calls.unary("/highwater.v1.GroupService/ResetOffsets", context, reset_offsets);
     calls.unary("/highwater.v1.ShareGroupService/List", context, list_share_groups);
+    calls.unary("/highwater.v1.ShareGroupService/ListConfigs", context, list_configs);
+    calls.unary("/highwater.v1.ShareGroupService/UpdateConfig", context, update_config);
 }
 
 async fn join(
@@ -49,6 +51,22 @@ async fn list_share_groups(
 ) -> Result<Response<v1::ShareGroupServiceListResponse>, Status> {
     let listed = list_with_coverage(&context, &caller_of(&request)?, GroupKind::Share).await?;
     Ok(listed.map(|listings| v1::ShareGroupServiceListResponse { listings }))
+}
+
+async fn list_configs(
+    context: ListenerContext,
+    request: Request<v1::ShareGroupServiceListConfigsRequest>,
+) -> Result<Response<v1::ShareGroupServiceListConfigsResponse>, Status> {
+    let caller = caller_of(&request)?;
+    context.respond(context.list_group_configs(&caller, &request.get_ref().after))
+}
+
+async fn update_config(
+    context: ListenerContext,
+    request: Request<v1::ShareGroupServiceUpdateConfigRequest>,
+) -> Result<Response<v1::ShareGroupServiceUpdateConfigResponse>, Status> {
+    let caller = caller_of(&request)?;
+    context.respond(context.update_group_config(&caller, request.into_inner()).await)
 }
 
 async fn list_with_coverage(

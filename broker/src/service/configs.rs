@@ -132,7 +132,7 @@ impl Service {
             return self.alter_rates(principal, id, change, validate_only).await;
         }
         if let ConfigResource::Group(name) = target {
-            return self.alter_group_config(principal, name, change, validate_only).await;
+            return self.alter_group_config(principal, name, change, validate_only).await.map(drop);
         }
         let ConfigResource::Topic(name) = target else {
             let operation = Operation::ALTER_CONFIGS;

@@ -219,6 +219,7 @@ const OPEN_TO_ALL: &[&str] = &[
     "RegistryService/Renew",
     "ScheduleService/List",
     "ShareGroupService/List",
+    "ShareGroupService/ListConfigs",
     "TopicService/List",
     "TopicService/ListOptions",
     "TransactionService/List",

@@ -93,6 +93,9 @@ pub(crate) struct SavedQueue {
     pub(crate) topic: String,
     /// The settings that were set explicitly.
     pub(crate) config: BTreeMap<String, String>,
+    /// The keys that were set for the share group that reads the queue.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) share_group_config: BTreeMap<String, String>,
     /// By partition number. A partition that was added during the run has no entry.
     pub(crate) partitions: Vec<SavedProgress>,
 }

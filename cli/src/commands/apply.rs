@@ -4,6 +4,7 @@
 //! each planned topic change.
 
 mod queues;
+mod share_groups;
 
 use std::collections::BTreeMap;
 
@@ -148,6 +149,8 @@ async fn plan(
             steps.push(Step::set_replication_factor(current, factor));
         }
     }
+    // Before the queues, because a group's new queue takes its configuration.
+    steps.extend(share_groups::plan(session, admin, manifest).await?);
     let needs_queues = !manifest.queues.is_empty()
         || with_removals && !(manifest.prune.queues.is_empty() && manifest.prune.topics.is_empty());
     let queues = match needs_queues {
@@ -289,6 +292,10 @@ async fn execute(session: &Session, admin: &Admin, batch: &[Step]) -> Result<(),
             session.with_timeout(&context, changed).await.map(drop)
         }
         Action::DeleteQueue(name) => session.with_timeout(&context, admin.delete_queue(name)).await,
+        Action::ConfigureShareGroup { name, set, unset } => {
+            let changed = admin.update_share_group_config(name, set.clone(), unset.clone());
+            session.with_timeout(&context, changed).await.map(drop)
+        }
         Action::AddUser { name, password_file, may } => {
             let password = password_file.as_ref().map(|file| read_secret(file)).transpose()?;
             session.with_timeout(&context, admin.add_user(name, password.as_deref(), may)).await

@@ -7,11 +7,13 @@ use highwater_client::{Admin, Auth, Quota, Right};
 
 use super::Session;
 use super::apply::access_state;
-use super::queue::definitions_if_supported;
+use super::queue::{definitions_if_supported, share_group_configs};
 use super::quota::all_quotas;
 use crate::acl::{self, AclEntry};
 use crate::failure::Failure;
-use crate::manifest::{Manifest, QueueEntry, RightText, Setting, TopicEntry, UserEntry};
+use crate::manifest::{
+    Manifest, QueueEntry, RightText, Setting, ShareGroupEntry, TopicEntry, UserEntry,
+};
 use crate::output::{self, notice};
 use crate::plan::AccessState;
 use crate::shell::printable;
@@ -46,6 +48,10 @@ async fn read(session: &Session, admin: &Admin) -> Result<Manifest, Failure> {
         }
         let config = queue.overrides.into_iter().map(setting).collect();
         manifest.queues.insert(queue.name, QueueEntry { topic: queue.topic, config });
+    }
+    for (group, config) in share_group_configs(session, admin).await? {
+        let config = config.into_iter().map(setting).collect();
+        manifest.share_groups.insert(group, ShareGroupEntry { config });
     }
     add_users_and_rules(&mut manifest, &access)?;
     for quota in all_quotas(session, admin).await? {

@@ -2,6 +2,7 @@
 
 mod tables;
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::num::{NonZeroU64, NonZeroUsize};
 
@@ -118,6 +119,23 @@ pub(super) async fn definitions_if_supported(
         }
     };
     session.with_timeout("listing queues", listing).await
+}
+
+/// Returns the configurations of the share groups that the caller may see, by group; none if the
+/// cluster is too old to have any.
+pub(super) async fn share_group_configs(
+    session: &Session,
+    admin: &Admin,
+) -> Result<BTreeMap<String, BTreeMap<String, String>>, Failure> {
+    match has_queues(session, admin).await? {
+        true => session.with_timeout("listing share groups", admin.share_group_configs()).await,
+        false => Ok(BTreeMap::new()),
+    }
+}
+
+/// Returns the share group that reads a queue: `GROUP` for `GROUP:TOPIC`, or else the queue's name.
+pub(super) fn share_group_of(queue: &str) -> &str {
+    queue.rsplit_once(':').map_or(queue, |(group, _)| group)
 }
 
 fn selection(messages: &MessageArgs) -> MessageSelection {

@@ -1,6 +1,6 @@
-//! The steps that create, change and delete queues.
+//! The steps that create, change and delete queues, and that configure share groups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_client::queue::{NewQueue, Queue};
 
@@ -31,6 +31,30 @@ impl Step {
         let name = current.name.clone();
         let (what, action) = (format!("queue {name}"), Action::AlterQueue { name, set, unset });
         (!how.is_empty()).then(|| Self::new(Change::Alter, what, how.join(", "), action))
+    }
+
+    /// Returns the step that changes the keys that are set for a share group from `current` to
+    /// `planned`, or `None` if they are equal.
+    pub(crate) fn configure_share_group(
+        change: Change,
+        name: &str,
+        current: &BTreeMap<String, String>,
+        planned: &BTreeMap<String, String>,
+    ) -> Option<Self> {
+        let (mut set, mut unset, mut how) = (BTreeMap::new(), Vec::new(), Vec::new());
+        for key in current.keys().chain(planned.keys()).collect::<BTreeSet<_>>() {
+            match planned.get(key) {
+                value if value == current.get(key) => continue,
+                Some(value) => _ = set.insert(key.clone(), value.clone()),
+                None => unset.push(key.clone()),
+            }
+            let [before, after] =
+                [current, planned].map(|it| it.get(key).map_or("the default", String::as_str));
+            how.push(format!("{key}: {before} -> {after}"));
+        }
+        let action = Action::ConfigureShareGroup { name: name.to_owned(), set, unset };
+        let what = format!("share group {name}");
+        (!how.is_empty()).then(|| Self::new(change, what, how.join(", "), action))
     }
 
     /// Returns the step that deletes a queue. `unfinished` is `None` if a leader did not respond.

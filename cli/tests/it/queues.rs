@@ -114,7 +114,10 @@ fn consume_settles_exactly_the_messages_that_it_prints() {
     assert_eq!(consume(&cluster, "jobs", &[]), "3\n7\n");
 
     let redrive = ["queue", "redrive", "jobs", "-o", "json"];
-    assert_eq!(cluster.json(&redrive), json!({"reopened": 1, "republished": 0, "missing": 0, "lost": 0}));
+    assert_eq!(
+        cluster.json(&redrive),
+        json!({"reopened": 1, "republished": 0, "missing": 0, "lost": 0})
+    );
     assert_eq!(consume(&cluster, "jobs", &[]), "2\n");
     assert_eq!(cluster.json(&redrive)["reopened"], 0);
 
@@ -209,4 +212,36 @@ prune: {topics: ['*'], queues: ['*']}
     );
     let explain = ["auth", "explain", "payments", "read", "queue", "jobs", "-o", "json"];
     assert_eq!(cluster.json(&explain)["is_allowed"], true);
+}
+
+#[test]
+fn share_groups_are_applied_exported_and_pruned() {
+    const FILE: &str = "\
+share-groups:
+  shipping: {config: {share.auto.offset.reset: earliest, share.delivery.count.limit: 3}}
+prune: {share-groups: ['*']}
+";
+    let cluster = Cluster::start();
+    let apply = |options: &[&str], file: &str, code| {
+        let output = cluster.produce(&[&["apply", "-"], options].concat(), file.as_bytes());
+        assert_eq!(output.status.code(), Some(code), "{file}: {}", stderr(&output));
+        stdout(&output).split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    apply(&[], &FILE.replace("earliest", "first"), 2);
+    apply(&["--plan"], FILE, 6);
+    assert!(!cluster.run_ok(&["export"]).contains("shipping"));
+    apply(&[], FILE, 0);
+    assert_eq!(apply(&["--plan", "--prune"], FILE, 0), "");
+
+    let exported = cluster.run_ok(&["export"]);
+    let copy = Cluster::start();
+    assert!(copy.produce(&["apply", "-"], exported.as_bytes()).status.success());
+    assert!(exported.contains("limit: 3") && copy.run_ok(&["export"]) == exported, "{exported}");
+
+    apply(&[], "share-groups: {old: {config: {share.delivery.count.limit: 1}}}", 0);
+    assert_eq!(
+        apply(&["--prune", "--yes"], &FILE.replace("earliest", "null"), 0),
+        "~ share group shipping share.auto.offset.reset: earliest -> the default \
+         - share group old share.delivery.count.limit: 1 -> the default"
+    );
 }

@@ -9,6 +9,7 @@ mod listing;
 mod membership;
 mod pending;
 mod session;
+mod share_config;
 mod tracker;
 mod transactional;
 mod types;

@@ -16981,6 +16981,65 @@ pub struct ShareGroupServiceListResponse {
     #[prost(message, repeated, tag = "1")]
     pub listings: ::prost::alloc::vec::Vec<GroupListing>,
 }
+/// The keys that are set for a share group.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShareGroupConfig {
+    /// The group's name.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The values by Kafka's keys, such as `share.auto.offset.reset`.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub config: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// Requests one page of configurations.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareGroupServiceListConfigsRequest {
+    /// Lists only the groups whose name sorts after this one.
+    #[prost(string, tag = "1")]
+    pub after: ::prost::alloc::string::String,
+}
+/// One page of configurations.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShareGroupServiceListConfigsResponse {
+    /// At most 1,000 groups for which a key is set, sorted by name.
+    #[prost(message, repeated, tag = "1")]
+    pub configs: ::prost::alloc::vec::Vec<ShareGroupConfig>,
+    /// Whether more groups follow.
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+}
+/// Sets and resets keys of a group's configuration. The queues that the group has created follow.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShareGroupServiceUpdateConfigRequest {
+    /// The group's name.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The keys to set.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub set: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// The keys that return to their defaults.
+    #[prost(string, repeated, tag = "3")]
+    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Checks the request and changes nothing.
+    #[prost(bool, tag = "4")]
+    pub validate_only: bool,
+}
+/// The outcome of a change.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShareGroupServiceUpdateConfigResponse {
+    /// The keys that are set after the change.
+    #[prost(btree_map = "string, string", tag = "1")]
+    pub config: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
 /// Generated client implementations.
 pub mod share_group_service_client {
     #![allow(
@@ -17099,6 +17158,61 @@ pub mod share_group_service_client {
                 .insert(GrpcMethod::new("highwater.v1.ShareGroupService", "List"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the configurations of the groups that the caller may see. Any node has all of them.
+        pub async fn list_configs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ShareGroupServiceListConfigsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ShareGroupServiceListConfigsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ShareGroupService/ListConfigs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.ShareGroupService", "ListConfigs"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes a group's configuration, even before the group exists. Needs `admin` on the group, and
+        /// `publish` on a dead-letter topic.
+        pub async fn update_config(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ShareGroupServiceUpdateConfigRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ShareGroupServiceUpdateConfigResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/highwater.v1.ShareGroupService/UpdateConfig",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("highwater.v1.ShareGroupService", "UpdateConfig"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -17120,6 +17234,23 @@ pub mod share_group_service_server {
             request: tonic::Request<super::ShareGroupServiceListRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ShareGroupServiceListResponse>,
+            tonic::Status,
+        >;
+        /// Lists the configurations of the groups that the caller may see. Any node has all of them.
+        async fn list_configs(
+            &self,
+            request: tonic::Request<super::ShareGroupServiceListConfigsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ShareGroupServiceListConfigsResponse>,
+            tonic::Status,
+        >;
+        /// Changes a group's configuration, even before the group exists. Needs `admin` on the group, and
+        /// `publish` on a dead-letter topic.
+        async fn update_config(
+            &self,
+            request: tonic::Request<super::ShareGroupServiceUpdateConfigRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ShareGroupServiceUpdateConfigResponse>,
             tonic::Status,
         >;
     }
@@ -17231,6 +17362,104 @@ pub mod share_group_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.ShareGroupService/ListConfigs" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListConfigsSvc<T: ShareGroupService>(pub Arc<T>);
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<
+                        super::ShareGroupServiceListConfigsRequest,
+                    > for ListConfigsSvc<T> {
+                        type Response = super::ShareGroupServiceListConfigsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::ShareGroupServiceListConfigsRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ShareGroupService>::list_configs(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListConfigsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.ShareGroupService/UpdateConfig" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateConfigSvc<T: ShareGroupService>(pub Arc<T>);
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<
+                        super::ShareGroupServiceUpdateConfigRequest,
+                    > for UpdateConfigSvc<T> {
+                        type Response = super::ShareGroupServiceUpdateConfigResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::ShareGroupServiceUpdateConfigRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ShareGroupService>::update_config(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateConfigSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

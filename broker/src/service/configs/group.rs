@@ -1,6 +1,7 @@
 //! The configuration of share groups, which can be set before the group exists.
 
 use highwater_proto::internal::SetGroupConfig;
+use highwater_proto::v1;
 
 use super::{ConfigChange, Setting};
 use crate::access::{Principal, Resource, Right};
@@ -8,23 +9,61 @@ use crate::cluster::GroupConfig;
 use crate::cluster::group_config::DEAD_LETTER_TOPIC;
 use crate::error::BrokerError;
 use crate::groups::check_group_name;
-use crate::service::Service;
+use crate::service::{CallError, Service};
+
+/// The most configurations in one response.
+const PAGE_MAX: usize = 1_000;
 
 impl Service {
+    /// Returns one page of the configurations that the caller may read.
+    pub(crate) fn list_group_configs(
+        &self,
+        principal: &Principal,
+        after: &str,
+    ) -> Result<v1::ShareGroupServiceListConfigsResponse, CallError> {
+        self.check_authenticated(principal)?;
+        let view = self.queues_view()?;
+        let may_read = |resource| {
+            let operation = self.config_operation(principal, Right::See, resource);
+            self.is_allowed(principal, operation, resource)
+        };
+        let mut groups = view
+            .configured_groups()
+            .filter(|group| group.as_str() > after && may_read(Resource::Group(group.as_str())));
+        let configs = groups.by_ref().take(PAGE_MAX).map(|group| v1::ShareGroupConfig {
+            group: group.clone(),
+            config: view.group_config(group).overrides(),
+        });
+        let configs = configs.collect();
+        Ok(v1::ShareGroupServiceListConfigsResponse { configs, has_more: groups.next().is_some() })
+    }
+
+    pub(crate) async fn update_group_config(
+        &self,
+        principal: &Principal,
+        request: v1::ShareGroupServiceUpdateConfigRequest,
+    ) -> Result<v1::ShareGroupServiceUpdateConfigResponse, CallError> {
+        let v1::ShareGroupServiceUpdateConfigRequest { group, set, unset, validate_only } = request;
+        self.queues_view()?;
+        let change = ConfigChange { set, unset, ..ConfigChange::default() };
+        let changed = self.alter_group_config(principal, &group, change, validate_only).await?;
+        Ok(v1::ShareGroupServiceUpdateConfigResponse { config: changed.overrides() })
+    }
+
     pub(super) fn group_settings(&self, group: &str) -> Result<Vec<Setting>, BrokerError> {
         check_group_name(group)?;
         Ok(self.node.shared_member_view()?.group_config(group).settings())
     }
 
-    /// Requires ALTER_CONFIGS or `admin` on the group. Naming a dead-letter topic also requires
-    /// `publish` on that topic, because the broker then writes to it.
+    /// Returns the changed configuration. Requires ALTER_CONFIGS or `admin` on the group. Naming a
+    /// dead-letter topic also requires `publish` on that topic, because the broker then writes to it.
     pub(super) async fn alter_group_config(
         &self,
         principal: &Principal,
         group: &str,
         change: ConfigChange,
         validate_only: bool,
-    ) -> Result<(), BrokerError> {
+    ) -> Result<GroupConfig, BrokerError> {
         let resource = Resource::Group(group);
         let checked = self.config_operation(principal, Right::Admin, resource);
         let node = self.authorize_admin(principal, checked, resource).await?;
@@ -44,7 +83,7 @@ impl Service {
         let change = SetGroupConfig { group: group.to_owned(), set, unset };
         // The change may depend on one that was just made through another node.
         node.confirm_metadata().await?;
-        node.shared_view().group_config(group).changed(&change)?;
+        let changed = node.shared_view().group_config(group).changed(&change)?;
         let dead_letter_topic = change.set.get(DEAD_LETTER_TOPIC).map(|topic| topic.trim());
         if let Some(topic) = dead_letter_topic.filter(|topic| !topic.is_empty()) {
             self.authorize(principal, Right::Publish, Resource::Topic(topic))?;
@@ -54,6 +93,6 @@ impl Service {
             node.set_group_config(change).await?;
             self.audit_change(principal, format!("configuration of group '{group}'"), description);
         }
-        Ok(())
+        Ok(changed)
     }
 }

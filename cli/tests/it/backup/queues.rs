@@ -41,3 +41,29 @@ fn restored_queue_delivers_exactly_the_unfinished_messages() {
     cluster.run_ok(&["backup", "restore", path, "--topics", "orders"]);
     rest(&cluster, "jobs");
 }
+
+#[test]
+fn share_group_is_configured_by_a_restore_unless_it_has_a_configuration() {
+    let configure = |cluster: &Cluster, limit: u32, rest: &str| {
+        let config = format!("{{share.delivery.count.limit: {limit}}}");
+        let file = format!("share-groups: {{shipping: {{config: {config}}}}}\n{rest}");
+        assert_exit(&cluster.produce(&["apply", "-"], file.as_bytes()), 0, "");
+    };
+    let cluster = Cluster::start();
+    let queue = "queues: {'shipping:orders': {topic: orders, config: {on_failure: drop}}}";
+    configure(&cluster, 3, &format!("topics: {{orders: }}\n{queue}"));
+    cluster.run_ok(&["queue", "alter", "shipping:orders", "--max-deliveries", "4"]);
+    let path = &backup_path(&cluster);
+    cluster.run_ok(&["backup", "create", path]);
+
+    for (existing, expected) in [(None, 3), (Some(7), 7)] {
+        let target = Cluster::start();
+        if let Some(limit) = existing {
+            configure(&target, limit, "");
+        }
+        target.run_ok(&["backup", "restore", path]);
+        let exported = target.run_ok(&["export"]);
+        assert!(exported.contains(&format!("count.limit: {expected}\n")), "{exported}");
+        assert!(exported.contains("max_deliveries: 4\n"), "{exported}");
+    }
+}

@@ -1,6 +1,7 @@
-//! Saves the queues of a run's topics: their settings, and which messages are finished.
+//! Saves the queues of a run's topics: their settings, those of their share groups, and which
+//! messages are finished.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::stream::{self, StreamExt, TryStreamExt};
 use highwater_client::queue::{Queue, QueueProgress};
@@ -9,11 +10,15 @@ use highwater_client::{Admin, TopicListing, reason};
 use crate::backup::manifest::{PartitionCopy, Run, SavedProgress, SavedQueue};
 use crate::commands::Session;
 use crate::commands::backup::CONCURRENT_REQUESTS;
-use crate::commands::queue::definitions_if_supported;
+use crate::commands::queue::{definitions_if_supported, share_group_configs, share_group_of};
 use crate::failure::Failure;
 
-/// A queue with the progress of each partition.
-type Snapshot = (Queue, Vec<QueueProgress>);
+/// The queues of a run, and the configurations of all share groups.
+pub(super) struct Snapshot {
+    /// Each with the progress of its partitions.
+    queues: Vec<(Queue, Vec<QueueProgress>)>,
+    share_groups: BTreeMap<String, BTreeMap<String, String>>,
+}
 
 /// Reads the queues of these topics. This precedes reading the records, so that the run has the
 /// dead letter of every message that it saves as finished.
@@ -21,7 +26,7 @@ pub(super) async fn read(
     session: &Session,
     admin: &Admin,
     topics: &[TopicListing],
-) -> Result<Vec<Snapshot>, Failure> {
+) -> Result<Snapshot, Failure> {
     let ids: BTreeSet<&str> = topics.iter().map(|topic| topic.id.as_str()).collect();
     let progress = async |Queue { name, .. }| {
         let context = format!("reading queue '{}'", name.escape_debug());
@@ -35,26 +40,30 @@ pub(super) async fn read(
             snapshot => snapshot.map(Some),
         }
     };
-    let snapshots = async {
+    let snapshot = async {
         let mut queues = definitions_if_supported(session, admin).await?;
         queues.retain(|queue| ids.contains(queue.topic_id.as_str()));
-        stream::iter(queues).map(progress).buffered(CONCURRENT_REQUESTS).try_collect().await
+        let queues = stream::iter(queues).map(progress).buffered(CONCURRENT_REQUESTS);
+        let queues: Vec<_> = queues.try_collect().await?;
+        let share_groups = share_group_configs(session, admin).await?;
+        Ok(Snapshot { queues: queues.into_iter().flatten().collect(), share_groups })
     };
-    let snapshots: Vec<_> =
-        snapshots.await.map_err(|failure: Failure| failure.context("nothing was saved"))?;
-    Ok(snapshots.into_iter().flatten().collect())
+    snapshot.await.map_err(|failure: Failure| failure.context("nothing was saved"))
 }
 
 /// Adds the queues whose topics the run has.
-pub(super) fn add(run: &mut Run, snapshots: Vec<Snapshot>) {
-    for (Queue { name, topic, topic_id, overrides, .. }, partitions) in snapshots {
+pub(super) fn add(run: &mut Run, Snapshot { queues, share_groups }: Snapshot) {
+    for (Queue { name, topic, topic_id, overrides, .. }, partitions) in queues {
         let Some(copy) = run.topics.get(&topic).filter(|it| it.id == topic_id) else { continue };
         let save = |(progress, copy): (QueueProgress, _)| {
             let QueueProgress { start_offset, end_offset, unfinished, .. } = progress;
             within(SavedProgress { start_offset, end_offset, unfinished }, copy)
         };
         let partitions = partitions.into_iter().zip(&copy.partitions).map(save).collect();
-        run.queues.insert(name, SavedQueue { topic, config: overrides, partitions });
+        let share_group_config =
+            share_groups.get(share_group_of(&name)).cloned().unwrap_or_default();
+        let saved = SavedQueue { topic, config: overrides, share_group_config, partitions };
+        run.queues.insert(name, saved);
     }
 }
 

@@ -8,7 +8,10 @@ use highwater_client::{Admin, Start, reason};
 use super::Restorer;
 use super::plan::{Job, Plan};
 use super::select::SelectedQueue;
-use crate::commands::queue::{definitions_if_supported, has_queues};
+use super::settings::Config;
+use crate::commands::queue::{
+    definitions_if_supported, has_queues, share_group_configs, share_group_of,
+};
 use crate::failure::Failure;
 
 const PAUSED: &str = "paused";
@@ -58,7 +61,24 @@ impl Restorer<'_> {
                 _ => {}
             }
         }
+        for (group, config) in self.missing_share_groups(plan).await? {
+            let context = format!("checking share group '{}'", group.escape_debug());
+            let planned = admin.plan_share_group_config(group, config.clone(), []);
+            session.with_timeout(&context, planned).await.map_err(|it| it.and_hint(SKIP_HINT))?;
+        }
         Ok(())
+    }
+
+    /// Returns the saved configurations of the share groups that have none in the cluster. The
+    /// others keep theirs, which also applies to topics that are not restored.
+    async fn missing_share_groups<'a>(
+        &self,
+        plan: &'a Plan,
+    ) -> Result<BTreeMap<&'a str, &'a Config>, Failure> {
+        let existing = share_group_configs(self.session, &self.admin).await?;
+        let saved =
+            queues(plan).map(|(_, it)| (share_group_of(&it.name), &it.saved.share_group_config));
+        Ok(saved.filter(|(group, it)| !it.is_empty() && !existing.contains_key(*group)).collect())
     }
 
     async fn existing_queues(&self) -> Result<BTreeMap<String, Queue>, Failure> {
@@ -69,6 +89,11 @@ impl Restorer<'_> {
     pub(super) async fn restore_queues(&self, plan: &Plan) -> Result<(), Failure> {
         if queues(plan).next().is_none() {
             return Ok(());
+        }
+        for (group, config) in self.missing_share_groups(plan).await? {
+            let context = format!("configuring share group '{}'", group.escape_debug());
+            let configured = self.admin.update_share_group_config(group, config.clone(), []);
+            self.session.with_timeout(&context, configured).await?;
         }
         let existing = self.existing_queues().await?;
         for (job, queue) in queues(plan) {
@@ -108,8 +133,10 @@ impl Restorer<'_> {
                 session.with_timeout(context, admin.retry_messages(name, selection)).await?;
             }
         }
-        let set = saved.config.get(PAUSED).map(|paused| (PAUSED.to_owned(), paused.clone()));
-        let unset = set.is_none().then(|| PAUSED.to_owned());
+        // Besides `paused`, the configuration of a share group may have replaced saved settings.
+        let mut set = saved.config.clone();
+        set.retain(|key, value| key == PAUSED || created.overrides.get(key) != Some(&*value));
+        let unset = (!set.contains_key(PAUSED)).then(|| PAUSED.to_owned());
         session.with_timeout(context, admin.update_queue(name, set, unset)).await.map(drop)
     }
 }

@@ -1,0 +1,44 @@
+//! Compares the configurations of share groups that files declare with those of the cluster.
+
+use std::collections::BTreeMap;
+
+use highwater_client::Admin;
+
+use crate::commands::Session;
+use crate::commands::queue::share_group_configs;
+use crate::failure::Failure;
+use crate::manifest::{Manifest, matches_any};
+use crate::plan::{Change, Step};
+
+pub(super) async fn plan(
+    session: &Session,
+    admin: &Admin,
+    manifest: &Manifest,
+) -> Result<Vec<Step>, Failure> {
+    let mut steps = Vec::new();
+    if manifest.share_groups.is_empty() && manifest.prune.share_groups.is_empty() {
+        return Ok(steps);
+    }
+    let mut existing = share_group_configs(session, admin).await?;
+    for (name, entry) in &manifest.share_groups {
+        let (mut set, mut unset) = (Vec::new(), Vec::new());
+        for (key, value) in &entry.config {
+            match &value.0 {
+                Some(value) => set.push((key.clone(), value.clone())),
+                None => unset.push(key.clone()),
+            }
+        }
+        let context = format!("planning share group '{}'", name.escape_debug());
+        let planned = admin.plan_share_group_config(name, set, unset);
+        let planned = session.with_timeout(&context, planned).await?;
+        let current = existing.remove(name).unwrap_or_default();
+        steps.extend(Step::configure_share_group(Change::Alter, name, &current, &planned));
+    }
+    for (name, current) in existing {
+        if matches_any(&manifest.prune.share_groups, &name) {
+            let defaults = BTreeMap::new();
+            steps.extend(Step::configure_share_group(Change::Remove, &name, &current, &defaults));
+        }
+    }
+    Ok(steps)
+}

@@ -189,7 +189,7 @@ fn is_unchanged(message: &MessageDescriptor) -> bool {
 }
 
 impl Enum {
-    fn new(enumeration: &EnumDescriptor) -> Self {
+    pub(super) fn new(enumeration: &EnumDescriptor) -> Self {
         let mut values = BTreeMap::new();
         for value in &enumeration.enum_descriptor_proto().value {
             values.entry(value.number()).or_insert_with(|| value.name().to_owned());

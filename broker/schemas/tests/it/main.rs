@@ -4,3 +4,4 @@
 
 mod avro;
 mod json_schema;
+mod protobuf;

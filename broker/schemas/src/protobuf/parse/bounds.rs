@@ -26,6 +26,9 @@ const LIST_MAX: usize = 1_000;
 const PACKAGE_PARTS_MAX: usize = 32;
 /// The maximum product of the number of enum defaults and the size of the largest enum.
 const ENUM_SEARCH_MAX: usize = 10_000_000;
+/// The maximum product of the longest default and the number of elements. An option's value that
+/// sets a field starts as a copy of the field's default.
+const DEFAULT_COPIES_BYTES_MAX: usize = 16 << 20;
 
 pub(super) const EDITIONS: &str =
     "Protobuf editions are not supported; use `syntax = \"proto3\";` or `syntax = \"proto2\";`";
@@ -38,6 +41,7 @@ pub(super) struct Budget {
     extensions: usize,
     enum_defaults: usize,
     enum_values_max: usize,
+    default_bytes_max: usize,
 }
 
 impl Budget {
@@ -47,6 +51,24 @@ impl Budget {
 
     pub(super) fn add_name_bytes(&mut self, bytes: usize) -> Result<(), Problem> {
         add(&mut self.name_bytes, bytes, NAMES_BYTES_MAX, "bytes of full names and import paths")
+    }
+
+    fn check_defaults(&self) -> Result<(), Problem> {
+        let why = if self.enum_defaults.saturating_mul(self.enum_values_max) > ENUM_SEARCH_MAX {
+            format!(
+                "{} enum fields with a default are too many beside an enum of {} values",
+                self.enum_defaults, self.enum_values_max
+            )
+        } else if self.default_bytes_max.saturating_mul(self.elements) > DEFAULT_COPIES_BYTES_MAX {
+            format!(
+                "a default of {} bytes is too long for a schema of this size, which allows {}",
+                self.default_bytes_max,
+                DEFAULT_COPIES_BYTES_MAX / self.elements
+            )
+        } else {
+            return Ok(());
+        };
+        Err(Problem::too_large(why))
     }
 
     /// Checks a declaration's name, and returns its full name.
@@ -103,8 +125,7 @@ pub(super) fn check(file: &FileDescriptorProto, budget: &mut Budget) -> Result<(
             budget.declare(&name, method.name())?;
         }
     }
-    let search = budget.enum_defaults.saturating_mul(budget.enum_values_max);
-    add(&mut 0, search, ENUM_SEARCH_MAX, "pairs of an enum value and an enum field's default")
+    budget.check_defaults()
 }
 
 /// `path` holds field numbers of `descriptor.proto` and indexes, in turn.
@@ -137,6 +158,9 @@ fn check_members(
     let mut oneof_sizes = vec![0; message.oneof_decl.len()];
     for field in &message.field {
         check_field(field, &name, budget)?;
+        if field.extendee.is_some() {
+            return Err(Problem::new(format!("a field of '{name}' is marked as an extension")));
+        }
         let oneof = field.oneof_index.and_then(|index| usize::try_from(index).ok());
         if let Some(size) = oneof.and_then(|index| oneof_sizes.get_mut(index)) {
             *size += 1;
@@ -147,6 +171,9 @@ fn check_members(
     let reserved = message.reserved_range.iter().map(|it| (it.start(), it.end()));
     let extensible = message.extension_range.iter().map(|it| (it.start(), it.end()));
     let ranges = reserved.chain(extensible).map(|(start, end)| (start, end.saturating_sub(1)));
+    if ranges.clone().any(|(start, _)| start < 1) {
+        return Err(Problem::new(format!("a range of '{name}' starts below field number 1")));
+    }
     check_ranges(ranges.collect(), &name)?;
     if name.starts_with("google.protobuf.") && name.ends_with("Options") {
         check_standard_options(message, &name)?;
@@ -173,6 +200,7 @@ fn check_field(
         return Err(Problem::new(format!("the field '{name}' has no type")));
     }
     let Some(default) = &field.default_value else { return Ok(()) };
+    budget.default_bytes_max = budget.default_bytes_max.max(default.len());
     budget.enum_defaults += usize::from(field.type_name.is_some());
     if field.r#type() == Type::Bytes && !has_valid_escapes(default) {
         return Err(Problem::new(format!("the default of '{name}' is not escaped as in C")));
@@ -241,12 +269,9 @@ fn check_standard_options(message: &DescriptorProto, name: &str) -> Result<(), P
         };
         let mut same_number = message.field.iter().filter(|field| field.number == proto.number);
         let mut ranges = message.extension_range.iter().map(|it| it.start()..it.end());
-        let is_standard = same_number.all(|field| {
-            field.label() == proto.label()
- && has_same_type(field)
- // Another name would bypass the checks of maps.
- && (field.name == proto.name || proto.name() != "map_entry")
-        }) && !ranges.any(|range| range.contains(&proto.number()));
+        let is_standard = same_number
+            .all(|field| field.label() == proto.label() && has_same_type(field))
+            && !ranges.any(|range| range.contains(&proto.number()));
         if !is_standard {
             return Err(Problem::new(format!(
                 "'{}' differs from the one in google/protobuf/descriptor.proto; import that file",

@@ -84,7 +84,10 @@ pub(super) fn link(text: &str, imports: &[Import<'_>]) -> Result<Linked, Problem
     pool.decode_file_descriptor_proto(encoded.as_slice())
         .map_err(|error| root.locate(error.into()))?;
     let file = pool.get_file_by_name(LINKED_NAME).expect("it was just added");
-    validate::options(&file).map_err(|problem| root.locate(problem))?;
+    // An option may have turned a message into a map entry since the first check.
+    validate::declarations(&file, &mut HashSet::new())
+        .and_then(|()| validate::options(&file))
+        .map_err(|problem| root.locate(problem))?;
     Ok(Linked { file, dependencies: root.dependencies })
 }
 

@@ -10,7 +10,7 @@ use prost_reflect::{
 
 use super::Problem;
 
-/// Checks everything that does not depend on options. `extension_numbers` spans all files.
+/// Checks a file's messages, enums and extensions. `extension_numbers` spans all files.
 pub(super) fn declarations(
     file: &FileDescriptor,
     extension_numbers: &mut HashSet<(String, u32)>,

@@ -204,7 +204,7 @@ impl Printer {
         let mut pseudo_options = Vec::new();
         if let Some(default) = &field.default {
             let is_enum = matches!(kind, Kind::Enum(_));
-            let text = if is_enum { proto.default_value().into() } else { constant(kind, default) };
+            let text = if is_enum { proto.default_value().into() } else { constant(default) };
             pseudo_options.push(format!("default = {text}"));
         }
         if proto.extendee.is_none() && proto.json_name() != camel_case(proto.name()) {

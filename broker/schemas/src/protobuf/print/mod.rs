@@ -7,6 +7,8 @@ mod names;
 mod options;
 mod range_options;
 
+use std::collections::HashMap;
+
 use prost_reflect::{EnumDescriptor, MessageDescriptor, ServiceDescriptor, Syntax};
 
 use self::message::Scope;
@@ -14,6 +16,7 @@ use self::names::Names;
 use self::options::quote;
 use self::range_options::RangeOptions;
 use super::parse::{Linked, Problem, Visibility};
+use super::types::Enum;
 use crate::limits::SCHEMA_BYTES_MAX;
 
 /// The order of imports, fields, enum values and ranges. Messages always keep their positions.
@@ -32,6 +35,7 @@ pub(super) fn file(linked: &Linked, order: Order) -> Result<String, Problem> {
         syntax: linked.file.syntax(),
         names: Names::new(&linked.file),
         range_options: RangeOptions::new(&linked.file),
+        enums: HashMap::new(),
         problem: None,
     };
     printer.file(linked);
@@ -45,6 +49,8 @@ struct Printer {
     syntax: Syntax,
     names: Names,
     range_options: RangeOptions,
+    /// The enums that options have used so far, by full name.
+    enums: HashMap<String, Enum>,
     /// The first problem. Once it is set, `out` stops growing.
     problem: Option<Problem>,
 }

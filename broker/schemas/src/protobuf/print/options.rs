@@ -7,6 +7,7 @@ use prost_reflect::{DynamicMessage, Kind, MapKey, ReflectMessage as _, Value};
 
 use super::Printer;
 use crate::protobuf::parse::Problem;
+use crate::protobuf::types::Enum;
 
 /// One value of an option. A repeated option has one for each element.
 enum Item<'a> {
@@ -82,16 +83,24 @@ impl Printer {
 
     fn item(&mut self, scope: &str, kind: &Kind, item: &Item<'_>) {
         match (item, kind) {
+            _ if self.problem.is_some() => {}
+            (Item::Value(Value::EnumNumber(number)), Kind::Enum(enumeration)) => {
+                // `get_value` would return any one of a value's aliases.
+                let known = self.enums.entry(enumeration.full_name().to_owned());
+                let name = known.or_insert_with(|| Enum::new(enumeration)).values.get(number);
+                let text = name.cloned().unwrap_or_else(|| number.to_string());
+                self.push(&text);
+            }
             (Item::Entry(key, value), Kind::Message(entry)) => {
                 let (key_field, value_field) =
                     (entry.map_entry_key_field(), entry.map_entry_value_field());
-                let key = constant(&key_field.kind(), &(*key).clone().into());
+                let key = constant(&(*key).clone().into());
                 self.push(&format!("{{ {}: {key}, {}: ", key_field.name(), value_field.name()));
                 self.item(scope, &value_field.kind(), &Item::Value(value));
                 self.push(" }");
             }
             (Item::Value(Value::Message(message)), _) => self.literal(scope, message),
-            (Item::Value(value) | Item::Entry(_, value), _) => self.push(&constant(kind, value)),
+            (Item::Value(value) | Item::Entry(_, value), _) => self.push(&constant(value)),
         }
     }
 
@@ -133,7 +142,7 @@ fn items(value: &Value) -> Vec<Item<'_>> {
 }
 
 /// Returns a scalar as source text.
-pub(super) fn constant(kind: &Kind, value: &Value) -> String {
+pub(super) fn constant(value: &Value) -> String {
     match value {
         Value::Bool(value) => value.to_string(),
         Value::I32(value) => value.to_string(),
@@ -144,12 +153,7 @@ pub(super) fn constant(kind: &Kind, value: &Value) -> String {
         Value::F64(value) => float(value),
         Value::String(text) => quote(text),
         Value::Bytes(bytes) => quoted(bytes.iter().map(|&it| it.into()), |it| it.is_ascii()),
-        Value::EnumNumber(number) => {
-            // `get_value` returns any one of a value's aliases.
-            let values = kind.as_enum().map_or(&[][..], |it| &it.enum_descriptor_proto().value);
-            let first = values.iter().find(|value| value.number() == *number);
-            first.map_or_else(|| number.to_string(), |value| value.name().to_owned())
-        }
+        Value::EnumNumber(number) => number.to_string(),
         // Only an invalid default is one of these, and parsing the printed text then reports it.
         Value::Message(_) | Value::List(_) | Value::Map(_) => "{}".to_owned(),
     }

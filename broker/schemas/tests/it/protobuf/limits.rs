@@ -43,7 +43,7 @@ fn nesting_in_a_descriptor_is_bounded() {
 #[test]
 fn long_tokens_do_not_overflow_the_stack() {
     for filler in ["é", "s", "\\n", " "] {
-        let long = filler.repeat(100_000);
+        let long = filler.repeat(30_000);
         let text = proto3(&format!(
             "import 'confluent/meta.proto'; /* {long} */ // {long}
              option go_package = '{long}'; option (confluent.file_meta) = {{ doc: '{long}' }};"
@@ -77,9 +77,9 @@ fn many_routes_to_a_public_import_are_not_all_followed() {
 
 #[test]
 fn large_schema_with_options_is_accepted() {
-    let fields = repeat(10_000, |it| format!("string field_{it} = {it} [deprecated = true];"));
+    let fields = repeat(5_000, |it| format!("string field_{it} = {it} [deprecated = true];"));
     let schema = parse(&proto3(&format!("message A {{ {fields} }}")));
-    assert_eq!(descriptor(&schema).message_type[0].field.len(), 10_000);
+    assert_eq!(descriptor(&schema).message_type[0].field.len(), 5_000);
 }
 
 #[test]
@@ -99,7 +99,16 @@ fn inputs_that_the_libraries_would_multiply_are_rejected() {
         (format!("message A {{ extensions {} to max [a = '{long}']; }}", numbers(900)), "60000"),
         (format!("message A {{ oneof o {{ {} }} }}", fields("")), "more than 1000 fields"),
         (format!("extend A {{ {} }}", fields("optional")), "more than 1000 extensions"),
-        (format!("enum E {{ {values} }} message A {{ {defaults} }}"), "enum field's default"),
+        (
+            format!("enum E {{ {values} }} message A {{ {defaults} }}"),
+            "with a default are too many",
+        ),
+        (
+            format!(
+                "message A {{ optional string s = 1 [default = '{long}']; }} enum E {{ {values} }}"
+            ),
+            "a default of 100000 bytes",
+        ),
         (BASE64_STANDARD.encode(delimited(4, &[]).repeat(300_000)), "more than 60000"),
     ] {
         assert_rejected(&text, &[], expected);

@@ -1,5 +1,6 @@
 //! Source text, descriptors, imports, and the errors for invalid ones.
 
+use prost_types::descriptor_proto::ReservedRange;
 use prost_types::field_descriptor_proto::Type;
 use prost_types::{FileDescriptorProto, MessageOptions, UninterpretedOption};
 
@@ -95,6 +96,11 @@ fn malformed_descriptors_are_rejected() {
     rejects("not a valid name", |it| it.package = Some("a; message B {}".to_owned()));
     rejects("relative path", |it| it.dependency.push("/schema".to_owned()));
     rejects("has no type", |it| it.message_type[0].field[0].r#type = Some(99));
+    rejects("as an extension", |it| it.message_type[0].field[0].extendee = Some(".A".to_owned()));
+    rejects("below field number 1", |it| {
+        let range = ReservedRange { start: Some(i32::MIN), end: Some(i32::MIN) };
+        it.message_type[0].reserved_range.push(range);
+    });
     rejects("oneof index", |it| it.message_type[0].field[0].oneof_index = Some(0));
     rejects("escaped", |it| it.message_type[0].field[0].default_value = Some("\\777".to_owned()));
     rejects("escaped", |it| it.message_type[0].field[0].default_value = Some("\\x1é".to_owned()));
@@ -129,6 +135,11 @@ fn standard_options_cannot_be_redefined() {
     ] {
         assert_rejected(&format!("package google.protobuf; {declarations}"), &[], "differs from");
     }
+    let resettable = proto3(
+        "package google.protobuf; message MessageOptions { bool map_entry = 7; }
+         message A { option map_entry = false; option map_entry = true; }",
+    );
+    assert_rejected(&resettable, &[], "not a valid map entry");
 }
 
 #[test]

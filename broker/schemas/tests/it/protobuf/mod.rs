@@ -1,12 +1,13 @@
-//! Tests of Protobuf schemas through the crate's public interface.
-#![cfg(feature = "formats")]
+//! Protobuf schemas and values.
 #![expect(clippy::unwrap_used, reason = "the helpers of tests fail by panicking")]
 
 mod compatibility;
 mod decoding;
+mod generator;
 mod limits;
 mod parsing;
 mod printing;
+mod seeded;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;

@@ -9,6 +9,8 @@ use prost_reflect::{
 };
 use prost_types::field_descriptor_proto::Type;
 
+use super::parse::is_proto3;
+
 #[derive(Debug)]
 pub(super) struct Types {
     pub(super) package: String,
@@ -126,6 +128,9 @@ impl Message {
         let declared = message.fields().map(|field| {
             let proto = field.field_descriptor_proto();
             let oneof = proto.oneof_index.filter(|_| !proto.proto3_optional());
+            let has_presence = !is_proto3(&field.parent_file())
+                || proto.oneof_index.is_some()
+                || proto.r#type() == Type::Message;
             Field {
                 name: field.name().to_owned(),
                 number: field.number(),
@@ -133,7 +138,7 @@ impl Message {
                     Cardinality::Repeated if field.is_map() => Shape::Map,
                     Cardinality::Repeated => Shape::Repeated,
                     Cardinality::Required => Shape::Required,
-                    Cardinality::Optional if field.supports_presence() => Shape::Optional,
+                    Cardinality::Optional if has_presence => Shape::Optional,
                     Cardinality::Optional => Shape::Implicit,
                 },
                 kind: proto.r#type(),

@@ -100,13 +100,6 @@ fn add(used: &mut usize, count: usize, max: usize, what: &str) -> Result<(), Pro
 }
 
 pub(super) fn check(file: &FileDescriptorProto, budget: &mut Budget) -> Result<(), Problem> {
-    match file.syntax.as_deref() {
-        None | Some("proto2" | "proto3") => {}
-        Some("editions") => return Err(Problem::new(EDITIONS)),
-        Some(other) => {
-            return Err(Problem::new(format!("unknown syntax '{other}'; use proto2 or proto3")));
-        }
-    }
     let package = file.package();
     if !package.is_empty() {
         check_count(package.split('.').count(), PACKAGE_PARTS_MAX, package, "parts")?;

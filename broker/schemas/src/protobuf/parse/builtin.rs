@@ -15,9 +15,9 @@ pub(super) fn open(path: &str, budget: &mut Budget) -> Option<Result<File, Probl
         let file = DescriptorPool::global().get_file_by_name(path)?;
         let mut bare = file.file_descriptor_proto().clone();
         bare.source_code_info = None;
-        let dependencies = file::take_header(&mut bare);
-        let file = |dependencies| File { dependencies, bare, body: vec![], locations: vec![] };
-        return Some(dependencies.map(file));
+        let header = file::take_header(&mut bare);
+        let file = |header| File { header, bare, body: vec![], locations: vec![] };
+        return Some(header.map(file));
     }
     let (directory, name) = path.strip_suffix(".proto")?.rsplit_once('/')?;
     let declarations = match directory {

@@ -19,8 +19,8 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// The fields `name`, `dependency`, `public_dependency` and `weak_dependency`.
-const HEADER_FIELDS: [u32; 4] = [1, 3, 10, 11];
+/// The fields `name`, `dependency`, `public_dependency`, `weak_dependency` and `syntax`.
+const HEADER_FIELDS: [u32; 5] = [1, 3, 10, 11, 12];
 const SOURCE_CODE_INFO_FIELD: u32 = 9;
 /// A field's declaration is a length-delimited value that holds two more: its name and JSON name.
 const VALUES_PER_ELEMENT: usize = 3;
@@ -39,7 +39,7 @@ pub(super) fn read(text: &str, budget: &mut Budget) -> Result<File, Problem> {
 
     let mut header = FileDescriptorProto::decode(header.as_slice()).map_err(malformed)?;
     let mut bare = FileDescriptorProto::decode(body.as_slice()).map_err(malformed)?;
-    if header.name.is_none() && bare == FileDescriptorProto::default() {
+    if header == FileDescriptorProto::default() && bare == FileDescriptorProto::default() {
         return Err(malformed("it has no name and no declarations"));
     }
     let mut is_compiled = true;
@@ -49,10 +49,10 @@ pub(super) fn read(text: &str, budget: &mut Budget) -> Result<File, Problem> {
             "the descriptor has uninterpreted options; compile it with protoc, or send the source",
         ));
     }
-    Ok(File { dependencies: file::take_header(&mut header)?, bare, body, locations: Vec::new() })
+    Ok(File { header: file::take_header(&mut header)?, bare, body, locations: Vec::new() })
 }
 
-/// Splits an encoded file into its name and imports, and its declarations. Drops its comments.
+/// Splits an encoded file into its name, syntax and imports, and the rest. Drops its comments.
 pub(super) fn split(bytes: &[u8]) -> Result<(Vec<u8>, Vec<u8>), Malformed> {
     let (mut header, mut body) = (Vec::new(), Vec::new());
     let mut reader = Reader::new(bytes, 0..bytes.len());

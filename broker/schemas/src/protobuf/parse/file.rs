@@ -6,7 +6,7 @@ use std::mem::take;
 use prost_types::source_code_info::Location;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto, UninterpretedOption};
 
-use super::bounds::{self, Budget, NAME_BYTES_MAX};
+use super::bounds::{self, Budget, EDITIONS, NAME_BYTES_MAX};
 use super::{Problem, descriptor, source};
 
 /// An `import` statement.
@@ -24,9 +24,15 @@ pub(in crate::protobuf) enum Visibility {
     Weak,
 }
 
-/// A file within [`bounds`]. Neither `bare` nor `body` has a name or imports.
-pub(super) struct File {
+/// A file's syntax and imports.
+pub(super) struct Header {
+    pub(super) is_proto3: bool,
     pub(super) dependencies: Vec<Dependency>,
+}
+
+/// A file within [`bounds`]. Neither `bare` nor `body` has a name, a syntax or imports.
+pub(super) struct File {
+    pub(super) header: Header,
     /// The declarations, without custom or uninterpreted options.
     pub(super) bare: FileDescriptorProto,
     /// The encoded declarations with all options, which `prost_types` cannot hold.
@@ -64,9 +70,17 @@ impl File {
     }
 }
 
-/// Removes a file's name and imports, and returns the imports without repetitions.
-pub(super) fn take_header(file: &mut FileDescriptorProto) -> Result<Vec<Dependency>, Problem> {
+/// Removes a file's name, syntax and imports. A repeated import counts once.
+pub(super) fn take_header(file: &mut FileDescriptorProto) -> Result<Header, Problem> {
     file.name = None;
+    let is_proto3 = match file.syntax.take().as_deref() {
+        None | Some("" | "proto2") => false,
+        Some("proto3") => true,
+        Some("editions") => return Err(Problem::new(EDITIONS)),
+        Some(other) => {
+            return Err(Problem::new(format!("unknown syntax '{other}'; use proto2 or proto3")));
+        }
+    };
     let public: HashSet<i32> = take(&mut file.public_dependency).into_iter().collect();
     let weak: HashSet<i32> = take(&mut file.weak_dependency).into_iter().collect();
     let mut seen = HashSet::new();
@@ -86,7 +100,7 @@ pub(super) fn take_header(file: &mut FileDescriptorProto) -> Result<Vec<Dependen
             dependencies.push(Dependency { path, visibility });
         }
     }
-    Ok(dependencies)
+    Ok(Header { is_proto3, dependencies })
 }
 
 /// Calls `visit` for every message, outer ones first.

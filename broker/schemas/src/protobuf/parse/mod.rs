@@ -12,6 +12,7 @@ mod file;
 mod problem;
 mod scan;
 mod source;
+mod syntax;
 mod validate;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -24,6 +25,7 @@ use self::bounds::Budget;
 use self::file::File;
 pub(super) use self::file::{Dependency, Visibility};
 pub(super) use self::problem::Problem;
+pub(super) use self::syntax::is_proto3;
 use crate::Import;
 
 /// The schema's file name while it is linked. No import can have it, as imports are relative.
@@ -51,6 +53,7 @@ impl Linked {
             dependency: self.dependencies.iter().map(|it| it.path.clone()).collect(),
             public_dependency: indexes(Visibility::Public),
             weak_dependency: indexes(Visibility::Weak),
+            syntax: is_proto3(&self.file).then(|| "proto3".to_owned()),
             ..FileDescriptorProto::default()
         };
         let (_, body) = descriptor::split(&self.file.encode_to_vec()).expect("prost encoded it");
@@ -88,7 +91,7 @@ pub(super) fn link(text: &str, imports: &[Import<'_>]) -> Result<Linked, Problem
     validate::declarations(&file, &mut HashSet::new())
         .and_then(|()| validate::options(&file))
         .map_err(|problem| root.locate(problem))?;
-    Ok(Linked { file, dependencies: root.dependencies })
+    Ok(Linked { file, dependencies: root.header.dependencies })
 }
 
 #[derive(Default)]
@@ -109,12 +112,12 @@ impl Linker<'_> {
     fn add_imports(&mut self, root: &File) -> Result<(), Problem> {
         let mut stack: Vec<(String, File, usize)> = Vec::new();
         let mut started = HashSet::new();
-        let mut direct = root.dependencies.iter();
+        let mut direct = root.header.dependencies.iter();
         loop {
             let next = match stack.last_mut() {
                 Some((_, file, visited)) => {
                     *visited += 1;
-                    file.dependencies.get(*visited - 1)
+                    file.header.dependencies.get(*visited - 1)
                 }
                 None => direct.next(),
             };
@@ -148,16 +151,22 @@ impl Linker<'_> {
         file.map_err(|problem| problem.in_import(path))
     }
 
-    /// Returns a file's name and imports for the linker, with public imports resolved into plain
-    /// ones. `prost-reflect` 0.16 misses files behind two public imports, and takes exponential
-    /// time if many public imports lead to the same file.
+    /// Returns a file's name, syntax and imports for the linker, with public imports resolved into
+    /// plain ones. `prost-reflect` 0.16 misses files behind two public imports, and takes
+    /// exponential time if many public imports lead to the same file.
     fn header(&mut self, path: &str, file: &File) -> Result<FileDescriptorProto, Problem> {
         let mut dependency = Vec::new();
-        for index in self.exported_by(file.dependencies.iter())? {
+        for index in self.exported_by(file.header.dependencies.iter())? {
             self.budget.add_name_bytes(self.paths[index].len())?;
             dependency.push(self.paths[index].clone());
         }
-        Ok(FileDescriptorProto { name: Some(path.to_owned()), dependency, ..Default::default() })
+        let syntax = syntax::for_linker(file.header.is_proto3, &file.bare);
+        Ok(FileDescriptorProto {
+            name: Some(path.to_owned()),
+            dependency,
+            syntax,
+            ..Default::default()
+        })
     }
 
     fn exported_by<'d>(
@@ -179,6 +188,7 @@ impl Linker<'_> {
         let proto = FileDescriptorProto {
             name: header.name.clone(),
             dependency: header.dependency.clone(),
+            syntax: header.syntax.clone(),
             ..file.bare.clone()
         };
         self.pool.add_file_descriptor_proto(proto).map_err(|error| file.locate(error.into()))?;
@@ -186,7 +196,8 @@ impl Linker<'_> {
         validate::declarations(&linked, &mut self.extension_numbers)
             .map_err(|problem| file.locate(problem))?;
 
-        let public = file.dependencies.iter().filter(|it| it.visibility == Visibility::Public);
+        let public =
+            file.header.dependencies.iter().filter(|it| it.visibility == Visibility::Public);
         let mut exports = self.exported_by(public)?;
         exports.insert(self.paths.len());
         self.paths.push(path.to_owned());

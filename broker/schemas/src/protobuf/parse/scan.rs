@@ -1,4 +1,5 @@
-//! A pass over source text that removes comments and bounds the parser's stack and memory.
+//! A pass over source text before it is parsed. It removes comments, bounds the parser's stack and
+//! memory, and respells what protoc accepts and the parser does not.
 
 use super::Problem;
 use super::bounds::{Budget, EDITIONS, NAME_BYTES_MAX, NESTING_MAX};
@@ -7,7 +8,10 @@ use super::bounds::{Budget, EDITIONS, NAME_BYTES_MAX, NESTING_MAX};
 /// parser copies the name in `extend NAME` for each field of the block.
 const PHRASE_BYTES_MAX: usize = 2 * NAME_BYTES_MAX + 16;
 
-/// Returns `text` with spaces in place of its comments, so that positions stay the same.
+/// Put before each reserved name, because the parser rejects one that starts with an underscore.
+pub(super) const RESERVED_NAME_PREFIX: char = 'x';
+
+/// Returns the text to parse. Comments become spaces, so that positions stay the same.
 pub(super) fn clean(text: &str, budget: &mut Budget) -> Result<String, Problem> {
     let mut scanner = Scanner { out: String::with_capacity(text.len()), ..Scanner::default() };
     let mut offset = 0;
@@ -24,10 +28,12 @@ struct Scanner<'a> {
     out: String,
     /// The last token that was not whitespace or a comment.
     previous: &'a str,
+    before_previous: &'a str,
     /// The closing brackets that are due. A wrong one is left for the parser to report.
     brackets: Vec<&'static str>,
     phrase_bytes: usize,
     extensions: Option<ExtensionsStatement>,
+    is_in_reserved_names: bool,
 }
 
 /// An `extensions` statement in progress. The parser copies its options for each range.
@@ -57,10 +63,35 @@ impl<'a> Scanner<'a> {
         }
         self.count_copied_options(token, budget)?;
         self.count_brackets(token)?;
-        // The parser rejects `-inf` as an option's value, but rounds this number to it.
-        self.out.push_str(if (self.previous, token) == ("-", "inf") { "1e999" } else { token });
-        self.previous = token;
+        self.write(token);
+        (self.before_previous, self.previous) = (self.previous, token);
         Ok(token.len())
+    }
+
+    fn write(&mut self, token: &str) {
+        let is_string = token.starts_with(['"', '\'']);
+        self.is_in_reserved_names = match token {
+            "," => self.is_in_reserved_names,
+            _ => is_string && (self.is_in_reserved_names || self.previous == "reserved"),
+        };
+        let starts_range_options =
+            self.extensions.as_ref().is_some_and(|it| it.depth + 1 == self.brackets.len());
+        match (self.before_previous, self.previous, token) {
+            // The parser rejects `-inf` as an option's value, but rounds this number to it.
+            (_, "-", "inf") => self.out.push_str("1e999"),
+            // It takes options only after a range that has both ends.
+            ("extensions" | ",", number, "[")
+                if starts_range_options && number.starts_with(|it: char| it.is_ascii_digit()) =>
+            {
+                self.out.extend([" to ", number, "["]);
+            }
+            (_, "reserved" | ",", _) if is_string && self.is_in_reserved_names => {
+                self.out.push_str(&token[..1]);
+                self.out.push(RESERVED_NAME_PREFIX);
+                self.out.push_str(&token[1..]);
+            }
+            _ => self.out.push_str(token),
+        }
     }
 
     fn count_brackets(&mut self, token: &str) -> Result<(), Problem> {

@@ -17,8 +17,9 @@ pub(super) fn read(text: &str, budget: &mut Budget) -> Result<File, Problem> {
         Problem::new(error.to_string()).at_offset(&text, offset)
     })?;
     let locations = proto.source_code_info.take().unwrap_or_default().location;
-    let dependencies = file::take_header(&mut proto)?;
+    let header = file::take_header(&mut proto)?;
     interpret_structural_options(&mut proto);
+    restore_reserved_names(&mut proto);
 
     let mut parts_max = 0;
     file::each_option_list(&mut proto, |options| {
@@ -39,7 +40,17 @@ pub(super) fn read(text: &str, budget: &mut Budget) -> Result<File, Problem> {
     }
     let body = proto.encode_to_vec();
     file::each_option_list(&mut proto, Vec::clear);
-    Ok(File { dependencies, bare: proto, body, locations })
+    Ok(File { header, bare: proto, body, locations })
+}
+
+fn restore_reserved_names(proto: &mut FileDescriptorProto) {
+    let restore = |names: &mut Vec<String>| {
+        for name in names {
+            *name = name.strip_prefix(scan::RESERVED_NAME_PREFIX).unwrap_or(name).to_owned();
+        }
+    };
+    file::each_message(&mut proto.message_type, &mut |it| restore(&mut it.reserved_name));
+    file::each_enum(proto, |it| restore(&mut it.reserved_name));
 }
 
 /// Sets the two options that a file cannot be linked without. The Java client writes a map as a

@@ -5,10 +5,10 @@ use std::collections::HashSet;
 
 use prost_reflect::{
     Cardinality, EnumDescriptor, ExtensionDescriptor, FieldDescriptor, FileDescriptor, Kind,
-    MessageDescriptor, Syntax,
+    MessageDescriptor,
 };
 
-use super::Problem;
+use super::{Problem, is_proto3};
 
 /// Checks a file's messages, enums and extensions. `extension_numbers` spans all files.
 pub(super) fn declarations(
@@ -46,7 +46,7 @@ fn messages(file: &FileDescriptor) -> impl Iterator<Item = MessageDescriptor> {
 }
 
 fn check_message(message: &MessageDescriptor) -> Result<(), Problem> {
-    let is_proto3 = message.parent_file().syntax() == Syntax::Proto3;
+    let is_proto3 = is_proto3(&message.parent_file());
     require(!is_proto3 || message.extension_ranges().len() == 0, message.path(), || {
         format!("'{}' has an extension range, which proto3 does not allow", message.full_name())
     })?;
@@ -134,6 +134,10 @@ fn check_extension(
 }
 
 fn check_enum(enumeration: &EnumDescriptor) -> Result<(), Problem> {
+    let starts_at_zero = enumeration.default_value().number() == 0;
+    require(starts_at_zero || !is_proto3(&enumeration.parent_file()), enumeration.path(), || {
+        format!("the first value of '{}' must be 0 in proto3", enumeration.full_name())
+    })?;
     let reserved: HashSet<&str> = enumeration.reserved_names().collect();
     enumeration.values().try_for_each(|value| {
         require(!reserved.contains(value.name()), value.path(), || {

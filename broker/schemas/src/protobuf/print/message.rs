@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 
 use prost_reflect::{
     DynamicMessage, EnumDescriptor, ExtensionDescriptor, FieldDescriptor, FileDescriptor, Kind,
-    MessageDescriptor, Syntax, Value,
+    MessageDescriptor, Value,
 };
 use prost_types::FieldDescriptorProto;
 use prost_types::field_descriptor_proto::{Label, Type};
@@ -180,7 +180,7 @@ impl Printer {
 
     fn declaration(&mut self, scope: &str, field: Field<'_>) {
         let (proto, kind) = (field.proto, &field.kind);
-        let is_explicit = self.syntax == Syntax::Proto2 || proto.proto3_optional();
+        let is_explicit = !self.is_proto3 || proto.proto3_optional();
         let label = match proto.label() {
             Label::Repeated => "repeated ",
             Label::Required => "required ",
@@ -234,13 +234,7 @@ impl Printer {
         for (index, declared) in self.ordered(ranges, |(_, it)| it.start()) {
             let (start, end) = (declared.start(), declared.end() - 1);
             let options = self.range_options.take(message, index);
-            // The parser takes options only after both ends of a range.
-            let text = if start == end && options.is_some() {
-                format!("{start} to {end}")
-            } else {
-                range((start, end), max)
-            };
-            self.start(&format!("extensions {text}"));
+            self.start(&format!("extensions {}", range((start, end), max)));
             self.option_list(message.full_name(), &[], options);
             self.push(";\n");
         }

@@ -9,13 +9,13 @@ mod range_options;
 
 use std::collections::HashMap;
 
-use prost_reflect::{EnumDescriptor, MessageDescriptor, ServiceDescriptor, Syntax};
+use prost_reflect::{EnumDescriptor, MessageDescriptor, ServiceDescriptor};
 
 use self::message::Scope;
 use self::names::Names;
 use self::options::quote;
 use self::range_options::RangeOptions;
-use super::parse::{Linked, Problem, Visibility};
+use super::parse::{Linked, Problem, Visibility, is_proto3};
 use super::types::Enum;
 use crate::limits::SCHEMA_BYTES_MAX;
 
@@ -32,7 +32,7 @@ pub(super) fn file(linked: &Linked, order: Order) -> Result<String, Problem> {
         out: String::new(),
         depth: 0,
         order,
-        syntax: linked.file.syntax(),
+        is_proto3: is_proto3(&linked.file),
         names: Names::new(&linked.file),
         range_options: RangeOptions::new(&linked.file),
         enums: HashMap::new(),
@@ -46,7 +46,7 @@ struct Printer {
     out: String,
     depth: usize,
     order: Order,
-    syntax: Syntax,
+    is_proto3: bool,
     names: Names,
     range_options: RangeOptions,
     /// The enums that options have used so far, by full name.
@@ -57,7 +57,7 @@ struct Printer {
 
 impl Printer {
     fn file(&mut self, Linked { file, dependencies }: &Linked) {
-        let syntax = if self.syntax == Syntax::Proto3 { "proto3" } else { "proto2" };
+        let syntax = if self.is_proto3 { "proto3" } else { "proto2" };
         self.line(&format!("syntax = \"{syntax}\";"));
         let package = file.package_name();
         if !package.is_empty() {

@@ -21,6 +21,16 @@ fn file_without_syntax_is_proto2() {
 }
 
 #[test]
+fn proto3_fields_may_differ_only_in_underscores() {
+    let message = "message A { string user_name = 1; string username = 2; optional A a = 3; }";
+    let schema = parse(&proto3(message));
+    assert_eq!(descriptor(&schema).syntax(), "proto3");
+    assert_eq!(schema.decode(&[0]).unwrap(), r#"{"user_name":"","username":""}"#);
+    assert_rejected(&proto3(&format!("{message} enum E {{ B = 1; }}")), &[], "must be 0");
+    assert_rejected(&proto3("message A { bool a_b = 1; bool aB = 2; }"), &[], "JSON name");
+}
+
+#[test]
 fn descriptor_may_be_wrapped_and_unpadded() {
     let schema = parse(&proto3("message Ab { int32 a = 1; }"));
     let serialized = schema.serialized().unwrap();

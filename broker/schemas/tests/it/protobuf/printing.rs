@@ -26,7 +26,7 @@ message Order {
   option (confluent.message_meta) = { doc: "Größe \"1\"\n", params: [{ key: "a", value: "1" }, { key: "b", value: "" }], tags: ["PII"] };
 
   reserved 9, 20 to 30, 1000 to max;
-  reserved "old";
+  reserved "old", "_id", "x";
 
   string id = 2 [json_name = "ID", deprecated = true];
   optional int32 count = 1;
@@ -85,7 +85,7 @@ message A {
   }
 
   extensions 100 to 199;
-  extensions 200 to 200 [(owner) = "me"];
+  extensions 200 [(owner) = "me"];
 }
 
 extend A {

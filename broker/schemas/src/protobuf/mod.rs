@@ -37,8 +37,9 @@ impl ProtobufSchema {
         if given.text == text {
             return Ok(given);
         }
-        let positions = given.linked.message_positions();
-        let Self { text: printed, .. } = given;
+        let Self { linked, text: printed, .. } = given;
+        let positions = linked.message_positions();
+        drop(linked);
         let schema = Self::link(&printed, imports).map_err(|problem| problem.quoting(&printed))?;
         if schema.text != printed || schema.linked.message_positions() != positions {
             let why = "no .proto file compiles to this descriptor; generate it with protoc";

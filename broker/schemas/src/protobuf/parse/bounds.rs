@@ -29,6 +29,8 @@ const ENUM_SEARCH_MAX: usize = 10_000_000;
 /// The maximum product of the longest default and the number of elements. An option's value that
 /// sets a field starts as a copy of the field's default.
 const DEFAULT_COPIES_BYTES_MAX: usize = 16 << 20;
+/// The maximum product of the size of the options and the longest list that setting one searches.
+const OPTION_SEARCH_MAX: usize = 50_000_000;
 
 pub(super) const EDITIONS: &str =
     "Protobuf editions are not supported; use `syntax = \"proto3\";` or `syntax = \"proto2\";`";
@@ -42,6 +44,7 @@ pub(super) struct Budget {
     enum_defaults: usize,
     enum_values_max: usize,
     default_bytes_max: usize,
+    oneof_fields_max: usize,
 }
 
 impl Budget {
@@ -51,6 +54,17 @@ impl Budget {
 
     pub(super) fn add_name_bytes(&mut self, bytes: usize) -> Result<(), Problem> {
         add(&mut self.name_bytes, bytes, NAMES_BYTES_MAX, "bytes of full names and import paths")
+    }
+
+    /// Checks the encoded size of a schema's options, once all its imports have been counted.
+    pub(super) fn check_options(&self, bytes: usize) -> Result<(), Problem> {
+        if bytes.saturating_mul(self.extensions.max(self.oneof_fields_max)) > OPTION_SEARCH_MAX {
+            return Err(Problem::too_large(format!(
+                "{bytes} bytes of options are too many beside {} extensions and a oneof of {} fields",
+                self.extensions, self.oneof_fields_max
+            )));
+        }
+        Ok(())
     }
 
     fn check_defaults(&self) -> Result<(), Problem> {
@@ -157,6 +171,7 @@ fn check_members(
         let oneof = field.oneof_index.and_then(|index| usize::try_from(index).ok());
         if let Some(size) = oneof.and_then(|index| oneof_sizes.get_mut(index)) {
             *size += 1;
+            budget.oneof_fields_max = budget.oneof_fields_max.max(*size);
             check_count(*size, LIST_MAX, &name, "fields in one oneof")?;
         }
     }

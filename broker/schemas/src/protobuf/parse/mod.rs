@@ -78,6 +78,7 @@ pub(super) fn link(text: &str, imports: &[Import<'_>]) -> Result<Linked, Problem
     };
     let root = File::read(text, &mut linker.budget)?;
     linker.add_imports(&root)?;
+    linker.budget.check_options(root.body.len().saturating_sub(root.bare.encoded_len()))?;
 
     let header = linker.header(LINKED_NAME, &root)?;
     let mut pool = linker.pool.clone();

@@ -56,7 +56,8 @@ impl<'a> Scanner<'a> {
         let is_phrase = token.starts_with(|it| is_word(it) || it == '.');
         self.phrase_bytes = if is_phrase { self.phrase_bytes + token.len() } else { 0 };
         if self.phrase_bytes > PHRASE_BYTES_MAX {
-            return Err(Problem::new(format!("a name is longer than {NAME_BYTES_MAX} bytes")));
+            let why = format!("a name is longer than {NAME_BYTES_MAX} bytes, or a ';' is missing");
+            return Err(Problem::new(why));
         }
         if matches!(token, ";" | "," | ":" | "{" | "<") {
             budget.add_elements(1)?;

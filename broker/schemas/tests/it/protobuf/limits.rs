@@ -87,6 +87,7 @@ fn inputs_that_the_libraries_would_multiply_are_rejected() {
     let long = "n".repeat(100_000);
     let numbers = |count| repeat(count, |it| format!("{it},")) + "100000";
     let fields = |label| repeat(1_001, |it| format!("{label} bool f{it} = {it};"));
+    let oneof = repeat(1_000, |it| format!("bool f{it} = {it};"));
     let values = repeat(5_000, |it| format!("V{it} = {it};"));
     let defaults = repeat(2_001, |it| format!("optional E f{it} = {it} [default = V5000];"));
     let messages = repeat(20_000, |it| format!("message M{it} {{}}"));
@@ -98,6 +99,10 @@ fn inputs_that_the_libraries_would_multiply_are_rejected() {
         (format!("message A {{ reserved {}; }}", numbers(1_000)), "more than 1000 reserved"),
         (format!("message A {{ extensions {} to max [a = '{long}']; }}", numbers(900)), "60000"),
         (format!("message A {{ oneof o {{ {} }} }}", fields("")), "more than 1000 fields"),
+        (
+            format!("option (a) = '{long}'; message A {{ oneof o {{ {oneof} }} }}"),
+            "bytes of options",
+        ),
         (format!("extend A {{ {} }}", fields("optional")), "more than 1000 extensions"),
         (
             format!("enum E {{ {values} }} message A {{ {defaults} }}"),

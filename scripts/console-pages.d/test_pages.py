@@ -13,6 +13,8 @@ from test_support import (
     dead_letter,
     on_every_node,
     open_transaction,
+    publish_avro,
+    register_avro,
 )
 
 PAGES = [
@@ -25,6 +27,7 @@ PAGES = [
     "/topics/orders/0/0",
     "/topics/orders/publish",
     "/topics/orders/groups",
+    "/topics/orders/schemas",
     "/topics/orders/partitions",
     "/topics/orders/settings",
     "/topics/orders/retention?retention=1s",
@@ -38,6 +41,13 @@ PAGES = [
     "/groups/billing/delete",
     "/queues",
     "/queues/charges",
+    "/schemas",
+    "/schemas/subject?name=refunds-value",
+    "/schemas/diff?name=refunds-value&from=1&to=2",
+    "/topics/refunds",
+    "/topics/refunds/schemas",
+    "/topics/refunds/0/0",
+    "/topics/refunds/0/1",
     "/transactions",
     "/transactions/billing-1",
     "/transactions/billing-1/abort",
@@ -63,6 +73,11 @@ class Pages(BrowserTest):
         cli("consume", "orders", "-g", "billing", "-n", "100")
         cli("queue", "create", "charges", "--topic", "orders")
         cli("consume", "--queue", "charges", "-n", "3", "--retry-after", "1h")
+        create_topic("refunds")
+        item = {"name": "item", "type": "string"}
+        schema_id = register_avro("refunds-value", [item, {"name": "cents", "type": "int"}])
+        register_avro("refunds-value", [item, {"name": "cents", "type": "long"}])
+        publish_avro("refunds", schema_id, [b"\x06tea\x64", b"\x7etruncated"])
         add_user("anna", "consume topic orders")
         cli("quota", "set", "anna", "requests_per_s=100")
         for path in ("/groups/billing", "/queues/charges", "/users/anna"):

@@ -1,6 +1,7 @@
 """The cluster and the browser that scripts/console-pages provides to the tests."""
 
 import atexit
+import base64
 import contextlib
 import functools
 import json
@@ -66,6 +67,18 @@ def create_topic(name, partitions=1, values=()):
 def publish(topic, values, *options, partition=0):
     lines = (value if isinstance(value, str) else json.dumps(value) for value in values)
     cli("produce", topic, "-p", str(partition), *options, lines=lines)
+
+
+def register_avro(subject: str, fields: list[dict[str, str]]) -> int:
+    """Registers a record with these fields, and returns its ID."""
+    file = WORK / "schema.avsc"
+    file.write_text(json.dumps({"type": "record", "name": "Event", "fields": fields}))
+    return int(json.loads(cli("schema", "register", subject, str(file), "-o", "json"))["id"])
+
+
+def publish_avro(topic: str, schema_id: int, payloads: list[bytes]) -> None:
+    values = (base64.b64encode(b"\0" + schema_id.to_bytes(4, "big") + it).decode() for it in payloads)
+    publish(topic, [{"value": {"base64": value}} for value in values], "--input", "json")
 
 
 def describe(topic):

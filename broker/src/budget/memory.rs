@@ -30,6 +30,9 @@ pub(crate) struct ReadLimits {
     pub(crate) forwarded: MemoryBudget,
     /// Records that were decompressed, and large ones that are copied into a response.
     pub(crate) records: MemoryBudget,
+    /// Large keys and values that were decoded with their schemas, until a page or a response holds
+    /// them.
+    pub(crate) schema_json: MemoryBudget,
     /// Large records rendered as JSON.
     pub(crate) json: MemoryBudget,
     /// Blocking threads that decode records.
@@ -42,6 +45,7 @@ impl ReadLimits {
             pages: MemoryBudget::new("memory for pages", 128 << 20, metrics),
             forwarded: MemoryBudget::new("memory for forwarded records", 128 << 20, metrics),
             records: MemoryBudget::new("memory for decoded records", 256 << 20, metrics),
+            schema_json: MemoryBudget::new("memory for schema decoding", 128 << 20, metrics),
             json: MemoryBudget::new("memory for records as JSON", 128 << 20, metrics),
             threads: FairLimit::new(16 * cores(), 2 * cores()),
         }

@@ -76,6 +76,7 @@ mod retention_gaps;
 mod revocation;
 mod scan;
 mod schedules;
+mod schema_decoding;
 mod schemas;
 mod scrape;
 mod sessions;
@@ -147,6 +148,9 @@ pub(crate) use quotas::format_quota;
 pub(crate) use reassignments::{MovingTopic, Reassignment};
 pub(crate) use responders::ResponderSession;
 pub(crate) use scan::{Page, PageBounds, ScanDirection};
+pub(crate) use schema_decoding::{
+    CHUNK_BYTES_DEFAULT, Decoded, DecodedChunk, DecodedRecord, SchemaDecoder, SchemaSource,
+};
 pub(crate) use sessions::NewSession;
 pub(crate) use share::{
     Acknowledgement, PartitionAcknowledgements, ShareConnection, ShareFetchBounds, ShareOffset,

@@ -3,6 +3,8 @@
 //! The work per page is bounded. Partitions are merged by timestamp, but records of one partition
 //! keep their order.
 
+mod step;
+
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -11,17 +13,18 @@ use futures::stream::{self, StreamExt};
 use highwater_proto::v1;
 use prost::Message;
 
-use super::cursor::{Cursor, LogPosition, PartitionSlice, SLICE_BYTES_MAX};
-use super::decode::memory_bytes;
+use super::Service;
+use super::cursor::{Cursor, LogPosition};
 use super::error::CallError;
 use super::quota_buckets::Limit;
-use super::{Isolation, Service};
+use super::schema_decoding::{DecodedRecord, SchemaDecoder};
 use crate::access::{Principal, Resource, Right};
 use crate::budget::Reservation;
+use step::Step;
 
 /// Partitions that are read concurrently.
 const READ_CONCURRENCY: usize = 8;
-/// Maximum memory of the records on one page, unless a single record is larger.
+/// Maximum memory of a page's records and their decoded JSON, unless a single record is larger.
 const PAGE_BYTES_MAX: usize = 4 << 20;
 /// Maximum memory per partition while a page is assembled.
 const LANE_BYTES_MAX: usize = 1 << 20;
@@ -53,7 +56,7 @@ pub(crate) struct PageBounds {
 #[derive(Debug)]
 pub(crate) struct Page {
     /// The records, each with its partition.
-    pub(crate) records: Vec<(u32, v1::FetchedRecord)>,
+    pub(crate) records: Vec<(u32, DecodedRecord)>,
     /// The start of the next page.
     pub(crate) cursor: Cursor,
     pub(crate) scanned: u64,
@@ -66,28 +69,26 @@ pub(crate) struct Page {
 }
 
 /// Selects the records of a page, given each with its partition.
-type Filter<'a> = &'a (dyn Fn(u32, &v1::FetchedRecord) -> bool + Sync);
+type Filter<'a> = &'a (dyn Fn(u32, &DecodedRecord) -> bool + Sync);
+
+/// The reader of a page, and the records that it wants.
+#[derive(Clone, Copy)]
+struct Scan<'a> {
+    principal: &'a Principal,
+    decoder: &'a SchemaDecoder,
+    filter: Filter<'a>,
+}
 
 /// The state of one partition while a page is assembled.
 #[derive(Default)]
 struct Lane {
     partition: u32,
     next: LogPosition,
-    matched: VecDeque<v1::FetchedRecord>,
+    matched: VecDeque<DecodedRecord>,
     matched_bytes: usize,
     is_exhausted: bool,
     /// The partition's remaining records are left for the next page.
     is_closed: bool,
-}
-
-/// The result of one step in a lane.
-struct Step {
-    /// The records that match, in the order of the page.
-    matched: VecDeque<v1::FetchedRecord>,
-    scanned: u64,
-    next: LogPosition,
-    lost: Option<(i64, i64)>,
-    is_exhausted: bool,
 }
 
 /// Counts the bytes that a page reads, for a user with a quota.
@@ -135,36 +136,27 @@ impl Service {
         cursor: &Cursor,
         direction: ScanDirection,
         bounds: PageBounds,
-        matches: &(dyn Fn(&v1::FetchedRecord) -> bool + Sync),
+        decoder: &SchemaDecoder,
+        filter: Filter<'_>,
     ) -> Result<Page, CallError> {
-        self.page_where(principal, cursor, direction, bounds, &|_, record| matches(record)).await
-    }
-
-    /// Like [`Self::page`], for a filter that also depends on the partition.
-    pub(crate) async fn page_where(
-        &self,
-        principal: &Principal,
-        cursor: &Cursor,
-        direction: ScanDirection,
-        bounds: PageBounds,
-        matches: Filter<'_>,
-    ) -> Result<Page, CallError> {
+        let scan = Scan { principal, decoder, filter };
         let topic = Resource::Topic(&cursor.topic);
         self.authorize(principal, Right::Consume, topic)?;
         let Some(rate) = self.quota_rate(principal, Limit::ConsumeBytes) else {
-            return self.read_page(cursor, direction, bounds, matches, None).await;
+            return self.read_page(cursor, direction, bounds, scan, None).await;
         };
         // Under a large quota a search may read more than a page holds.
         let prepaid = self.prepay_read(principal, (rate / 4).max(PAGE_BYTES_MAX as u64)).await?;
         self.reauthorize(principal, Right::Consume, topic)?;
         let meter = Meter::new(prepaid.cap(u64::MAX));
-        let counted = |partition: u32, record: &v1::FetchedRecord| {
-            let is_match = matches(partition, record);
-            meter.count(record, is_match);
+        let counted = |partition: u32, record: &DecodedRecord| {
+            let is_match = filter(partition, record);
+            meter.count(&record.stored, is_match);
             is_match
         };
-        let page = self.read_page(cursor, direction, bounds, &counted, Some(&meter)).await?;
-        let returned: u64 = page.records.iter().map(|(_, it)| it.encoded_len() as u64).sum();
+        let scan = Scan { principal, decoder, filter: &counted };
+        let page = self.read_page(cursor, direction, bounds, scan, Some(&meter)).await?;
+        let returned: u64 = page.records.iter().map(|(_, it)| it.stored.encoded_len() as u64).sum();
         self.reconcile_quota(prepaid, || returned + meter.rejected_bytes.into_inner());
         Ok(page)
     }
@@ -174,7 +166,7 @@ impl Service {
         cursor: &Cursor,
         direction: ScanDirection,
         bounds: PageBounds,
-        matches: Filter<'_>,
+        scan: Scan<'_>,
         meter: Option<&Meter>,
     ) -> Result<Page, CallError> {
         let budget = &self.read_limits.pages;
@@ -190,7 +182,7 @@ impl Service {
             }
         };
         loop {
-            match self.assemble(&cursor, direction, bounds, matches, meter, memory).await? {
+            match self.assemble(&cursor, direction, bounds, scan, meter, memory).await? {
                 AssemblyOutcome::Page(page) => return Ok(page),
                 AssemblyOutcome::NeedsMemory(bytes) => {
                     memory = budget.reserve(&cursor.topic, bytes).await?
@@ -204,7 +196,7 @@ impl Service {
         cursor: &Cursor,
         direction: ScanDirection,
         bounds: PageBounds,
-        matches: Filter<'_>,
+        scan: Scan<'_>,
         meter: Option<&Meter>,
         mut memory: Reservation,
     ) -> Result<AssemblyOutcome, CallError> {
@@ -228,10 +220,10 @@ impl Service {
                 .map(|(index, partition, from)| async move {
                     let step = match direction {
                         ScanDirection::Forward => {
-                            self.step_forward(cursor, partition, from, bounds, matches).await
+                            self.step_forward(scan, cursor, partition, from, bounds.step).await
                         }
                         ScanDirection::Backward => {
-                            self.step_back(cursor, partition, from, bounds, matches).await
+                            self.step_back(scan, cursor, partition, from, bounds.step).await
                         }
                     };
                     (index, step)
@@ -287,93 +279,6 @@ impl Service {
         }
         bytes(lanes)
     }
-
-    async fn step_forward(
-        &self,
-        cursor: &Cursor,
-        partition: u32,
-        from: LogPosition,
-        bounds: PageBounds,
-        matches: Filter<'_>,
-    ) -> Result<Step, CallError> {
-        let PartitionSlice { records, next, is_gap, .. } = self
-            .retry_until_leader(|| {
-                self.read_slice(cursor, partition, from, bounds.step, SLICE_BYTES_MAX)
-            })
-            .await?;
-        Ok(Step {
-            scanned: records.len() as u64,
-            // A gap in the offsets may follow the last record, and skipping it takes another step.
-            is_exhausted: records.is_empty() && !is_gap && next.offset == from.offset,
-            matched: records.into_iter().filter(|record| matches(partition, record)).collect(),
-            next,
-            lost: is_gap.then_some((from.offset, next.offset)),
-        })
-    }
-
-    /// Reads the records before an offset. The log can only be read forward, so this starts one
-    /// step earlier.
-    async fn step_back(
-        &self,
-        cursor: &Cursor,
-        partition: u32,
-        LogPosition { offset: end, .. }: LogPosition,
-        bounds: PageBounds,
-        matches: Filter<'_>,
-    ) -> Result<Step, CallError> {
-        let mut start = (end - i64::from(bounds.step)).max(0);
-        let (mut at, mut log_start) = (start, 0);
-        let (mut matched, mut matched_bytes, mut scanned) = (VecDeque::new(), 0, 0);
-        while at < end {
-            let from = LogPosition { offset: at, epoch: None };
-            let slice = self
-                .retry_until_leader(|| {
-                    self.read_slice(cursor, partition, from, bounds.step, SLICE_BYTES_MAX)
-                })
-                .await?;
-            if slice.is_gap {
-                log_start = slice.next.offset;
-            } else if slice.next.offset <= at {
-                break;
-            }
-            at = slice.next.offset;
-            for record in slice.records.into_iter().filter(|record| record.offset < end) {
-                scanned += 1;
-                if matches(partition, &record) {
-                    matched_bytes += memory_bytes(&record);
-                    matched.push_front(record);
-                }
-            }
-            // The oldest records are left for a later step.
-            while matched_bytes > LANE_BYTES_MAX
-                && matched.len() > 1
-                && let Some(oldest) = matched.pop_back()
-            {
-                matched_bytes -= memory_bytes(&oldest);
-                start = oldest.offset + 1;
-            }
-            // A large record fills the lane alone, so only the newest one matters. Halving the
-            // range finds it without reading all of them, or holding one during the next read.
-            if matched_bytes > LANE_BYTES_MAX && at < end {
-                (matched, matched_bytes) = (VecDeque::new(), 0);
-                at += (end - at) / 2;
-                start = at;
-            }
-        }
-        if scanned == 0 && start > log_start {
-            // An aborted transaction may span many steps.
-            start = self.previous_records_end(cursor, partition, start).await.unwrap_or(start);
-        }
-        let next = LogPosition { offset: start, epoch: None };
-        Ok(Step { matched, scanned, next, lost: None, is_exhausted: start <= log_start })
-    }
-
-    /// Returns the offset after the last record before `end`, or 0 if there is none.
-    async fn previous_records_end(&self, cursor: &Cursor, partition: u32, end: i64) -> Option<i64> {
-        let raft_group = self.node.shared_view().placement(&cursor.topic, partition)?.group;
-        let backlog = self.measure(&[(raft_group, 0..end)], Isolation::Committed).await.pop()??;
-        Some(backlog.end_offset)
-    }
 }
 
 impl Lane {
@@ -390,7 +295,7 @@ impl Lane {
         if self.is_closed {
             return None;
         }
-        self.matched_bytes += step.matched.iter().map(memory_bytes).sum::<usize>();
+        self.matched_bytes += step.matched.iter().map(DecodedRecord::memory_bytes).sum::<usize>();
         self.matched.extend(step.matched);
         (self.next, self.is_exhausted) = (step.next, step.is_exhausted);
         step.lost.map(|(from, to)| (self.partition, from, to))
@@ -402,7 +307,7 @@ impl Lane {
     /// timestamp, and would otherwise hold back all recent events of its partition.
     fn merge_times(&self, direction: ScanDirection) -> Vec<i64> {
         let mut latest = i64::MIN;
-        let time = |record: &v1::FetchedRecord| {
+        let time = |DecodedRecord { stored: record, .. }: &DecodedRecord| {
             latest = latest.max(record.timestamp_ms);
             if direction == ScanDirection::Backward { latest } else { record.timestamp_ms }
         };
@@ -412,8 +317,8 @@ impl Lane {
     /// Returns the offset at which the next page begins: the first record that is not on this page.
     fn resume_offset(&self, direction: ScanDirection) -> i64 {
         match (self.matched.front(), direction) {
-            (Some(left), ScanDirection::Forward) => left.offset,
-            (Some(left), ScanDirection::Backward) => left.offset + 1,
+            (Some(left), ScanDirection::Forward) => left.stored.offset,
+            (Some(left), ScanDirection::Backward) => left.stored.offset + 1,
             (None, _) => self.next.offset,
         }
     }
@@ -430,7 +335,7 @@ fn trim(lanes: &mut [Lane], direction: ScanDirection, records_max: usize, bytes_
     }
     for (partition, record) in retained {
         let lane = &mut lanes[lanes.partition_point(|lane| lane.partition < partition)];
-        lane.matched_bytes += memory_bytes(&record);
+        lane.matched_bytes += record.memory_bytes();
         lane.matched.push_back(record);
     }
 }
@@ -442,7 +347,7 @@ fn merge(
     direction: ScanDirection,
     records_max: usize,
     bytes_max: usize,
-) -> Vec<(u32, v1::FetchedRecord)> {
+) -> Vec<(u32, DecodedRecord)> {
     let mut times: Vec<Vec<i64>> = lanes.iter().map(|lane| lane.merge_times(direction)).collect();
     let (mut merged, mut bytes) = (Vec::new(), 0);
     while merged.len() < records_max {
@@ -453,7 +358,7 @@ fn merge(
         };
         let Some((lane, times)) = first else { break };
         times.pop();
-        let record_bytes = lane.matched.front().map_or(0, memory_bytes);
+        let record_bytes = lane.matched.front().map_or(0, DecodedRecord::memory_bytes);
         bytes += record_bytes;
         if bytes > bytes_max && !merged.is_empty() {
             break;
@@ -475,14 +380,16 @@ mod tests {
             ..Default::default()
         };
         let mut lane = Lane { partition, ..Lane::default() };
-        let (matched, next) =
-            (records.iter().map(record).collect(), LogPosition { offset: 9, epoch: None });
+        let (matched, next) = (
+            records.iter().map(record).map(DecodedRecord::from).collect(),
+            LogPosition { offset: 9, epoch: None },
+        );
         lane.add_step(Step { matched, scanned: 0, next, lost: None, is_exhausted: true });
         lane
     }
 
-    fn positions(merged: &[(u32, v1::FetchedRecord)]) -> Vec<(u32, i64)> {
-        merged.iter().map(|(partition, record)| (*partition, record.offset)).collect()
+    fn positions(merged: &[(u32, DecodedRecord)]) -> Vec<(u32, i64)> {
+        merged.iter().map(|(partition, record)| (*partition, record.stored.offset)).collect()
     }
 
     #[test]

@@ -27,6 +27,7 @@ use super::http_error::HttpError;
 use super::parameters::Parameters;
 use super::route::{get, on, post};
 use super::{Web, forwarded};
+use crate::service::SchemaDecoder;
 
 const GROUPS_PATH: &str = "/v1/groups";
 const GROUP_PATH: &str = "/v1/groups/{group}";
@@ -100,6 +101,12 @@ pub(super) fn duration_parameter(
         )
     })?;
     Ok(Some(time))
+}
+
+/// Returns the decoder that the parameter `decode` selects. Decoding is the default.
+fn schema_decoder(parameters: &Parameters) -> Result<SchemaDecoder, HttpError> {
+    let is_enabled = parameters.non_empty("decode").is_none() || parameters.boolean("decode")?;
+    Ok(if is_enabled { SchemaDecoder::new() } else { SchemaDecoder::disabled() })
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use highwater_proto::{media_type, v1};
 use serde::Deserialize;
-use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::http_error::HttpError;
@@ -128,6 +128,9 @@ struct Envelope<'a> {
     /// With `offset`, `topic` and `partition` describe where the event was read.
     offset: Option<i64>,
     topic: Option<String>,
+    /// Accompanies an event that was read. Only its stored bytes are published.
+    #[serde(rename = "decoded")]
+    _decoded: Option<IgnoredAny>,
 }
 
 /// Headers in their order, from an object or from a list of keys and values.
@@ -175,8 +178,9 @@ pub(super) fn enveloped(item: &RawValue) -> Result<(Option<u32>, v1::Record), Ht
     if !item.get().starts_with('{') {
         return Err(invalid(r#"expected an object such as {"key": "k", "value": 1}"#));
     }
-    let Envelope { key, value, value_format, headers, partition, timestamp_ms, offset, topic } =
-        serde_json::from_str(item.get()).map_err(|error| invalid(&cause(&error)))?;
+    let Envelope {
+        key, value, value_format, headers, partition, timestamp_ms, offset, topic, ..
+    } = serde_json::from_str(item.get()).map_err(|error| invalid(&cause(&error)))?;
     if topic.is_some() && offset.is_none() {
         return Err(HttpError::invalid("topic", "cannot be set per event; the URL selects it"));
     }

@@ -9,8 +9,8 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::cloud_events::{REQUIRED, STRUCTURED_JSON, TRACE_HEADERS, is_attribute_name};
-use super::views::{Base64, embeddable_json, is_too_large_as_text};
-use crate::service::Cursor;
+use super::views::{Base64, decoded_json, embeddable_json, is_too_large_as_text};
+use crate::service::{Cursor, DecodedRecord};
 
 /// The type of a record that was not published as a CloudEvent.
 const PLAIN_TYPE: &str = "highwater.record";
@@ -45,7 +45,17 @@ pub(super) enum Data<'a> {
 
 impl<'a> CloudEventView<'a> {
     /// Converts a record of the topic that `cursor` reads.
-    pub(super) fn new(cursor: &Cursor, partition: u32, record: &'a v1::FetchedRecord) -> Self {
+    pub(super) fn new(cursor: &Cursor, partition: u32, record: &'a DecodedRecord) -> Self {
+        let Some(Ok(json)) = record.value.as_deref().map(decoded_json) else {
+            return Self::of_stored(cursor, partition, &record.stored);
+        };
+        let mut attributes = attributes(&record.stored);
+        attributes.insert("datacontenttype", "application/json".into());
+        add_missing_attributes(&mut attributes, cursor, partition, &record.stored);
+        Self::Built { attributes, data: Some(Data::Json(json)), data_base64: None }
+    }
+
+    fn of_stored(cursor: &Cursor, partition: u32, record: &'a v1::FetchedRecord) -> Self {
         let value = record.value.as_deref();
         let content_type =
             text_headers(record).find(|(key, _)| key.eq_ignore_ascii_case("content-type"));
@@ -149,7 +159,7 @@ mod tests {
     }
 
     fn render(record: &v1::FetchedRecord) -> String {
-        let view = CloudEventView::new(&Cursor::new("orders", "5b0c", true), 2, record);
+        let view = CloudEventView::of_stored(&Cursor::new("orders", "5b0c", true), 2, record);
         serde_json::to_string(&view).unwrap()
     }
 

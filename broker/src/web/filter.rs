@@ -2,7 +2,8 @@
 //! `"status": "paid"`.
 //!
 //! A record must match all terms of one alternative; `OR` separates alternatives. There are no
-//! regular expressions or scripts.
+//! regular expressions or scripts. A key or value with a registered schema is searched as the JSON
+//! that it decodes to.
 //!
 //! Comparisons are typed: a number is compared only with numbers, and a string only with strings.
 //! A missing field or header matches no comparison, not even `!=`.
@@ -14,11 +15,11 @@ mod pattern;
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::ops::Range;
 
-use highwater_proto::v1;
-
+use crate::service::DecodedRecord;
 use json::{Decimal, Node, Scalar, Segment};
 use needle::Needle;
 use pattern::Pattern;
@@ -103,7 +104,7 @@ impl Filter {
         self.alternatives.is_empty()
     }
 
-    pub(super) fn matches(&self, record: &v1::FetchedRecord) -> bool {
+    pub(super) fn matches(&self, record: &DecodedRecord) -> bool {
         let matches_all = |terms: &Vec<Term>| terms.iter().all(|term| term.matches(record));
         self.is_empty() || self.alternatives.iter().any(matches_all)
     }
@@ -160,16 +161,18 @@ impl Scope {
 }
 
 impl Term {
-    fn matches(&self, record: &v1::FetchedRecord) -> bool {
-        let headers = record.headers.iter().map(|it| (Part::Header(&it.key), &it.value));
-        let parts = [(Part::Key, &record.key), (Part::Value, &record.value)].into_iter();
-        parts.chain(headers).filter(|(part, _)| self.scope.covers(*part)).any(|(_, bytes)| {
-            match bytes {
-                Some(bytes) => !self.find(bytes, 1).is_empty(),
-                // A null key or value differs from every text, but has no fields.
-                None => self.test.is_negative() && !matches!(self.scope, Scope::Field(_)),
-            }
-        })
+    fn matches(&self, record: &DecodedRecord) -> bool {
+        let accepts = |bytes: Option<Cow<'_, [u8]>>| match bytes {
+            Some(bytes) => !self.find(&bytes, 1).is_empty(),
+            // A null key or value differs from every text, but has no fields.
+            None => self.test.is_negative() && !matches!(self.scope, Scope::Field(_)),
+        };
+        (self.scope.covers(Part::Key) && accepts(record.readable_key()))
+            || (self.scope.covers(Part::Value) && accepts(record.readable_value()))
+            || record.stored.headers.iter().any(|header| {
+                self.scope.covers(Part::Header(&header.key))
+                    && accepts(header.value.as_deref().map(Cow::Borrowed))
+            })
     }
 
     /// Returns where the term matches, and stops looking after `count_max` matches. A match without

@@ -37,10 +37,15 @@ fn status(reason: &str) -> StatusCode {
         | "UNKNOWN_INSTANCE"
         | "UNKNOWN_SCHEDULE"
         | "UNKNOWN_QUEUE"
+        | "UNKNOWN_SCHEMA"
+        | "UNKNOWN_SCHEMA_VERSION"
+        | "UNKNOWN_SUBJECT"
         | "UNKNOWN_TRANSACTION" => StatusCode::NOT_FOUND,
         "BEYOND_HORIZON"
         | "INVALID_BATCH"
         | "INVALID_ARGUMENT"
+        | "INVALID_SCHEMA_VERSION"
+        | "INVALID_SUBJECT"
         | "OFFSET_OUT_OF_RANGE"
         | "SEVERAL_PARTITIONS" => StatusCode::BAD_REQUEST,
         "NOT_AUTHENTICATED" => StatusCode::UNAUTHORIZED,

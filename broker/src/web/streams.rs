@@ -3,6 +3,7 @@
 //! Each event's id is a cursor with the next offset in every partition, so a client that reconnects
 //! with its last id sees no gaps and no duplicates. Streams commit no offsets.
 
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,10 +20,14 @@ use super::http_error::HttpError;
 use super::json;
 use super::positions::format_cursor;
 use super::views::{EventFormat, EventView, JSON_EXPANSION_MAX, ResetView};
+use crate::access::Principal;
 use crate::budget::{Reservation, UNRESERVED_BYTES_MAX};
 use crate::error::BrokerError;
 use crate::net::wait_until_set;
-use crate::service::{CallError, Cursor, LogPosition, PartitionSlice, Service, Tail, memory_bytes};
+use crate::service::{
+    CHUNK_BYTES_DEFAULT, CallError, Cursor, DecodedChunk, DecodedRecord, LogPosition,
+    PartitionSlice, SchemaDecoder, Service, Tail,
+};
 
 /// The JSON size up to which a record needs no reservation.
 const UNRESERVED_JSON_BYTES_MAX: usize = 2 * UNRESERVED_BYTES_MAX;
@@ -37,6 +42,7 @@ impl Web {
         &self,
         caller: &Caller,
         cursor: Cursor,
+        decoder: SchemaDecoder,
         filter: Filter,
         format: EventFormat,
     ) -> Result<Response, HttpError> {
@@ -48,6 +54,8 @@ impl Web {
         let event_stream = Box::new(EventStream {
             tail: self.service.tail(&caller.principal, cursor.clone()).await?,
             service: Arc::clone(&self.service),
+            principal: caller.principal.clone(),
+            decoder,
             filter,
             format,
             sent: cursor,
@@ -116,7 +124,9 @@ impl Web {
 /// The state of one stream. It renders an event only when the connection has room for one.
 struct EventStream {
     service: Arc<Service>,
+    principal: Principal,
     tail: Tail,
+    decoder: SchemaDecoder,
     filter: Filter,
     format: EventFormat,
     /// The position after the last event.
@@ -135,7 +145,9 @@ struct EventStream {
 struct PendingRecords {
     partition: u32,
     epoch: Option<u64>,
-    records: std::vec::IntoIter<v1::FetchedRecord>,
+    decoded: DecodedChunk,
+    /// The records that follow `decoded`.
+    records: VecDeque<v1::FetchedRecord>,
     _memory: Reservation,
 }
 
@@ -143,7 +155,7 @@ impl EventStream {
     async fn next(&mut self) -> Result<Event, CallError> {
         self.json_memory = Reservation::default();
         loop {
-            for record in self.unsent.records.by_ref() {
+            while let Some(record) = self.next_decoded().await? {
                 if self.filter.matches(&record) {
                     self.position_due_at = None;
                     return self.event(&record).await;
@@ -166,9 +178,25 @@ impl EventStream {
                     &lost,
                 ));
             }
-            let records = records.into_iter();
-            self.unsent = PendingRecords { partition, epoch: next.epoch, records, _memory: memory };
+            let (epoch, decoded, records) = (next.epoch, DecodedChunk::default(), records.into());
+            self.unsent = PendingRecords { partition, epoch, decoded, records, _memory: memory };
         }
+    }
+
+    /// Returns the next record of the current slice.
+    async fn next_decoded(&mut self) -> Result<Option<DecodedRecord>, CallError> {
+        let Self { service, principal, decoder, sent, unsent, .. } = self;
+        while unsent.decoded.records.is_empty() && !unsent.records.is_empty() {
+            unsent.decoded = DecodedChunk::default();
+            let (topic, records) = (&sent.topic, &mut unsent.records);
+            let chunk =
+                service.decode_chunk(principal, decoder, topic, records, CHUNK_BYTES_DEFAULT);
+            match chunk.await {
+                Err(BrokerError::Overloaded { .. }) => {}
+                chunk => unsent.decoded = chunk?,
+            }
+        }
+        Ok(unsent.decoded.records.pop_front())
     }
 
     /// Waits for the next slice. Returns `None` if the position is due first.
@@ -183,17 +211,17 @@ impl EventStream {
         tokio::time::timeout(left, self.tail.next()).await.ok().transpose()
     }
 
-    async fn event(&mut self, record: &v1::FetchedRecord) -> Result<Event, CallError> {
+    async fn event(&mut self, record: &DecodedRecord) -> Result<Event, CallError> {
         let PendingRecords { partition, epoch, .. } = self.unsent;
         // Resume after trailing markers, so that their deletion is not reported as lost events.
-        let offset = match self.unsent.records.len() {
+        let offset = match self.unsent.decoded.records.len() + self.unsent.records.len() {
             0 => self.tail.cursor().position(partition).offset,
-            _ => record.offset + 1,
+            _ => record.stored.offset + 1,
         };
         self.sent.set(partition, LogPosition { offset, epoch });
         let topic = &self.sent.topic;
         let view = EventView::new(self.format, &self.sent, partition, record);
-        if memory_bytes(record) * JSON_EXPANSION_MAX <= UNRESERVED_JSON_BYTES_MAX {
+        if record.memory_bytes() * JSON_EXPANSION_MAX <= UNRESERVED_JSON_BYTES_MAX {
             return Ok(with_json_data(Event::default(), &view).id(format_cursor(&self.sent)));
         }
         let budget = &self.service.read_limits.json;

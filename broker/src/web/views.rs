@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 
 use super::cloud_event_view::CloudEventView;
 use super::json::{ValueFormat, without_bom};
-use crate::service::{Cursor, memory_bytes};
+use crate::service::{Cursor, Decoded, DecodedRecord, memory_bytes};
 
 /// The largest JSON text of a record's strings. A record that escapes would enlarge beyond this is
 /// rendered as base64, so that it fits into one topic's share of the memory for JSON.
@@ -92,12 +92,12 @@ impl<'a> EventView<'a> {
         format: EventFormat,
         cursor: &'a Cursor,
         partition: u32,
-        record: &'a v1::FetchedRecord,
+        record: &'a DecodedRecord,
     ) -> Self {
         let view = || RecordView::new(&cursor.topic, partition, record);
         match format {
             EventFormat::Text => Self::Record(view()),
-            EventFormat::Json => Self::Record(view().with_json_value(record)),
+            EventFormat::Json => Self::Record(view().with_json_value(&record.stored)),
             EventFormat::CloudEvents => {
                 Self::CloudEvent(CloudEventView::new(cursor, partition, record))
             }
@@ -118,6 +118,48 @@ pub(super) struct RecordView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     value_format: Option<ValueFormat>,
     headers: Vec<HeaderView<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    decoded: Option<DecodedView<'a>>,
+}
+
+/// What a record's key and value decode to. They are separate from `key` and `value`, so that an
+/// event which was read can be published again with its original bytes.
+#[derive(Debug, Serialize)]
+struct DecodedView<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<&'a RawValue>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_schema_id: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_error: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<&'a RawValue>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_schema_id: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_error: Option<&'a str>,
+}
+
+impl<'a> DecodedView<'a> {
+    fn new(record: &'a DecodedRecord) -> Option<Self> {
+        let parts = [record.key.as_deref(), record.value.as_deref()];
+        let [key_schema_id, value_schema_id] = parts.map(|part| Some(part?.schema.as_ref()?.id));
+        let [key, value] = parts.map(|part| part.map(decoded_json));
+        (key.is_some() || value.is_some()).then(|| Self {
+            key: key.and_then(Result::ok),
+            key_schema_id,
+            key_error: key.and_then(Result::err),
+            value: value.and_then(Result::ok),
+            value_schema_id,
+            value_error: value.and_then(Result::err),
+        })
+    }
+}
+
+/// Returns a decoded key or value for embedding, or why that is not possible.
+pub(super) fn decoded_json(decoded: &Decoded) -> Result<&RawValue, &str> {
+    let json = decoded.json.as_ref().map_err(String::as_str)?;
+    embeddable_json(json.as_bytes()).ok_or("is nested too deeply to be embedded as JSON")
 }
 
 #[derive(Debug, Serialize)]
@@ -127,7 +169,8 @@ struct HeaderView<'a> {
 }
 
 impl<'a> RecordView<'a> {
-    pub(super) fn new(topic: &'a str, partition: u32, record: &'a v1::FetchedRecord) -> Self {
+    pub(super) fn new(topic: &'a str, partition: u32, record: &'a DecodedRecord) -> Self {
+        let (decoded, record) = (DecodedView::new(record), &record.stored);
         let as_base64 = is_too_large_as_text(record);
         let text = |bytes: &'a Bytes| match as_base64 {
             true => Text::Binary { base64: Base64(bytes) },
@@ -146,6 +189,7 @@ impl<'a> RecordView<'a> {
             value: record.value.as_ref().map(text),
             value_format: None,
             headers: headers.collect(),
+            decoded,
         }
     }
 

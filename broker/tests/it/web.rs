@@ -5,6 +5,7 @@ mod batches;
 mod compressed;
 mod conditions;
 pub(crate) mod console;
+pub(crate) mod decoding;
 mod filters;
 mod origins;
 mod partitions;

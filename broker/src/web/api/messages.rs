@@ -1,6 +1,6 @@
 //! Receiving a queue's messages, and settling them by their receipts.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 use axum::Json;
@@ -15,7 +15,7 @@ use highwater_proto::v1::{self, SettleAction};
 use serde::{Deserialize, Serialize};
 
 use super::listing::page_size;
-use super::{duration_parameter, query};
+use super::{duration_parameter, query, schema_decoder};
 use crate::service::check_settle_delay;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::http_error::HttpError;
@@ -23,7 +23,9 @@ use crate::web::parameters::Parameters;
 use crate::web::views::RecordView;
 use crate::web::{Web, json};
 
-const RECEIVE_PARAMETERS: [&str; 4] = ["max", "wait", "format", "worker"];
+const RECEIVE_PARAMETERS: [&str; 5] = ["max", "wait", "format", "decode", "worker"];
+/// A response ends with the message whose decoded JSON brings it to this size.
+const DECODED_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Serialize)]
 struct DeliveryView<'a> {
@@ -110,30 +112,54 @@ pub(super) async fn receive(
         Some("json") => true,
         Some(_) => return Err(HttpError::invalid("format", "must be text or json")),
     };
+    let decoder = schema_decoder(&parameters)?;
     let request = v1::QueueServiceReceiveRequest {
-        queue,
+        queue: queue.clone(),
         count_max: u32::try_from(count_max).unwrap_or(u32::MAX),
         wait_ms_max: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
         worker: parameters.text("worker").unwrap_or_default().to_owned(),
         ..Default::default()
     };
     let (received, memory) = web.service.receive_messages(&caller.principal, request).await?;
-    let messages = received.messages.iter().filter_map(|message| {
-        let (receipt, record) = (message.receipt?, message.record.as_ref()?);
-        let view = RecordView::new(&received.topic, receipt.partition, record);
-        Some(MessageView {
-            receipt: format_receipt(&receipt),
-            delivery_count: message.delivery_count,
-            record: if embeds_json { view.with_json_value(record) } else { view },
-        })
+    let v1::QueueServiceReceiveResponse { topic, messages, lock_ms, .. } = received;
+    let (mut deliveries, mut records): (Vec<_>, VecDeque<_>) = messages
+        .into_iter()
+        .filter_map(|it| Some(((it.receipt?, it.delivery_count), it.record?)))
+        .unzip();
+    let chunk = web
+        .service
+        .decode_chunk(&caller.principal, &decoder, &topic, &mut records, DECODED_BYTES_MAX)
+        .await;
+    let unsent = deliveries.split_off(chunk.as_ref().map_or(0, |chunk| chunk.records.len()));
+    release(&web, &caller, queue, unsent.into_iter().map(|(receipt, _)| receipt).collect()).await;
+    let chunk = chunk?;
+    let messages = deliveries.iter().zip(&chunk.records).map(|((receipt, count), record)| {
+        let view = RecordView::new(&topic, receipt.partition, record);
+        MessageView {
+            receipt: format_receipt(receipt),
+            delivery_count: *count,
+            record: if embeds_json { view.with_json_value(&record.stored) } else { view },
+        }
     });
-    let view = DeliveryView { messages: messages.collect(), lock_ms: received.lock_ms };
+    let view = DeliveryView { messages: messages.collect(), lock_ms };
     // As for a page of events, the records' reservation usually covers their text.
     let (budget, covered_bytes) = (&web.service.read_limits.json, 2 * memory.bytes_max());
-    let (text, reserved) = json::render(budget, &received.topic, &view, covered_bytes).await?;
+    let (text, reserved) = json::render(budget, &topic, &view, covered_bytes).await?;
     let memory = if reserved.is_empty() { memory } else { reserved };
     let body = Arc::new(memory).attach(Bytes::from(text));
     Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
+}
+
+/// Unlocks the messages that do not fit into a response, without counting their delivery.
+async fn release(web: &Web, caller: &Caller, queue: String, receipts: Vec<v1::QueueReceipt>) {
+    if receipts.is_empty() {
+        return;
+    }
+    let action = SettleAction::Release.into();
+    let settlements = vec![v1::Settlement { action, receipts, ..Default::default() }];
+    let request = v1::QueueServiceAcknowledgeRequest { queue, queue_id: 0, settlements };
+    // If this fails, the messages are delivered again when their locks expire.
+    let _ = web.service.acknowledge_messages(&caller.principal, request).await;
 }
 
 /// A receipt of a request, and what to do with it.

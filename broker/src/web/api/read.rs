@@ -11,8 +11,10 @@ use highwater_proto::v1;
 use serde::Deserialize;
 
 use super::listing::page_size;
-use super::{WAIT_MAX, duration_parameter, query};
-use crate::service::{CallError, Cursor, Page, PageBounds, ScanDirection};
+use super::{WAIT_MAX, duration_parameter, query, schema_decoder};
+use crate::service::{
+    CallError, Cursor, DecodedRecord, Page, PageBounds, ScanDirection, SchemaDecoder,
+};
 use crate::web::caller::{Caller, PathParams};
 use crate::web::filter::Filter;
 use crate::web::http_error::HttpError;
@@ -21,9 +23,9 @@ use crate::web::positions::{self, StartPosition};
 use crate::web::views::{EventFormat, EventView, PageView, ResetView};
 use crate::web::{Web, json};
 
-const STREAM_PARAMETERS: [&str; 5] = ["from", "partition", "group", "filter", "format"];
-const PAGE_PARAMETERS: [&str; 7] =
-    ["from", "partition", "group", "filter", "format", "max", "wait"];
+const STREAM_PARAMETERS: [&str; 6] = ["from", "partition", "group", "filter", "format", "decode"];
+const PAGE_PARAMETERS: [&str; 8] =
+    ["from", "partition", "group", "filter", "format", "decode", "max", "wait"];
 
 /// The header in which a reconnecting SSE client sends the id of its last event.
 const LAST_EVENT_ID: &str = "last-event-id";
@@ -48,6 +50,7 @@ pub(super) async fn read(
     }
     let parameters = Parameters::read(query(&head.uri), &STREAM_PARAMETERS)?;
     let (filter, format) = (filter(&parameters)?, event_format(&parameters)?);
+    let decoder = schema_decoder(&parameters)?;
     let last = head.headers.get(LAST_EVENT_ID).filter(|last| !last.is_empty());
     let cursor = match last {
         None => web.cursor(&caller, &topic, &parameters, positions::end()).await?,
@@ -56,7 +59,7 @@ pub(super) async fn read(
             cursor.ok_or_else(|| HttpError::invalid(LAST_EVENT_ID, "is not a valid event id"))?
         }
     };
-    web.stream_topic(&caller, cursor, filter, format).await
+    web.stream_topic(&caller, cursor, decoder, filter, format).await
 }
 
 /// Returns whether the `Accept` header selects a JSON page instead of a stream.
@@ -95,10 +98,10 @@ async fn page(
     parameters: &Parameters,
 ) -> Result<Response, HttpError> {
     let (filter, format) = (filter(parameters)?, event_format(parameters)?);
-    let records_max = page_size(parameters)?;
+    let (decoder, records_max) = (schema_decoder(parameters)?, page_size(parameters)?);
     let wait = duration_parameter(parameters, "wait")?.unwrap_or_default();
     let cursor = web.cursor(caller, topic, parameters, positions::start()).await?;
-    let page = web.wait_for_page(caller, cursor, &filter, records_max, wait).await?;
+    let page = web.wait_for_page(caller, cursor, &decoder, &filter, records_max, wait).await?;
     let events = page.records.iter().map(|(at, it)| EventView::new(format, &page.cursor, *at, it));
     let lost = page.lost.iter().map(|&(partition, from, to)| ResetView { partition, from, to });
     let view = PageView {
@@ -148,6 +151,7 @@ impl Web {
         &self,
         caller: &Caller,
         mut cursor: Cursor,
+        decoder: &SchemaDecoder,
         filter: &Filter,
         records_max: usize,
         wait: Duration,
@@ -158,11 +162,12 @@ impl Web {
             false => (SCAN_STEP, SCANNED_MAX, SCAN_TIME_MAX),
         };
         let mut bounds = PageBounds { records_max, step, scanned_max, time_max };
-        let matches = |record: &v1::FetchedRecord| filter.matches(record);
+        let matches = |_: u32, record: &DecodedRecord| filter.matches(record);
         let give_up_at = service.clock.monotonic() + wait;
         loop {
-            let page =
-                service.page(principal, &cursor, ScanDirection::Forward, bounds, &matches).await?;
+            let page = service
+                .page(principal, &cursor, ScanDirection::Forward, bounds, decoder, &matches)
+                .await?;
             bounds.scanned_max = bounds.scanned_max.saturating_sub(page.scanned);
             let left = give_up_at.saturating_sub(service.clock.monotonic());
             let is_empty = page.records.is_empty() && page.lost.is_empty();

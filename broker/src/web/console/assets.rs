@@ -19,6 +19,7 @@ const ASSETS: &[(&str, &str, &str)] = &[
     ("console.js", SCRIPT, include_str!("console.js")),
     ("events.css", CSS, include_str!("events.css")),
     ("events.js", SCRIPT, include_str!("events.js")),
+    ("schemas.css", CSS, include_str!("schemas.css")),
     ("icon.svg", "image/svg+xml", include_str!("icon.svg")),
 ];
 

@@ -39,7 +39,7 @@ const EXAMPLES: [(&str, &str); 7] = [
     ("refund \"green tea\"", "text in the key, the value or a header, in any case"),
     ("key=customer-7", "a whole key; also value and header.NAME"),
     ("value~tea value!~green", "contains, and does not contain"),
-    ("json.total>=100", "a field of a JSON value, with =, !=, <, <=, > or >="),
+    ("json.total>=100", "a field of a JSON, Avro or Protobuf value, with =, !=, <, <=, > or >="),
     ("json.items.*.sku=\"42\"", "any element. Quotes make a string, which never equals a number"),
     ("\"status\": \"paid\"", "JSON pasted from an event, at any depth"),
     ("key=a OR key=b", "either side. Without OR, every term must match"),

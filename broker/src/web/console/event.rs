@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
 use highwater_proto::v1;
 use maud::{Markup, html};
 use prost::Message;
@@ -15,7 +16,8 @@ use super::dead_letters::{self, LetterState, Origin};
 use super::lookup::{find, find_reserved};
 use super::payload::{self, TEXT_BYTES_MAX, highlight};
 use super::text::{excerpt, shell_quote, timestamp, url_encode};
-use super::{PageResult, command, head, paths, redirect, requeue, table};
+use super::{PageResult, command, decoded, head, paths, redirect, requeue, table};
+use crate::budget::Reservation;
 use crate::service::{Action, is_internal};
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
@@ -66,8 +68,10 @@ pub(super) async fn show(
     let returned = dead_letters::look_up(&web, &caller, &topic).await;
     let state = returned.map(|returned| LetterState::of(&returned, partition, offset));
     let record = find(&web, &caller, &topic, partition, offset).await?;
+    let (event, _memory) = web.service.decode_record(&caller.principal, &topic, record).await?;
+    let (record, key, value) = (&event.stored, event.key.as_deref(), event.value.as_deref());
     let path = paths::event(&topic, partition, offset);
-    let origin = Origin::from_headers(&record);
+    let origin = Origin::from_headers(record);
     let is_of_queue = origin.as_ref().is_some_and(|it| it.is_queue(&web, &caller, &topic));
     let main = html! {
         p.crumbs { a href=(paths::topic(&topic, "")) { (topic) } }
@@ -97,12 +101,19 @@ pub(super) async fn show(
                 }
             }
             h2 { "Value" }
-            (payload::render(&format!("value-{partition}-{offset}"), Part::Value, record.value.as_ref(), &filter))
-            @if record.value.is_some() { p { a href={ (path) "/value" } download { "Download the value" } } }
+            (decoded::details("value", value))
+            (payload::render(&format!("value-{partition}-{offset}"), Part::Value, record.value.as_ref(), decoded::json(value), &filter))
+            @if record.value.is_some() {
+                p.actions {
+                    a href={ (path) "/value" } download { "Download the value" }
+                    @if decoded::json(value).is_some() { a href={ (path) "/value.json" } download { "Download it as JSON" } }
+                }
+            }
             h2 { "Key" }
-            (payload::render(&format!("key-{partition}-{offset}"), Part::Key, record.key.as_ref(), &filter))
+            (decoded::details("key", key))
+            (payload::render(&format!("key-{partition}-{offset}"), Part::Key, record.key.as_ref(), decoded::json(key), &filter))
             h2 { "Headers" }
-            @if record.headers.is_empty() { p.none { "none" } } @else { (headers(partition, &record, &filter)) }
+            @if record.headers.is_empty() { p.none { "none" } } @else { (headers(partition, record, &filter)) }
         }
         @if origin.is_none_or(|origin| origin.topic == topic) && !is_internal(&topic) && web.may(&caller, Action::Publish(&topic)) {
             (publish_again_form(&topic, partition, offset))
@@ -154,20 +165,37 @@ fn publish_again_form(topic: &str, partition: u32, offset: i64) -> Markup {
     }
 }
 
-/// Serves the value as an attachment. Browsers must not render it, because it may be HTML.
+/// Serves the value as it is stored.
 pub(super) async fn download(
     State(web): State<Arc<Web>>,
     PathParams((topic, partition, offset)): PathParams<(String, u32, i64)>,
     caller: Caller,
 ) -> Result<Response, HttpError> {
     let (record, memory) = find_reserved(&web, &caller, &topic, partition, offset).await?;
-    // Topic names contain no characters that need escaping.
-    let name = format!("attachment; filename=\"{}-{partition}-{offset}\"", url_encode(&topic));
+    let name = format!("{topic}-{partition}-{offset}");
+    Ok(attachment(&name, record.value.unwrap_or_default(), memory))
+}
+
+/// Serves the JSON that the value decodes to.
+pub(super) async fn download_decoded(
+    State(web): State<Arc<Web>>,
+    PathParams((topic, partition, offset)): PathParams<(String, u32, i64)>,
+    caller: Caller,
+) -> Result<Response, HttpError> {
+    let (record, _stored) = find_reserved(&web, &caller, &topic, partition, offset).await?;
+    let (event, memory) = web.service.decode_record(&caller.principal, &topic, record).await?;
+    let json = event.value.map_or_else(|| Err("has no registered schema".to_owned()), |it| it.json);
+    let json = json.map_err(|why| HttpError::invalid("value", why))?;
+    Ok(attachment(&format!("{topic}-{partition}-{offset}.json"), json.into(), memory))
+}
+
+/// Responds with a file. Browsers must not render it, because it may be HTML.
+fn attachment(name: &str, content: Bytes, memory: Reservation) -> Response {
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
-        (header::CONTENT_DISPOSITION, name),
+        (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{}\"", url_encode(name))),
     ];
-    Ok((headers, Arc::new(memory).attach(record.value.unwrap_or_default())).into_response())
+    (headers, Arc::new(memory).attach(content)).into_response()
 }
 
 pub(super) async fn publish_again(

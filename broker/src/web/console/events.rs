@@ -1,14 +1,13 @@
 //! Renders the rows of the event table, for both browsing and the live view.
 
-use bytes::Bytes;
 use highwater_proto::v1;
 use maud::{Markup, html};
 
 use super::dead_letters::{self, LetterState, Origin};
 use super::payload::highlight;
 use super::text::{excerpt, number, size, timestamp, url_encode};
-use super::{paths, requeue};
-use crate::service::ReturnedLetters;
+use super::{decoded, paths, requeue};
+use crate::service::{DecodedRecord, ReturnedLetters};
 use crate::web::Web;
 use crate::web::caller::Caller;
 use crate::web::filter::{Filter, Part};
@@ -48,7 +47,8 @@ impl EventTable<'_> {
         }
     }
 
-    pub(super) fn row(self, partition: u32, record: &v1::FetchedRecord) -> Markup {
+    pub(super) fn row(self, partition: u32, event: &DecodedRecord) -> Markup {
+        let record = &event.stored;
         let (offset, has_letters) = (record.offset, dead_letters::is_topic(self.topic));
         let origin = if has_letters { Origin::from_headers(record) } else { None };
         html! {
@@ -60,8 +60,16 @@ impl EventTable<'_> {
                     }
                 }
                 td.time { (timestamp(record.timestamp_ms)) }
-                td.key { (self.excerpt(Part::Key, record.key.as_ref())) }
-                td.value { (self.excerpt(Part::Value, record.value.as_ref())) (self.matching_headers(record)) }
+                td.key {
+                    (self.excerpt(Part::Key, event.readable_key().as_deref()))
+                    (decoded::short_error("key", event.key.as_deref()))
+                }
+                td.value {
+                    (self.excerpt(Part::Value, event.readable_value().as_deref()))
+                    (decoded::badge(event.value.as_deref()))
+                    (decoded::short_error("value", event.value.as_deref()))
+                    (self.matching_headers(record))
+                }
                 @if has_letters {
                     td.failure {
                         @if let Some(origin) = &origin {
@@ -92,7 +100,7 @@ impl EventTable<'_> {
     }
 
     /// Renders the start of a key, value or header, or else the text around its first match.
-    fn excerpt(self, part: Part<'_>, bytes: Option<&Bytes>) -> Markup {
+    fn excerpt(self, part: Part<'_>, bytes: Option<&[u8]>) -> Markup {
         let Some(bytes) = bytes else { return html! { span.none { "none" } } };
         let Ok(text) = std::str::from_utf8(bytes) else {
             return html! { span.none { (size(bytes.len() as u64)) " of binary data" } };
@@ -116,7 +124,7 @@ impl EventTable<'_> {
             @for header in record.headers.iter().filter(is_marked).take(HEADERS_MAX) {
                 small {
                     (excerpt(&header.key, CONTEXT_BYTES)) ": "
-                    (self.excerpt(Part::Header(&header.key), header.value.as_ref()))
+                    (self.excerpt(Part::Header(&header.key), header.value.as_deref()))
                 }
             }
         }

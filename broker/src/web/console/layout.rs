@@ -17,6 +17,7 @@ const SECTIONS: &[(&str, &str, Option<Action<'_>>)] = &[
     ("/topics", "Topics", None),
     ("/groups", "Groups", None),
     ("/queues", "Queues", None),
+    ("/schemas", "Schemas", None),
     ("/transactions", "Transactions", None),
     ("/clients", "Clients", None),
     ("/nodes", "Nodes", Some(Action::SeeCluster)),

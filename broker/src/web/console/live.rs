@@ -11,12 +11,13 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use axum::response::sse::Event;
 use futures::stream::{self, StreamExt};
-use highwater_proto::v1;
 
 use super::arguments::{read_cursor, read_search};
 use super::dead_letters;
 use super::events::{EventTable, describe_gap};
-use crate::service::{CallError, Cursor, Page, PageBounds, ScanDirection};
+use crate::service::{
+    CallError, Cursor, DecodedRecord, Page, PageBounds, ScanDirection, SchemaDecoder,
+};
 use crate::web::caller::{Caller, PathParams};
 use crate::web::filter::Filter;
 use crate::web::http_error::HttpError;
@@ -57,6 +58,7 @@ pub(super) async fn show(
         partition,
         search: search.to_owned(),
         filter,
+        decoder: SchemaDecoder::new(),
         cursor: from.unwrap_or_else(|| end.clone()),
         missed_until: end,
         interval: Duration::ZERO,
@@ -83,6 +85,7 @@ struct LiveStream {
     partition: Option<u32>,
     search: String,
     filter: Filter,
+    decoder: SchemaDecoder,
     /// The position after the last update.
     cursor: Cursor,
     /// The end of the topic when the browser connected. Nothing before it is skipped.
@@ -106,9 +109,9 @@ impl LiveStream {
             time_max: INTERVAL_MIN,
         };
         let filter = &self.filter;
-        let matches = |record: &v1::FetchedRecord| filter.matches(record);
+        let matches = |_: u32, record: &DecodedRecord| filter.matches(record);
         let page = service
-            .page(&principal, &self.cursor, ScanDirection::Forward, bounds, &matches)
+            .page(&principal, &self.cursor, ScanDirection::Forward, bounds, &self.decoder, &matches)
             .await?;
         let mut events = self.render(&page).await;
         self.cursor.clone_from(&page.cursor);

@@ -7,6 +7,7 @@ mod assets;
 mod browse;
 mod clients;
 mod dead_letters;
+mod decoded;
 mod deletion;
 mod event;
 mod events;
@@ -34,9 +35,13 @@ mod quotas;
 mod rates;
 mod rebalance;
 mod requeue;
+mod schema_diff;
+mod schema_text;
+mod schemas;
 mod session;
 mod settings;
 mod sub_path;
+mod subject;
 mod text;
 mod topic;
 mod topics;
@@ -84,6 +89,7 @@ pub(super) fn routes(web: &Arc<Web>) -> Router<Arc<Web>> {
         )
         .route("/topics/{topic}/settings", get(settings::show).merge(post(settings::save)))
         .route("/topics/{topic}/groups", get(topic::show_groups))
+        .route("/topics/{topic}/schemas", get(topic::show_schemas))
         .route("/topics/{topic}/partitions", get(partitions::show).merge(post(partitions::add)))
         .route("/topics/{topic}/replication", post(partitions::replicate))
         .route("/topics/{topic}/trim", post(deletion::trim))
@@ -91,6 +97,7 @@ pub(super) fn routes(web: &Arc<Web>) -> Router<Arc<Web>> {
         .route("/topics/{topic}/return", get(requeue::ask).merge(post(requeue::many)))
         .route("/topics/{topic}/{partition}/{offset}", get(event::show))
         .route("/topics/{topic}/{partition}/{offset}/value", get(event::download))
+        .route("/topics/{topic}/{partition}/{offset}/value.json", get(event::download_decoded))
         .route("/topics/{topic}/{partition}/{offset}/again", post(event::publish_again))
         .route("/topics/{topic}/{partition}/{offset}/return", post(requeue::one))
         .route("/groups", get(groups::show))
@@ -105,6 +112,9 @@ pub(super) fn routes(web: &Arc<Web>) -> Router<Arc<Web>> {
         )
         .route("/queues", get(queues::show))
         .route("/queues/{name}", get(queue::show).merge(post(queue_changes::change)))
+        .route("/schemas", get(schemas::show))
+        .route("/schemas/subject", get(subject::show))
+        .route("/schemas/diff", get(schema_diff::show))
         .route("/transactions", get(transactions::show))
         .route("/transactions/{name}", get(transaction::show))
         .route(

@@ -1,4 +1,4 @@
-//! The paths of the pages of topics, events and queues.
+//! The paths of the pages of topics, events, queues and subjects.
 
 use super::text::url_encode;
 
@@ -13,4 +13,18 @@ pub(super) fn event(topic_name: &str, partition: u32, offset: i64) -> String {
 
 pub(super) fn queue(name: &str, end: &str) -> String {
     format!("/queues/{}{end}", url_encode(name))
+}
+
+/// Returns the URL of a subject's page. The name is a parameter, because browsers and proxies
+/// rewrite a path segment that is `..` or contains a slash.
+pub(super) fn subject(name: &str) -> String {
+    format!("/schemas/subject?name={}", url_encode(name))
+}
+
+pub(super) fn schema_version(subject_name: &str, version: i32) -> String {
+    format!("{}&version={version}", subject(subject_name))
+}
+
+pub(super) fn schema_diff(subject_name: &str, from: i32, to: i32) -> String {
+    format!("/schemas/diff?name={}&from={from}&to={to}", url_encode(subject_name))
 }

@@ -16,12 +16,20 @@ const HEX_BYTES_MAX: usize = 16 << 10;
 const HEX_BYTES_PER_LINE: usize = 16;
 
 /// Renders a payload in each format that fits it. Radio buttons named `id` select the visible one.
-pub(super) fn render(id: &str, part: Part<'_>, bytes: Option<&Bytes>, filter: &Filter) -> Markup {
+/// `decoded` is the JSON that the payload decodes to, if it has a schema.
+pub(super) fn render(
+    id: &str,
+    part: Part<'_>,
+    bytes: Option<&Bytes>,
+    decoded: Option<&str>,
+    filter: &Filter,
+) -> Markup {
     let Some(bytes) = bytes else { return html! { p.none { "none" } } };
     let utf8 = std::str::from_utf8(bytes).ok();
     let is_json = |text: &&str| serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
     let is_readable = |text: &str| text.chars().all(|it| !it.is_control() || it.is_whitespace());
-    let json = utf8.map(|text| text.trim_start_matches('\u{feff}')).filter(is_json).map(indent);
+    let json = decoded.or_else(|| utf8.map(|it| it.trim_start_matches('\u{feff}')).filter(is_json));
+    let json = json.map(|json| indent(json, TEXT_BYTES_MAX));
     let best = match (&json, utf8.is_some_and(is_readable)) {
         (Some(_), _) => "JSON",
         (None, true) => "Text",
@@ -90,8 +98,8 @@ fn tokens(json: &str) -> impl Iterator<Item = Range<usize>> {
 }
 
 /// Formats valid JSON, and keeps its number literals and member order. Also returns whether the
-/// result was cut at [`TEXT_BYTES_MAX`].
-fn indent(json: &str) -> (String, bool) {
+/// result was cut at `bytes_max`.
+pub(super) fn indent(json: &str, bytes_max: usize) -> (String, bool) {
     let (mut lines, mut depth, mut previous) = (String::new(), 0_usize, "");
     for token in tokens(json).map(|range| &json[range]).filter(|it| !it.trim_ascii().is_empty()) {
         let (has_opened, closes) = (matches!(previous, "{" | "["), matches!(token, "}" | "]"));
@@ -102,9 +110,9 @@ fn indent(json: &str) -> (String, bool) {
         } else if previous == ":" {
             lines.push(' ');
         }
-        lines.push_str(&token[..token.floor_char_boundary(TEXT_BYTES_MAX)]);
-        if lines.len() >= TEXT_BYTES_MAX {
-            lines.truncate(lines.floor_char_boundary(TEXT_BYTES_MAX));
+        lines.push_str(&token[..token.floor_char_boundary(bytes_max)]);
+        if lines.len() >= bytes_max {
+            lines.truncate(lines.floor_char_boundary(bytes_max));
             return (lines, true);
         }
         previous = token;
@@ -113,7 +121,7 @@ fn indent(json: &str) -> (String, bool) {
 }
 
 /// Renders formatted JSON with a class for each kind of token.
-fn colour(json: &str, marks: &[Range<usize>]) -> Markup {
+pub(super) fn colour(json: &str, marks: &[Range<usize>]) -> Markup {
     let class = |token: &Range<usize>| match json.as_bytes()[token.start] {
         b'"' if json[token.end..].starts_with(':') => Some("json-name"),
         b'"' => Some("json-string"),
@@ -156,14 +164,14 @@ mod tests {
     fn indenting_json_changes_only_whitespace() {
         let text = r#" {"b":1.10,"a":[1, {"x":"{,:\"}\\"}],"e":{},"f":[ ]}"#;
         let expected = "{\n  \"b\": 1.10,\n  \"a\": [\n    1,\n    {\n      \"x\": \"{,:\\\"}\\\\\"\n    }\n  ],\n  \"e\": {},\n  \"f\": []\n}";
-        assert_eq!(indent(text), (expected.to_owned(), false));
+        assert_eq!(indent(text, TEXT_BYTES_MAX), (expected.to_owned(), false));
     }
 
     #[test]
     fn deep_or_long_json_is_cut() {
         let deep = "[".repeat(100_000) + &"]".repeat(100_000);
         for json in [deep, format!("\"{}\"", "é".repeat(TEXT_BYTES_MAX))] {
-            let markup = render("id", Part::Value, Some(&json.into()), &Filter::default());
+            let markup = render("id", Part::Value, Some(&json.into()), None, &Filter::default());
             assert!(markup.0.len() < 4 * TEXT_BYTES_MAX && markup.0.contains("Truncated"));
         }
     }

@@ -1,5 +1,6 @@
 //! The page of one queue: why it is or is not delivering, and which messages hold it back.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -12,7 +13,7 @@ use super::Column::{Number, Text};
 use super::queue_changes::{OUTCOMES, button};
 use super::text::{UNKNOWN, duration, excerpt, number, partial_sum, timestamp};
 use super::{PageResult, done, head, paths, table};
-use crate::service::{Action, CallError, summarize_queue};
+use crate::service::{Action, CHUNK_BYTES_DEFAULT, CallError, SchemaDecoder, summarize_queue};
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 
@@ -36,10 +37,11 @@ pub(super) async fn show(
     let described = web.service.get_queue(&caller.principal, request).await?;
     let summary = summarize_queue(&described);
     let queue = described.queue.unwrap_or_default();
-    let messages = match queue.is_topic_deleted {
+    let mut messages = match queue.is_topic_deleted {
         true => Vec::new(),
         false => unfinished(&web, &caller, &name).await?,
     };
+    decode_keys(&web, &caller, &queue.topic, &mut messages).await;
     let may_change = !queue.is_topic_deleted && web.may(&caller, Action::ChangeQueue(&name));
     let (counts, now_ms) = (summary.counts.unwrap_or_default(), web.service.clock.wall_ms());
     let sum = |count: u64| partial_sum(count, summary.partitions_missing as usize, number);
@@ -99,6 +101,27 @@ async fn unfinished(
     }
     messages.truncate(ROWS_MAX);
     Ok(messages)
+}
+
+/// Replaces the keys that have a schema with their decoded form.
+async fn decode_keys(
+    web: &Web,
+    caller: &Caller,
+    topic: &str,
+    messages: &mut [v1::UnfinishedMessage],
+) {
+    let mut records: VecDeque<_> = messages
+        .iter()
+        .map(|it| v1::FetchedRecord { key: it.key.clone(), ..Default::default() })
+        .collect();
+    let (principal, decoder) = (&caller.principal, SchemaDecoder::new());
+    let chunk =
+        web.service.decode_chunk(principal, &decoder, topic, &mut records, CHUNK_BYTES_DEFAULT);
+    // The page must not fail with its keys, because the user needs it to diagnose an outage.
+    let Ok(chunk) = chunk.await else { return };
+    for (message, record) in messages.iter_mut().zip(&chunk.records) {
+        message.key = record.readable_key().map(|key| key.into_owned().into());
+    }
 }
 
 /// Explains the state of the partition that most needs attention, and what to do about it.

@@ -50,7 +50,7 @@ pub(super) fn buttons(
     page: &Page,
 ) -> Markup {
     let origins: Vec<_> =
-        page.records.iter().filter_map(|(_, it)| Origin::from_headers(it)).collect();
+        page.records.iter().filter_map(|(_, it)| Origin::from_headers(&it.stored)).collect();
     let is_offered = match origins.is_empty() {
         true => !web.is_read_only(),
         false => origins.iter().any(|origin| origin.may_return(web, caller, &topic.name)),

@@ -1,4 +1,4 @@
-//! The frame of a topic's pages, and its tabs for events and consumer groups.
+//! The frame of a topic's pages, and its tabs for events, consumer groups and schemas.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use maud::{Markup, html};
 
 use super::rates::{self, TopicRates};
 use super::topics::TopicTotals;
-use super::{PageResult, browse, groups, paths, settings};
+use super::{PageResult, browse, groups, paths, schemas, settings};
 use crate::service::{Action, TopicView, is_internal};
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
@@ -23,6 +23,7 @@ pub(super) struct Tab(&'static str, &'static str);
 impl Tab {
     const EVENTS: Self = Self("", "Events");
     const GROUPS: Self = Self("/groups", "Groups");
+    const SCHEMAS: Self = Self("/schemas", "Schemas");
     pub(super) const PARTITIONS: Self = Self("/partitions", "Partitions");
     pub(super) const SETTINGS: Self = Self("/settings", "Settings");
 
@@ -84,7 +85,7 @@ impl<'a> TopicPage<'a> {
                 }
             }
             nav.tabs aria-label="Topic" {
-                @for tab in [Tab::EVENTS, Tab::GROUPS, Tab::PARTITIONS, Tab::SETTINGS] {
+                @for tab in [Tab::EVENTS, Tab::GROUPS, Tab::SCHEMAS, Tab::PARTITIONS, Tab::SETTINGS] {
                     @if tab != Tab::EVENTS || self.has_events_tab() {
                         a href=(tab.path(name)) aria-current=[(tab == current).then_some("page")] { (tab.1) }
                     }
@@ -121,4 +122,13 @@ pub(super) async fn show_groups(
     let page = TopicPage::load(&web, &caller, &topic).await?;
     let groups = groups::of_topic(&web, &caller, &topic).await?;
     Ok(page.render(Tab::GROUPS, html! { div id="readers" data-refresh { (groups) } }))
+}
+
+pub(super) async fn show_schemas(
+    State(web): State<Arc<Web>>,
+    PathParams(topic): PathParams<String>,
+    caller: Caller,
+) -> PageResult {
+    let page = TopicPage::load(&web, &caller, &topic).await?;
+    Ok(page.render(Tab::SCHEMAS, schemas::of_topic(&web, &caller, &topic).await?))
 }

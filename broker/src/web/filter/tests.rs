@@ -1,5 +1,6 @@
 //! Tests filters with examples, and against a model over `serde_json` values.
 
+use highwater_proto::v1;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use proptest::test_runner::RngSeed;
@@ -7,17 +8,17 @@ use serde_json::{Value, json};
 
 use super::*;
 
-fn record(value: impl Into<bytes::Bytes>) -> v1::FetchedRecord {
+fn record(value: impl Into<bytes::Bytes>) -> DecodedRecord {
     let header = |key: &str, value: &'static str| v1::Header {
         key: key.to_owned(),
         value: Some(value.into()),
     };
-    v1::FetchedRecord {
+    DecodedRecord::from(v1::FetchedRecord {
         key: Some("customer-7".into()),
         value: Some(value.into()),
         headers: vec![header("ce_type", "order.placed"), header("attempts", "10")],
         ..Default::default()
-    }
+    })
 }
 
 fn finds(filter: &str, value: &str) -> bool {
@@ -66,8 +67,8 @@ fn text_is_found_in_keys_values_and_headers() {
     check(ORDER, found, missed);
     let binary = record(&b"\xff\x02Green\xfe"[..]);
     assert!(Filter::parse("green").unwrap().matches(&binary));
-    assert!(Filter::parse("key!=a").unwrap().matches(&v1::FetchedRecord::default()));
-    assert!(!Filter::parse("json.a!=1").unwrap().matches(&v1::FetchedRecord::default()));
+    assert!(Filter::parse("key!=a").unwrap().matches(&DecodedRecord::default()));
+    assert!(!Filter::parse("json.a!=1").unwrap().matches(&DecodedRecord::default()));
 }
 
 #[test]

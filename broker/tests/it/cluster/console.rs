@@ -8,6 +8,7 @@ use tokio::net::TcpStream;
 
 use super::ThreeNodes;
 use crate::harness::*;
+use crate::web::decoding::{Registry, avro, order};
 
 async fn send_request(
     three: &ThreeNodes,
@@ -163,6 +164,35 @@ async fn dead_node_is_one_line_and_degraded_differs_from_down() {
                 && !page.contains("catching up")
         })
         .await;
+    }
+    three.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_node_decodes_with_a_schema_that_another_has_just_registered() {
+    let three =
+        ThreeNodes::start_with(|config| config.web.listen = Some("127.0.0.1:0".into())).await;
+    three.clients(0).create_topic("orders", 1).await;
+    for index in 0..3 {
+        until("the topic", || async {
+            send_request(&three, index, "GET", "/topics/orders", "")
+                .await
+                .contains("no events here")
+        })
+        .await;
+    }
+    for round in 0..6 {
+        let fields =
+            format!(r#"{{"name":"item{round}","type":"string"}},{{"name":"n","type":"long"}}"#);
+        let schema = avro(&format!(r#"{{"type":"record","name":"Order","fields":[{fields}]}}"#));
+        let id =
+            Registry::new(&three.clients(round % 3)).register(&format!("s{round}"), schema).await;
+        let records = vec![order(id, "tea", 5)];
+        let request = v1::ProduceRequest { topic: "orders".into(), records, ..Default::default() };
+        three.clients(round % 3).producer().produce(request).await.unwrap();
+        let path = format!("/topics/orders/0/{round}/value.json");
+        let response = send_request(&three, (round + 1) % 3, "GET", &path, "").await;
+        assert!(response.ends_with(&format!(r#"{{"item{round}":"tea","n":5}}"#)), "{response}");
     }
     three.stop().await;
 }

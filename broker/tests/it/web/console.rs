@@ -5,6 +5,7 @@ mod events;
 mod groups;
 mod manage;
 mod queues;
+mod schemas;
 pub(crate) mod sessions;
 mod transactions;
 mod watch;

@@ -18,6 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::query::{EventQuery, PARAMETERS};
 use crate::error::BrokerError;
+use crate::service::DecodedRecord;
 use crate::web::Web;
 use crate::web::caller::{Caller, PathParams};
 use crate::web::console::text::{rfc3339, url_encode};
@@ -124,13 +125,14 @@ fn write_json(file: &mut Vec<u8>, record: &RecordView<'_>) -> Result<(), BrokerE
     Ok(())
 }
 
-/// Writes a record as in RFC 4180.
-fn write_csv(file: &mut Vec<u8>, partition: u32, record: &v1::FetchedRecord) {
+/// Writes a record as in RFC 4180, with its key and value decoded.
+fn write_csv(file: &mut Vec<u8>, partition: u32, record: &DecodedRecord) {
+    let (key, value, record) = (record.readable_key(), record.readable_value(), &record.stored);
     let time = rfc3339(record.timestamp_ms);
     file.extend(format!("{partition},{},{time}", record.offset).bytes());
-    let header = |it: &v1::Header| format!("{}: {}", it.key, as_text(it.value.as_ref()));
+    let header = |it: &v1::Header| format!("{}: {}", it.key, as_text(it.value.as_deref()));
     let headers = record.headers.iter().map(header).collect::<Vec<_>>().join("\n");
-    for text in [as_text(record.key.as_ref()), as_text(record.value.as_ref()), headers.into()] {
+    for text in [as_text(key.as_deref()), as_text(value.as_deref()), headers.into()] {
         // A leading apostrophe keeps a spreadsheet from running the text as a formula.
         let is_formula =
             text.starts_with(['\t', '\r']) || text.trim_start().starts_with(['=', '+', '-', '@']);
@@ -140,8 +142,8 @@ fn write_csv(file: &mut Vec<u8>, partition: u32, record: &v1::FetchedRecord) {
     file.extend(b"\r\n");
 }
 
-fn as_text(bytes: Option<&Bytes>) -> Cow<'_, str> {
-    let bytes = bytes.map_or(&[][..], |bytes| &bytes[..]);
+fn as_text(bytes: Option<&[u8]>) -> Cow<'_, str> {
+    let bytes = bytes.unwrap_or_default();
     match std::str::from_utf8(bytes) {
         Ok(text) => text.into(),
         Err(_) => format!("base64:{}", STANDARD.encode(bytes)).into(),

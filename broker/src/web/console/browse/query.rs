@@ -6,8 +6,8 @@ use std::time::Duration;
 use highwater_proto::v1;
 
 use crate::service::{
-    CURSOR_PARTITIONS_MAX, Cursor, LogPosition, Page, PageBounds, ReturnedLetters, ScanDirection,
-    offset_range,
+    CURSOR_PARTITIONS_MAX, Cursor, DecodedRecord, LogPosition, Page, PageBounds, ReturnedLetters,
+    ScanDirection, SchemaDecoder, offset_range,
 };
 use crate::web::caller::Caller;
 use crate::web::console::arguments::{parse_position, read_cursor, read_search};
@@ -55,6 +55,7 @@ pub(super) struct EventQuery<'a> {
     pub(super) filter: Filter,
     /// Selects dead letters by their state.
     pub(super) state: Option<LetterState>,
+    decoder: SchemaDecoder,
 }
 
 impl<'a> EventQuery<'a> {
@@ -100,7 +101,8 @@ impl<'a> EventQuery<'a> {
         }
         let (search, filter) = read_search(parameters)?;
         let partition = partition.or((count > CURSOR_PARTITIONS_MAX).then_some(0));
-        Ok(Self { topic, view, at, start, partition, search, filter, state })
+        let decoder = SchemaDecoder::new();
+        Ok(Self { topic, view, at, start, partition, search, filter, state, decoder })
     }
 
     pub(super) fn direction(&self) -> ScanDirection {
@@ -155,13 +157,13 @@ impl<'a> EventQuery<'a> {
         if let (Some(returned), ScanDirection::Forward) = (waiting, direction) {
             from.next.iter_mut().for_each(|(at, next)| *next = returned.next_waiting(*at, *next));
         }
-        let matches = |partition: u32, record: &v1::FetchedRecord| {
-            let state = || returned.map(|it| LetterState::of(it, partition, record.offset));
+        let matches = |partition: u32, record: &DecodedRecord| {
+            let state = || returned.map(|it| LetterState::of(it, partition, record.stored.offset));
             (self.state.is_none() || self.state == state()) && self.filter.matches(record)
         };
-        let service = &web.service;
+        let (service, principal) = (&web.service, &caller.principal);
         let mut page =
-            service.page_where(&caller.principal, &from, direction, bounds, &matches).await?;
+            service.page(principal, &from, direction, bounds, &self.decoder, &matches).await?;
         if let (Some(returned), ScanDirection::Backward) = (waiting, direction) {
             let mut positions = page.cursor.next.iter();
             page.is_exhausted |= positions.all(|(at, next)| *next <= returned.next_waiting(*at, 0));

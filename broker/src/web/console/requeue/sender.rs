@@ -11,7 +11,8 @@ use highwater_proto::v1;
 use tokio::sync::OwnedMutexGuard;
 
 use crate::service::{
-    Cursor, PageBounds, ReturnedLetters, ScanDirection, offset_range, requeue_group_of,
+    Cursor, DecodedRecord, PageBounds, ReturnedLetters, ScanDirection, SchemaDecoder, offset_range,
+    requeue_group_of,
 };
 use crate::web::caller::Caller;
 use crate::web::console::dead_letters::Origin;
@@ -92,24 +93,27 @@ impl<'a> Sender<'a> {
             Some(end) => end,
             None => service.cursor(principal, topic, None, positions::end()).await?,
         };
+        let decoder = SchemaDecoder::disabled();
         let give_up_at = service.clock.monotonic() + TIME_MAX;
         loop {
             let returned = &self.returned;
             cursor.next.iter_mut().for_each(|(at, next)| *next = returned.next_waiting(*at, *next));
-            let is_due = |partition: u32, record: &v1::FetchedRecord| {
+            let is_due = |partition: u32, DecodedRecord { stored: record, .. }: &DecodedRecord| {
                 record.offset < end.position(partition).offset
                     && !returned.contains(partition, record.offset)
             };
             let page = service
-                .page_where(principal, &cursor, ScanDirection::Forward, BATCH, &is_due)
+                .page(principal, &cursor, ScanDirection::Forward, BATCH, &decoder, &is_due)
                 .await?;
+            let letters: Vec<Letter> =
+                page.records.into_iter().map(|(partition, it)| (partition, it.stored)).collect();
             // Compaction leaves offsets without a letter, which must not count as waiting.
-            for (partition, record) in &page.records {
+            for (partition, record) in &letters {
                 let next = cursor.next.entry(*partition).or_default();
                 self.returned.insert(*partition, *next..record.offset);
                 *next = record.offset + 1;
             }
-            self.send(page.records).await?;
+            self.send(letters).await?;
             cursor = page.cursor;
             let is_at_end = end.next.iter().all(|(at, end)| cursor.position(*at).offset >= *end);
             if page.is_exhausted || is_at_end {

@@ -102,8 +102,8 @@ impl<'a> Comparison<'a> {
             return;
         };
         let why = format!(
-            "is {in_reader} in the reader and {in_writer} in the writer; keep it as it was, and add \
-             a field with a new number"
+            "is {in_reader} in the reader and {in_writer} in the writer; keep it as it was, and \
+             add a field with a new number"
         );
         self.report_field(rule, owner, read, &why);
     }

@@ -1,4 +1,6 @@
-//! Reads the Protobuf wire format without a schema (<https://protobuf.dev/programming-guides/encoding>).
+//! Reads the Protobuf wire format without a schema.
+//!
+//! See <https://protobuf.dev/programming-guides/encoding>.
 
 use std::ops::Range;
 

@@ -22,7 +22,7 @@ use super::wire::{Reader, Value};
 use crate::limits::{DECODED_BYTES_MAX, DEPTH_MAX};
 use crate::{DecodeError, json};
 
-/// Finding the end of a group takes a scan, which each enclosing group repeats. This bounds the sum.
+/// Finding the end of a group takes a scan, which each enclosing group repeats.
 const GROUP_SCAN_BYTES_MAX: usize = 4 * DECODED_BYTES_MAX;
 
 pub(super) fn to_json(types: &Types, payload: &[u8]) -> Result<String, DecodeError> {
@@ -69,7 +69,7 @@ impl<'a> Decoder<'a> {
         Ok(settle(message, occurrences))
     }
 
-    /// Appends the occurrences of known fields in `body`. Other fields are skipped, as by any reader.
+    /// Appends the occurrences of known fields in `body`. Other fields are skipped.
     fn scan(
         &mut self,
         message: &Message,

@@ -60,7 +60,8 @@ impl Budget {
     pub(super) fn check_options(&self, bytes: usize) -> Result<(), Problem> {
         if bytes.saturating_mul(self.extensions.max(self.oneof_fields_max)) > OPTION_SEARCH_MAX {
             return Err(Problem::too_large(format!(
-                "{bytes} bytes of options are too many beside {} extensions and a oneof of {} fields",
+                "{bytes} bytes of options are too many beside {} extensions and a oneof of {} \
+                 fields",
                 self.extensions, self.oneof_fields_max
             )));
         }

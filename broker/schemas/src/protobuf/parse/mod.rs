@@ -1,9 +1,9 @@
 //! Turns a schema and its imports into linked descriptors.
 //!
-//! Each file is read ([`source`] or [`descriptor`]), checked for what would make the linker panic or
-//! take quadratic time ([`bounds`]), linked without its options, and checked for what protoc rejects
-//! and the linker does not ([`validate`]). Only then are the schema's own options interpreted.
-//! Those of its imports never are, because nothing depends on them.
+//! Each file is read ([`source`] or [`descriptor`]), checked for what would make the linker panic
+//! or take quadratic time ([`bounds`]), linked without its options, and checked for what protoc
+//! rejects and the linker does not ([`validate`]). Only then are the schema's own options
+//! interpreted. Those of its imports never are, because nothing depends on them.
 
 mod bounds;
 mod builtin;

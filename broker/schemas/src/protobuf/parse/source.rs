@@ -35,7 +35,7 @@ pub(super) fn read(text: &str, budget: &mut Budget) -> Result<File, Problem> {
     });
     if parts_max > OPTION_NAME_PARTS_MAX {
         return Err(Problem::new(format!(
-            "an option's name has {parts_max} parts, and at most {OPTION_NAME_PARTS_MAX} are allowed"
+            "an option's name has {parts_max} parts; use at most {OPTION_NAME_PARTS_MAX}"
         )));
     }
     let body = proto.encode_to_vec();

@@ -15,7 +15,7 @@ pub(super) fn for_linker(is_proto3: bool, file: &FileDescriptorProto) -> Option<
     is_proto3.then(|| syntax.to_owned())
 }
 
-/// Returns whether a linked file was declared as proto3. Use it instead of `FileDescriptor::syntax`.
+/// Returns whether a linked file was declared as proto3. `FileDescriptor::syntax` can be wrong.
 pub(in crate::protobuf) fn is_proto3(file: &FileDescriptor) -> bool {
     file.file_descriptor_proto().syntax.is_some()
 }

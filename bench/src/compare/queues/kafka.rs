@@ -14,7 +14,7 @@ use super::work::{EVENT_BYTES, PREFETCH, WORKERS};
 use crate::compare::stock::Process;
 
 /// The extra turns of the warm-up round, for the JIT compilers of client and server.
-const JIT_TURNS: u32 = 2;
+const JIT_TURNS: u32 = 5;
 
 /// The share groups of one Kafka server.
 pub(super) struct ShareGroups {

@@ -129,7 +129,12 @@ fn canonical_metadata(text: &str) -> Result<String, BrokerError> {
     }
     let mut object: serde_json::Map<_, _> = serde_json::from_str(text)
         .map_err(|error| invalid_schema(format!("its metadata is not a JSON object: {error}")))?;
-    object.retain(|_, value| !value.is_null());
+    // Clients differ in whether they omit the members that they do not use.
+    object.retain(|_, value| match value {
+        serde_json::Value::Array(items) => !items.is_empty(),
+        serde_json::Value::Object(members) => !members.is_empty(),
+        value => !value.is_null(),
+    });
     Ok(if object.is_empty() {
         String::new()
     } else {

@@ -60,7 +60,7 @@ build() {
 # Whether somebody listens on port $1 of this machine.
 taken() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
-# Sets `base_port`: the first client port. Each node takes five ports, the next node's begin ten higher. Below the ports
+# Sets `base_port`: the first client port. Each node takes six ports, the next node's begin ten higher. Below the ports
 # that systems hand out by themselves, and by chance, so that two runs seldom want the same.
 choose_ports() {
     local tries node part
@@ -69,7 +69,7 @@ choose_ports() {
     for ((tries = 0; tries < 50; tries++)); do
         base_port=$((20000 + RANDOM % 300 * 40))
         for node in "${nodes[@]}"; do
-            for part in 0 1 2 3 4; do
+            for part in 0 1 2 3 4 5; do
                 if taken $(($(client_port "$node") + part)); then continue 3; fi
             done
         done
@@ -123,16 +123,18 @@ clean_up() {
 
 # Starts node $1 on its data in $work. The seed list is the same for all, which founds the cluster once.
 start_node() {
-    local port node=$1 address
+    local port node=$1 address registry=()
     rm -f "$work/node$node.pid"
     port=$(client_port "$node") address=$(host "$node")
+    # Some scripts compare this build with an older one, which has no schema registry.
+    if [[ $("$bin/broker" --help) == *--schema-listen* ]]; then registry=(--schema-listen "$address:$((port + 5))"); fi
     # A shell of its own waits for the broker, so that its end is noted in the log and not announced on the terminal.
     (
         # shellcheck disable=SC2086
         ${place[$node]:-} "$bin/broker" --node-id "$node" --data-dir "$work/node$node" \
             --listen "$address:$port" --internal-listen "$address:$((port + 1))" \
             --http-listen "$address:$((port + 2))" --kafka-listen "$address:$((port + 3))" \
-            --web-listen "$address:$((port + 4))" --seeds "$(addresses 1)" &
+            --web-listen "$address:$((port + 4))" ${registry[@]+"${registry[@]}"} --seeds "$(addresses 1)" &
         echo $! >"$work/node$node.pid"
         wait $!
     ) >>"$work/node$node.log" 2>&1 </dev/null &

@@ -16,14 +16,17 @@ use tokio::task::JoinHandle;
 
 use crate::cluster::peer::PeerStreams;
 use crate::cluster::{FEATURE_LEVEL, Node, NodeConfig, NodeDeps, NodeId, StartError};
-use crate::config::{BoundAddresses, Config, DEFAULT_LISTENER, KAFKA_PREFIX, WEB_LISTENER};
+use crate::config::{
+    BoundAddresses, Config, DEFAULT_LISTENER, KAFKA_PREFIX, SCHEMA_LISTENER, WEB_LISTENER,
+};
 use crate::env::{Clock, SystemClock, Tasks, random_seed};
 use crate::metrics::Metrics;
 use crate::net::{Certificates, NodeTls, wait_until_set};
 use crate::rpc::{Dialer, GrpcPeerCalls, GrpcPeerStreams, Servers};
 use crate::service::{FaultHook, Provider, Service};
 use crate::traces::Traces;
-use crate::{http, kafka, web};
+use crate::web::{self, Site};
+use crate::{http, kafka};
 
 /// The first readiness polling interval. It backs off, because a check is costly with many
 /// partitions.
@@ -94,7 +97,7 @@ impl std::fmt::Debug for Broker {
 struct Sockets {
     clients: Vec<(String, TcpListener)>,
     kafka: Vec<(String, TcpListener)>,
-    web: Option<TcpListener>,
+    web: Vec<(Site, TcpListener)>,
     internal: TcpListener,
 }
 
@@ -273,9 +276,9 @@ impl Broker {
             let served = kafka::serve(service, name, socket, limits, tls, closing);
             serving.push(self.tasks.spawn(served));
         }
-        if let Some(socket) = sockets.web {
+        for (site, socket) in sockets.web {
             let (service, limits) = (Arc::clone(service), self.servers.limits());
-            let served = web::serve(service, socket, limits, tls.clone(), closing.clone());
+            let served = web::serve(service, site, socket, limits, tls.clone(), closing.clone());
             serving.push(self.tasks.spawn(served));
         }
         let servers = self.servers.clone();
@@ -300,6 +303,11 @@ impl Broker {
     /// The address of the console and the HTTP API, or `None` if they are disabled.
     pub fn web_addr(&self) -> Option<SocketAddr> {
         self.listener_addr(WEB_LISTENER)
+    }
+
+    /// The address of the schema registry's REST API, or `None` if it is disabled.
+    pub fn schema_registry_addr(&self) -> Option<SocketAddr> {
+        self.listener_addr(SCHEMA_LISTENER)
     }
 
     /// Returns the address of the listener for other nodes.
@@ -450,10 +458,10 @@ async fn watch_ready(
 }
 
 /// A listener that is skipped if its default port is in use.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 enum OptionalListener {
     Kafka,
-    Web,
+    Web(Site),
 }
 
 impl Sockets {
@@ -475,24 +483,36 @@ impl Sockets {
             .kafka_listeners()
             .into_iter()
             .map(|listener| (OptionalListener::Kafka, listener));
-        let optional =
-            optional.chain(config.web_listener().map(|listener| (OptionalListener::Web, listener)));
+        let sites =
+            [(Site::Console, config.web_listener()), (Site::Registry, config.schema_listener())];
+        let optional = optional.chain(
+            sites
+                .into_iter()
+                .filter_map(|(site, listener)| Some((OptionalListener::Web(site), listener?))),
+        );
         // Bind explicitly configured addresses first: one may be another listener's default.
         let (last, first): (Vec<_>, Vec<_>) =
             optional.partition(|(_, (.., key))| config.is_optional_listener(key));
-        let (mut kafka, mut web) = (Vec::new(), None);
+        let (mut kafka, mut web) = (Vec::new(), Vec::new());
         for (kind, (name, address, _, key)) in first.into_iter().chain(last) {
             let (bind_key, flag, consequence) = match kind {
                 OptionalListener::Kafka => {
                     ("kafka.listen", "--kafka-listen", "the Kafka listener is disabled")
                 }
-                OptionalListener::Web => {
+                OptionalListener::Web(Site::Console) => {
                     ("web.listen", "--web-listen", "the console and the HTTP API are disabled")
                 }
+                OptionalListener::Web(Site::Registry) => (
+                    "schemas.listen",
+                    "--schema-listen",
+                    "the schema registry's REST API is disabled",
+                ),
             };
             match bind(bind_key, flag, &address).await {
-                Ok(socket) if kind == OptionalListener::Web => web = Some(socket),
-                Ok(socket) => kafka.push((name, socket)),
+                Ok(socket) => match kind {
+                    OptionalListener::Kafka => kafka.push((name, socket)),
+                    OptionalListener::Web(site) => web.push((site, socket)),
+                },
                 // A second local node, or Kafka itself, may hold the default port.
                 Err(why) if config.is_optional_listener(&key) => {
                     tracing::warn!(%why, "{consequence}")
@@ -509,7 +529,7 @@ impl Sockets {
             .iter()
             .chain(&self.kafka)
             .map(|(name, socket)| (name.as_str(), socket))
-            .chain(self.web.iter().map(|socket| (WEB_LISTENER, socket)))
+            .chain(self.web.iter().map(|(site, socket)| (site.listener(), socket)))
             .map(|(name, socket)| Ok((name.to_owned(), socket.local_addr()?)))
             .collect::<io::Result<_>>()?;
         Ok(BoundAddresses { internal: self.internal.local_addr()?, clients })

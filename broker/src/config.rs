@@ -8,6 +8,7 @@ mod credentials;
 mod groups;
 mod keys;
 mod schedules;
+mod schemas;
 mod sources;
 #[cfg(test)]
 mod tests;
@@ -32,7 +33,9 @@ use crate::error::read_advice;
 use addresses::{check_reachable, is_unspecified};
 pub(crate) use addresses::{is_loopback, split_address};
 pub use schedules::SchedulesSection;
-pub use sources::{Command, ConfigCommand, Flags, Invocation};
+pub use schemas::SchemasSection;
+pub(crate) use schemas::{COMPATIBILITY_VALUES, SCHEMA_LISTENER};
+pub use sources::{Command, CommandLine, ConfigCommand, Flags, Invocation};
 pub use transactions::TransactionsSection;
 pub(crate) use web::{ANY_ORIGIN, WEB_LISTENER};
 pub use web::{WebOptions, WebSection};
@@ -410,6 +413,8 @@ pub struct Config {
     pub transactions: TransactionsSection,
     /// Scheduled publishing.
     pub schedules: SchedulesSection,
+    /// The schema registry.
+    pub schemas: SchemasSection,
     /// Limits.
     pub limits: LimitsSection,
     /// `storage.*`: reserved disk space, scrubbing and compaction memory.
@@ -461,13 +466,21 @@ impl Config {
         flags: &Flags,
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, ConfigError> {
-        Self::load_from(flags, environment.into_iter().collect())
+        Self::load_from(sources::collect(flags, environment.into_iter().collect())?)
+    }
+
+    /// Like [`Self::load`], with every flag of the `broker` program.
+    pub fn from_command_line(
+        command_line: &CommandLine,
+        environment: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<Self, ConfigError> {
+        Self::load_from(command_line.collect(environment.into_iter().collect())?)
     }
 
     /// The non-generic part of [`Self::load`], so that it is compiled only once.
-    fn load_from(flags: &Flags, environment: Vec<(String, String)>) -> Result<Self, ConfigError> {
+    fn load_from(assignments: Vec<sources::Assignment>) -> Result<Self, ConfigError> {
         let mut config = Self::default();
-        for assignment in sources::collect(flags, environment)? {
+        for assignment in assignments {
             config.assign(assignment)?;
         }
         config.validate()?;
@@ -484,6 +497,7 @@ impl Config {
         config.listen.http = any_port.to_owned();
         config.kafka.listen = None;
         config.web.listen = None;
+        config.schemas.listen = None;
         config
     }
 
@@ -579,6 +593,7 @@ impl Config {
         let is_default = match key {
             "kafka.listen" => self.kafka.listen.as_deref() == Some(KAFKA_ADDRESS),
             "web.listen" => self.web.listen.as_deref() == Some(web::WEB_ADDRESS),
+            "schemas.listen" => self.schemas.listen.as_deref() == Some(schemas::SCHEMA_ADDRESS),
             _ => false,
         };
         is_default && !self.origins.contains_key(key)
@@ -720,6 +735,7 @@ impl Config {
         all.extend(self.web_listener().into_iter().map(|(_, bind, advertise, key)| {
             (key, bind, Some("web.advertise".to_owned()), advertise)
         }));
+        all.extend(self.schema_listener().map(|(_, bind, _, key)| (key, bind, None, None)));
         all
     }
 

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use highwater_broker::config::{Command, Config, ConfigCommand, Invocation};
+use highwater_broker::config::{Command, CommandLine, Config, ConfigCommand};
 use highwater_broker::{Broker, StartError, certificate_warnings, open_files, service_manager};
 use highwater_proto::escape;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -31,15 +31,15 @@ const EXIT_CONFIG: u8 = 2;
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
-    let invocation = Invocation::parse();
+    let command_line = CommandLine::parse();
     // Skip non-Unicode variables, which cannot be configuration keys.
     let environment = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let config = match Config::load(&invocation.flags, environment) {
+    let config = match Config::from_command_line(&command_line, environment) {
         Ok(config) => config,
         Err(error) => return exit_with_error(EXIT_CONFIG, &error.to_string()),
     };
-    match invocation.command {
+    match command_line.invocation.command {
         Some(Command::Config { command: ConfigCommand::Check }) => check(&config),
         Some(Command::Config { command: ConfigCommand::Print }) => print(&config),
         None => run(config),
@@ -180,6 +180,9 @@ fn ready_line(broker: &Broker, config: &Config) -> String {
     ];
     if let Some(bound) = broker.kafka_addr() {
         parts.push(format!("Kafka on {}", describe(bound, config.kafka.advertise.as_deref())));
+    }
+    if let Some(bound) = broker.schema_registry_addr() {
+        parts.push(format!("schema registry on {bound}"));
     }
     parts.push(format!("http on {}", broker.http_addr()));
     if let Some(bound) = broker.web_addr() {

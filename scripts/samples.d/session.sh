@@ -39,7 +39,7 @@ stop_background() {
 start_node() {
     local host=127.0.0.1$1
     broker --data-dir "data-$1" --listen "$host:7420" --internal-listen "$host:7421" \
-        --http-listen "$host:7422" --kafka-listen off --web-listen off \
+        --http-listen "$host:7422" --kafka-listen off --web-listen off --schema-listen off \
         --seeds 127.0.0.11:7421,127.0.0.12:7421,127.0.0.13:7421 >>"node$1.log" 2>&1 &
     node_pids[$1]=$!
 }

@@ -9,14 +9,15 @@ use std::path::PathBuf;
 
 use highwater_proto::quantity::Quantity;
 use highwater_proto::typed;
+use highwater_proto::v1::CompatibilityLevel;
 use litemap::LiteMap;
 
 use super::{
     AuthSection, ClusterSection, Config, GroupsSection, InternalTlsSection, KAFKA_ADDRESS,
     KafkaSection, LimitsSection, ListenSection, LogFormat, LogSection, MetricsSection,
     NamedListener, NodeSection, OidcOptions, OidcSection, RaftSection, SchedulesSection,
-    StorageSection, TlsSection, TopicsSection, TracesSection, TransactionsSection, WebOptions,
-    WebSection, traces, web,
+    SchemasSection, StorageSection, TlsSection, TopicsSection, TracesSection, TransactionsSection,
+    WebOptions, WebSection, schemas, traces, web,
 };
 use crate::cluster::ConfirmationPolicy;
 use crate::metrics::SERIES_MAX;
@@ -238,6 +239,25 @@ pub(super) const KEYS: &[Key] = &[
         get: |config| config.web_options.origins.join(","),
     },
     switch!("web.allow_changes", web_options.allow_changes),
+    Key {
+        name: "schemas.listen",
+        values: "HOST:PORT, or off",
+        set: |config, text| {
+            config.schemas.listen = parse_listen(text);
+            Ok(())
+        },
+        get: |config| show_listen(&config.schemas.listen),
+    },
+    Key {
+        name: "schemas.compatibility",
+        values: schemas::COMPATIBILITY_VALUES,
+        set: |config, text| {
+            config.schemas.compatibility = CompatibilityLevel::from_name(text.trim())
+                .ok_or_else(|| format!("expected {}", schemas::COMPATIBILITY_VALUES))?;
+            Ok(())
+        },
+        get: |config| config.schemas.compatibility.name().to_owned(),
+    },
     Key {
         name: "auth.initial",
         values: "open or on",
@@ -498,6 +518,7 @@ pub(super) fn defaults() -> Config {
         },
         transactions: TransactionsSection::default(),
         schedules: SchedulesSection::default(),
+        schemas: SchemasSection::default(),
         storage: StorageSection {
             reserve_bytes: 16 << 20,
             scrub_bytes_per_s: 4 << 20,

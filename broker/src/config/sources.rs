@@ -36,6 +36,34 @@ pub struct Invocation {
     pub flags: Flags,
 }
 
+/// The command line of the `broker` program: an [`Invocation`], and the flags that [`Flags`] does
+/// not have.
+#[derive(Debug, clap::Parser)]
+#[command(name = "broker", version, long_about = None)]
+#[command(about = "Highwater's broker: one node of an event streaming cluster")]
+#[non_exhaustive]
+pub struct CommandLine {
+    /// The subcommand and most flags.
+    #[command(flatten)]
+    pub invocation: Invocation,
+    /// Bind address for the schema registry's REST API, or off (schemas.listen) [default:
+    /// 127.0.0.1:8081]
+    #[arg(long, global = true, value_name = "HOST:PORT")]
+    pub schema_listen: Option<String>,
+}
+
+impl CommandLine {
+    /// Collects all assignments, in ascending precedence.
+    pub(super) fn collect(
+        &self,
+        environment: Vec<(String, String)>,
+    ) -> Result<Vec<Assignment>, ConfigError> {
+        let mut all = collect(&self.invocation.flags, environment)?;
+        all.extend(from_flag(("schemas.listen", "--schema-listen", &self.schema_listen)));
+        Ok(all)
+    }
+}
+
 /// Subcommands that do not start the broker.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
@@ -98,7 +126,7 @@ pub struct Flags {
     #[arg(long, global = true, value_name = "HOST:PORT")]
     pub web_listen: Option<String>,
     /// Sets any configuration key; may be repeated
-    #[arg(long = "set", global = true, value_name = "KEY=VALUE")]
+    #[arg(long = "set", global = true, value_name = "KEY=VALUE", display_order = 100)]
     pub set: Vec<String>,
 }
 
@@ -144,11 +172,13 @@ fn from_flags(flags: &Flags) -> Result<Vec<Assignment>, ConfigError> {
         };
         all.push(Assignment { key: key.trim().to_owned(), value: value.to_owned(), origin });
     }
-    all.extend(named.into_iter().filter_map(|(key, flag, value)| {
-        let value = value.clone()?;
-        Some(Assignment { key: key.to_owned(), value, origin: Origin::Flag(flag.to_owned()) })
-    }));
+    all.extend(named.into_iter().filter_map(from_flag));
     Ok(all)
+}
+
+fn from_flag((key, flag, value): (&str, &str, &Option<String>)) -> Option<Assignment> {
+    let value = value.clone()?;
+    Some(Assignment { key: key.to_owned(), value, origin: Origin::Flag(flag.to_owned()) })
 }
 
 fn from_environment(environment: Vec<(String, String)>) -> Result<Vec<Assignment>, ConfigError> {

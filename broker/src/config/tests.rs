@@ -443,6 +443,25 @@ fn only_default_listeners_are_optional() {
 }
 
 #[test]
+fn schema_listener_is_optional_only_at_its_default_address() {
+    let load = |arguments: &[&str]| {
+        let command_line: CommandLine =
+            clap::Parser::parse_from([&["broker"][..], arguments].concat());
+        Config::from_command_line(&command_line, [])
+    };
+    assert!(load(&[]).unwrap().is_optional_listener("schemas.listen"));
+    assert_eq!(Config::in_process("data").schemas.listen, None);
+    assert_eq!(load(&["config", "print", "--schema-listen=off"]).unwrap().schemas.listen, None);
+    let explicit = load(&["--schema-listen=127.0.0.1:8081", "--set=schemas.listen=off"]).unwrap();
+    assert_eq!(explicit.schemas.listen.as_deref(), Some("127.0.0.1:8081"));
+    assert!(!explicit.is_optional_listener("schemas.listen"));
+    let taken = load(&["--schema-listen=127.0.0.1:7420"]).unwrap_err().to_string();
+    assert_eq!(taken, "schemas.listen: 127.0.0.1:7420 is already used by listen.client");
+    let warnings = load(&["--schema-listen=0.0.0.0:8081"]).unwrap().warnings();
+    assert!(warnings[0].starts_with("schemas.listen = 0.0.0.0:8081 is reachable"), "{warnings:?}");
+}
+
+#[test]
 fn exposed_console_is_detected() {
     let exposed = |set: &[&str]| load_set(set).unwrap().is_web_exposed();
     assert!(!exposed(&[]) && !exposed(&["web.listen=off"]) && !exposed(&["web.listen=[::1]:1"]));

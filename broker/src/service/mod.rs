@@ -288,7 +288,7 @@ impl Service {
             tasks.clone(),
             Arc::clone(&metrics),
             SchemaOptions {
-                compatibility: v1::CompatibilityLevel::Backward,
+                compatibility: config.schemas.compatibility,
                 replication_factor: config.groups.offsets_replication_factor,
             },
         );

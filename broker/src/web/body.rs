@@ -105,12 +105,7 @@ impl Web {
         body: Body,
     ) -> Result<T, HttpError> {
         let body = self.decode_body(EncodedBody::new(headers, body)?, None).await?;
-        let json = without_bom(&body.bytes);
-        // Serde would also read a struct's fields from an array.
-        if !json.trim_ascii_start().starts_with(b"{") {
-            return Err(HttpError::invalid("body", "must be a JSON object"));
-        }
-        serde_json::from_slice(json).map_err(|it| HttpError::invalid("body", it.to_string()))
+        parse_object(without_bom(&body.bytes))
     }
 
     /// Reads and decompresses a body. The size limit applies before and after decompression; for a
@@ -191,6 +186,15 @@ impl Web {
         };
         self.service.run_blocking("decompressing a body", decompress).await
     }
+}
+
+/// Parses a body that is one JSON object.
+pub(super) fn parse_object<T: DeserializeOwned>(json: &[u8]) -> Result<T, HttpError> {
+    // Serde would also read a struct's fields from an array.
+    if !json.trim_ascii_start().starts_with(b"{") {
+        return Err(HttpError::invalid("body", "must be a JSON object"));
+    }
+    serde_json::from_slice(json).map_err(|it| HttpError::invalid("body", it.to_string()))
 }
 
 fn too_large(what: &'static str, bytes: usize, bytes_max: usize) -> BrokerError {

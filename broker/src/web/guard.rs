@@ -15,9 +15,9 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use super::Web;
 use super::cors::{self, CrossOrigin};
 use super::http_error::HttpError;
+use super::{Site, Web, schemas};
 
 /// The security headers on every response. Pages load resources and scripts only from this origin.
 const HEADERS: [(HeaderName, &str); 7] = [
@@ -37,23 +37,29 @@ const HEADERS: [(HeaderName, &str); 7] = [
 /// The host names that this node accepts in requests.
 pub(super) struct Hosts {
     names: Vec<String>,
+    accepts_any_address: bool,
 }
 
 impl Hosts {
     /// Accepts `names`, which must be lowercase, and the loopback names and addresses.
     pub(super) fn new(names: Vec<String>) -> Self {
-        Self { names }
+        Self { names, accepts_any_address: false }
+    }
+
+    /// Also accepts every IP address. DNS rebinding needs a name, so it remains impossible.
+    pub(super) fn with_any_address(self) -> Self {
+        Self { accepts_any_address: true, ..self }
     }
 
     fn accepts(&self, authority: &str) -> bool {
         let Ok(authority) = authority.parse::<Authority>() else { return false };
         let host = authority.host().trim_start_matches('[').trim_end_matches([']', '.']);
         let host = host.to_ascii_lowercase();
-        let is_loopback = match host.parse::<IpAddr>() {
-            Ok(address) => address.is_loopback(),
+        let is_implicit = match host.parse::<IpAddr>() {
+            Ok(address) => self.accepts_any_address || address.is_loopback(),
             Err(_) => host == "localhost" || host.ends_with(".localhost"),
         };
-        is_loopback || self.names.contains(&host)
+        is_implicit || self.names.contains(&host)
     }
 
     /// Rejects a request for an unknown host name.
@@ -101,16 +107,19 @@ fn check_site(method: &Method, headers: &HeaderMap) -> Result<(), HttpError> {
 }
 
 fn foreign_origin() -> HttpError {
-    let detail = "cross-site requests are not allowed. To let a site call the API, add it to \
-                  web.origins; behind a proxy, forward the Host header with its port";
+    let detail = "cross-site requests are not allowed. To let a site call the API under /v1, add \
+                  it to web.origins; behind a proxy, forward the Host header with its port";
     HttpError::new(StatusCode::FORBIDDEN, "FOREIGN_ORIGIN", detail)
 }
 
 /// Checks a request, runs its handler, renders any error and adds the security headers.
 pub(super) async fn guard(State(web): State<Arc<Web>>, request: Request, next: Next) -> Response {
     let started = web.service.clock.monotonic();
-    let name = metric_label(request.method(), request.uri().path());
-    let is_api = name != CONSOLE;
+    let name = match web.site {
+        Site::Console => metric_label(request.method(), request.uri().path()),
+        Site::Registry => schemas::metric_label(request.method(), request.uri().path()),
+    };
+    let is_api = web.site == Site::Console && name != CONSOLE;
     let (method, headers) = (request.method(), request.headers());
     let cross_origin = CrossOrigin::of(&web.service.config, headers).filter(|_| is_api);
     let is_preflight = is_api && cors::is_preflight(method, headers);
@@ -127,7 +136,11 @@ pub(super) async fn guard(State(web): State<Arc<Web>>, request: Request, next: N
         (Err(error), _) => error.into_response(),
     };
     if let Some(error) = response.extensions_mut().remove::<HttpError>() {
-        let rendered = if is_api { error.as_problem() } else { web.error_page(&error) };
+        let rendered = match web.site {
+            Site::Registry => schemas::render_error(&error),
+            Site::Console if is_api => error.as_problem(),
+            Site::Console => web.error_page(&error),
+        };
         let (head, _) = response.into_parts();
         response = rendered;
         for name in [header::ALLOW, header::RETRY_AFTER, header::WWW_AUTHENTICATE] {
@@ -214,6 +227,9 @@ mod tests {
         {
             assert!(!hosts.accepts(other), "{other}");
         }
+        let hosts = hosts.with_any_address();
+        assert!(hosts.accepts("10.0.0.1:8081") && hosts.accepts("[fd00::2]"));
+        assert!(!hosts.accepts("10.0.0.1.example.org"));
     }
 
     #[test]

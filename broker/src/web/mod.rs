@@ -1,4 +1,4 @@
-//! The HTTP/1.1 front end: the web console, and the API under `/v1`.
+//! The HTTP/1.1 front end: the web console, the API under `/v1`, and the schema registry's REST API.
 //!
 //! It translates between HTTP and [`service`](crate::service), which implements the broker's rules
 //! and checks the caller's permissions.
@@ -21,6 +21,7 @@ mod json;
 mod parameters;
 mod positions;
 mod route;
+mod schemas;
 mod serve;
 mod streams;
 mod topic_locks;
@@ -32,7 +33,7 @@ use axum::{Router, middleware};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 
-use crate::config::WEB_LISTENER;
+use crate::config::{SCHEMA_LISTENER, WEB_LISTENER};
 use crate::net::{ByteBudget, Certificates, ConnectionLimits, accept_clients, serve_each};
 use crate::service::Service;
 use guard::Hosts;
@@ -46,8 +47,28 @@ const STREAMS_MAX: usize = 1_000;
 /// The memory budget for large request bodies. Requests wait when it is used up.
 const BODIES_BYTES_MAX: u64 = 64 << 20;
 
-/// The state shared by all handlers.
+/// What an HTTP listener serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Site {
+    /// The console and the API under `/v1`.
+    Console,
+    /// The schema registry's REST API.
+    Registry,
+}
+
+impl Site {
+    /// Returns the name of the site's listener.
+    pub(crate) fn listener(self) -> &'static str {
+        match self {
+            Self::Console => WEB_LISTENER,
+            Self::Registry => SCHEMA_LISTENER,
+        }
+    }
+}
+
+/// The state shared by all handlers of one listener.
 struct Web {
+    site: Site,
     service: Arc<Service>,
     hosts: Hosts,
     streams: Arc<Semaphore>,
@@ -61,17 +82,23 @@ struct Web {
     is_exposed: bool,
 }
 
-/// Serves the web listener until `closing` is set.
+/// Serves a site until `closing` is set.
 pub(crate) async fn serve(
     service: Arc<Service>,
+    site: Site,
     socket: TcpListener,
     limits: Arc<ConnectionLimits>,
     certificates: Certificates,
     closing: watch::Receiver<bool>,
 ) {
-    let tls = certificates.clients.filter(|_| !service.config.is_plain(WEB_LISTENER));
+    let tls = certificates.clients.filter(|_| !service.config.is_plain(site.listener()));
+    let hosts = match site {
+        Site::Console => Hosts::new(service.config.web_hosts()),
+        Site::Registry => Hosts::new(service.config.schema_hosts()).with_any_address(),
+    };
     let web = Arc::new(Web {
-        hosts: Hosts::new(service.config.web_hosts()),
+        site,
+        hosts,
         streams: Arc::new(Semaphore::new(STREAMS_MAX)),
         bodies: ByteBudget::new(BODIES_BYTES_MAX),
         closing: closing.clone(),
@@ -82,7 +109,10 @@ pub(crate) async fn serve(
         service,
     });
     let sockets = accept_clients(socket, limits, tls, serve::HTTP1);
-    let router = router(Arc::clone(&web));
+    let router = match site {
+        Site::Console => router(web),
+        Site::Registry => schemas::router(web),
+    };
     let serve = |(connection, socket)| {
         serve_http1(socket, Some(connection), router.clone(), closing.clone())
     };

@@ -11,6 +11,7 @@ mod origins;
 mod partitions;
 mod queues;
 mod schedules;
+mod schemas;
 mod traces;
 
 use std::net::SocketAddr;

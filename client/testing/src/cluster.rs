@@ -83,6 +83,7 @@ impl ClusterBuilder {
             config.groups.offsets_partitions = 1;
             config.transactions.partitions = 1;
             config.schedules.partitions = 1;
+            config.schemas.listen = Some("127.0.0.1:0".to_owned());
             if let Some(seed) = seeds.get(index) {
                 config.raft.tick_ms = TICK_CLUSTER_MS;
                 config.listen.internal = seed.clone();
@@ -158,6 +159,21 @@ impl Cluster {
         let addresses: Vec<String> =
             self.nodes.iter().map(|node| node.address.to_string()).collect();
         addresses.join(",")
+    }
+
+    /// Returns the URL of the first broker's schema registry, for Confluent-compatible clients.
+    /// Registering a schema requires this crate's `schemas` feature.
+    pub fn schema_registry_url(&self) -> String {
+        self.schema_registry_url_of(0)
+    }
+
+    /// Returns the URL of the schema registry on one broker. [`Faults`] do not affect it.
+    ///
+    /// # Panics
+    ///
+    /// If there is no broker with this index.
+    pub fn schema_registry_url_of(&self, index: usize) -> String {
+        self.node(index).registry_url.clone()
     }
 
     /// Connects a new client to the cluster.

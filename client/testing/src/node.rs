@@ -43,8 +43,12 @@ pub(crate) struct Node {
     process: tokio::sync::Mutex<Option<Process>>,
     /// The address of the broker's client listener, while the broker runs.
     listening: watch::Sender<Option<SocketAddr>>,
+    /// The address of the schema registry's listener, while the broker runs.
+    registry_listening: watch::Sender<Option<SocketAddr>>,
     pub(crate) address: SocketAddr,
+    pub(crate) registry_url: String,
     pub(crate) faults: Faults,
+    registry_faults: Faults,
     /// Declared last, so that the directory is deleted after the process is dropped.
     dir: TempDir,
 }
@@ -69,8 +73,24 @@ impl Node {
             faults::open(runtime, upstream).await.expect("the loopback interface has a free port");
         // Advertise the proxy, so that all client traffic goes through it.
         config.listen.advertise = Some(address.to_string());
-        let process = tokio::sync::Mutex::new(None);
-        Self { config, clock, injected_errors, process, listening, address, faults, dir }
+        // A second proxy keeps the registry's URL the same across restarts.
+        let (registry_listening, upstream) = watch::channel(None);
+        let (registry, registry_faults) =
+            faults::open(runtime, upstream).await.expect("the loopback interface has a free port");
+        let scheme = if config.tls.cert_file.is_some() { "https" } else { "http" };
+        Self {
+            config,
+            clock,
+            injected_errors,
+            process: tokio::sync::Mutex::new(None),
+            listening,
+            registry_listening,
+            address,
+            registry_url: format!("{scheme}://{registry}"),
+            faults,
+            registry_faults,
+            dir,
+        }
     }
 
     /// Starts the broker unless it is already running.
@@ -100,6 +120,7 @@ impl Node {
             Err(error) => panic!("the broker did not start: {error}"),
         };
         self.listening.send_replace(Some(broker.client_addr()));
+        self.registry_listening.send_replace(broker.schema_registry_addr());
         *process = Some(Process { broker, runtime: Some(runtime) });
     }
 
@@ -121,6 +142,7 @@ impl Node {
             soon("stopping a broker", process.broker.stop()).await;
             process.shut_down_runtime();
             self.listening.send_replace(None);
+            self.registry_listening.send_replace(None);
         }
     }
 
@@ -142,8 +164,10 @@ impl Node {
         let mut slot = self.process.lock().await;
         let Some(mut process) = slot.take() else { return };
         self.listening.send_replace(None);
+        self.registry_listening.send_replace(None);
         // A real kill would also close the connections that the proxy holds open.
         self.faults.cut();
+        self.registry_faults.cut();
         process.shut_down_runtime();
         // Leftover threads would write to the same files as the restarted broker.
         let ending = tokio::task::spawn_blocking(move || process.broker.abandon());

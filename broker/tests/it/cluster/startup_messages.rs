@@ -17,13 +17,14 @@ async fn startup_log(flags: &[String]) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn startup_shows_bound_and_advertised_addresses() {
-    let kafka = free_address();
+    let (kafka, registry) = (free_address(), free_address());
     let flags = [
         "--advertise=grpc.example:1".to_owned(),
         format!("--kafka-listen={kafka}"),
         "--set=kafka.advertise=kafka.example:2".to_owned(),
         format!("--web-listen={}", free_address()),
         "--set=web.advertise=web.example:3".to_owned(),
+        format!("--schema-listen={registry}"),
     ];
     let log = startup_log(&flags).await;
     for expected in [
@@ -31,6 +32,7 @@ async fn startup_shows_bound_and_advertised_addresses() {
         &format!(
             "(advertised as grpc.example:1), Kafka on {kafka} (advertised as kafka.example:2)"
         ),
+        &format!("schema registry on {registry}"),
         "console on http://web.example:3",
     ] {
         assert!(log.contains(expected), "{expected}: {log}");

@@ -1,0 +1,35 @@
+//! The routes that find a schema by the ID or GUID that an event carries.
+
+use axum::Json;
+use highwater_proto::v1;
+use highwater_proto::v1::schema_service_get_schema_request::Key;
+use serde_json::{Value, json};
+
+use super::request::{Call, DEFAULT_CONTEXT};
+use super::views::{SchemaView, VersionView};
+use crate::web::http_error::HttpError;
+
+/// Ignores the parameter `subject`, which clients send to select a context.
+async fn find(call: &Call) -> Result<SchemaView, HttpError> {
+    let key = match call.segment("guid") {
+        Some(guid) => Key::Guid(guid.to_owned()),
+        None => Key::Id(call.id()?),
+    };
+    let request =
+        v1::SchemaServiceGetSchemaRequest { key: Some(key), serialized: call.is_serialized() };
+    let found = call.web.service.get_schema(&call.principal, request).await?;
+    Ok(VersionView::from(found.version.unwrap_or_default()).schema)
+}
+
+pub(super) async fn schema(call: Call) -> Result<Json<SchemaView>, HttpError> {
+    find(&call).await.map(Json)
+}
+
+pub(super) async fn text(call: Call) -> Result<String, HttpError> {
+    Ok(find(&call).await?.schema)
+}
+
+pub(super) async fn ids_of_guid(call: Call) -> Result<Json<Value>, HttpError> {
+    let id = find(&call).await?.id;
+    Ok(Json(json!([{"context": DEFAULT_CONTEXT, "id": id}])))
+}

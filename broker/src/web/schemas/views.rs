@@ -1,0 +1,57 @@
+//! The JSON forms of schemas and versions.
+
+use highwater_proto::v1;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+/// A schema that another schema uses.
+#[derive(Deserialize, Serialize)]
+pub(super) struct Reference {
+    pub(super) name: String,
+    pub(super) subject: String,
+    pub(super) version: i32,
+}
+
+/// A schema, independent of any subject.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct SchemaView {
+    pub(super) id: i32,
+    guid: String,
+    schema_type: &'static str,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    references: Vec<Reference>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    metadata: Option<Box<RawValue>>,
+    pub(super) schema: String,
+}
+
+/// A schema as one version of a subject.
+#[derive(Serialize)]
+pub(super) struct VersionView {
+    subject: String,
+    pub(super) version: i32,
+    #[serde(flatten)]
+    pub(super) schema: SchemaView,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    deleted: bool,
+}
+
+impl From<v1::SchemaVersion> for VersionView {
+    fn from(found: v1::SchemaVersion) -> Self {
+        let v1::SchemaVersion { subject, version, id, guid, definition, is_deleted } = found;
+        let definition = definition.unwrap_or_default();
+        let schema_type = definition.r#type().name();
+        let to_view =
+            |v1::SchemaReference { name, subject, version }| Reference { name, subject, version };
+        let schema = SchemaView {
+            id,
+            guid,
+            schema_type,
+            references: definition.references.into_iter().map(to_view).collect(),
+            metadata: RawValue::from_string(definition.metadata).ok(),
+            schema: definition.text,
+        };
+        Self { subject, version, schema, deleted: is_deleted }
+    }
+}

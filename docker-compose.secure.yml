@@ -7,6 +7,7 @@
 #   (umask 077; docker compose exec -T node1 broker-cli user key add ada >ada.key)
 #   broker-cli --server https://localhost:7420 --ca-file certs/clients-ca.pem --api-key-file ada.key cluster health
 #   curl --cacert certs/clients-ca.pem --oauth2-bearer "$(cat ada.key)" https://localhost:7424/v1/topics
+#   curl --cacert certs/clients-ca.pem --oauth2-bearer "$(cat ada.key)" https://localhost:8081/subjects
 #
 # ada.key is an administrator's credential: only you can read it, and .gitignore keeps it out of commits.
 # This file uses separate volumes, because `auth.initial` applies only to a new cluster.

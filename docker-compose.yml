@@ -5,6 +5,7 @@
 #   console and HTTP API   http://localhost:7424, :7434, :7444               http://node1:7424, node2, node3
 #   clients                localhost:7420,localhost:7430,localhost:7440      node1:7423,node2:7423,node3:7423
 #   Kafka clients          localhost:19092,localhost:29092,localhost:39092   node1:9093,node2:9093,node3:9093
+#   schema registry        http://localhost:8081, :8091, :8101               http://node1:8081, node2, node3
 #   health and metrics     http://localhost:7422/readyz, :7432, :7442        http://node1:7422/metrics
 #
 #   docker compose exec node2 broker-cli topic list    the CLI, without installing it
@@ -43,6 +44,7 @@ x-environment: &environment
   HIGHWATER__KAFKA__LISTEN: 0.0.0.0:9092
   HIGHWATER__KAFKA__LISTENERS__NETWORK__BIND: 0.0.0.0:9093
   HIGHWATER__WEB__LISTEN: 0.0.0.0:7424
+  HIGHWATER__SCHEMAS__LISTEN: 0.0.0.0:8081
   HIGHWATER__WEB__HOSTS: node1,node2,node3
   # The console needs no login here, so only this machine and the other containers may reach it.
   HIGHWATER__WEB__ALLOW_CHANGES: "true"
@@ -80,7 +82,12 @@ services:
       HIGHWATER__KAFKA__ADVERTISE: localhost:19092
       HIGHWATER__KAFKA__LISTENERS__NETWORK__ADVERTISE: node1:9093
       HIGHWATER__WEB__ADVERTISE: localhost:7424
-    ports: ["127.0.0.1:7420:7420", "127.0.0.1:7422:7422", "127.0.0.1:7424:7424", "127.0.0.1:19092:9092"]
+    ports:
+      - "127.0.0.1:7420:7420"
+      - "127.0.0.1:7422:7422"
+      - "127.0.0.1:7424:7424"
+      - "127.0.0.1:${HIGHWATER_SCHEMA_PORT:-8081}:8081"
+      - "127.0.0.1:19092:9092"
     volumes: ["node1:/var/lib/highwater"]
 
   node2:
@@ -95,7 +102,12 @@ services:
       HIGHWATER__KAFKA__ADVERTISE: localhost:29092
       HIGHWATER__KAFKA__LISTENERS__NETWORK__ADVERTISE: node2:9093
       HIGHWATER__WEB__ADVERTISE: localhost:7434
-    ports: ["127.0.0.1:7430:7420", "127.0.0.1:7432:7422", "127.0.0.1:7434:7424", "127.0.0.1:29092:9092"]
+    ports:
+      - "127.0.0.1:7430:7420"
+      - "127.0.0.1:7432:7422"
+      - "127.0.0.1:7434:7424"
+      - "127.0.0.1:8091:8081"
+      - "127.0.0.1:29092:9092"
     volumes: ["node2:/var/lib/highwater"]
 
   node3:
@@ -110,7 +122,12 @@ services:
       HIGHWATER__KAFKA__ADVERTISE: localhost:39092
       HIGHWATER__KAFKA__LISTENERS__NETWORK__ADVERTISE: node3:9093
       HIGHWATER__WEB__ADVERTISE: localhost:7444
-    ports: ["127.0.0.1:7440:7420", "127.0.0.1:7442:7422", "127.0.0.1:7444:7424", "127.0.0.1:39092:9092"]
+    ports:
+      - "127.0.0.1:7440:7420"
+      - "127.0.0.1:7442:7422"
+      - "127.0.0.1:7444:7424"
+      - "127.0.0.1:8101:8081"
+      - "127.0.0.1:39092:9092"
     volumes: ["node3:/var/lib/highwater"]
 
   # Each service has its own store and communicates with the others only through events.

@@ -48,6 +48,7 @@ VALUES = {
     },
     "console behind an ingress": {"web": {"allowChanges": True, "hosts": ["console.example.org"]}},
     "without a console": {"web": {"enabled": False}},
+    "without a schema registry": {"schemas": {"enabled": False}},
     "IPv6": {"config": {"listen.client": "[::]:7420", "listen.internal": "[::]:7421", "web.listen": "[::]:7424", "node.rack": "a"}},
     "overridden with false": {"web": {"allowChanges": True}, "config": {"web.allow_changes": False}},
     "configured": {
@@ -220,11 +221,18 @@ def the_console_accepts_the_names_of_its_services(chart: Chart) -> None:
         assert any(it["port"] == 7424 for it in chart.one("Service", name)["spec"]["ports"]) == web["enabled"]
     if not web["enabled"]:
         assert environment["HIGHWATER__WEB__LISTEN"] == "off"
-        return
     suffixes = ("", ".events", ".events.svc", ".events.svc.cluster.local")
     expected = [name + suffix for name in ("highwater", "highwater-1.highwater-nodes") for suffix in suffixes]
     assert environment["HIGHWATER__WEB__HOSTS"].split(",") == expected + web["hosts"]
     assert ("HIGHWATER__WEB__ALLOW_CHANGES" in environment) == web["allowChanges"]
+
+
+def the_schema_registry_is_published_if_enabled(chart: Chart) -> None:
+    enabled = chart.values["schemas"]["enabled"]
+    for name in ("highwater", "highwater-nodes"):
+        assert any(it["port"] == 8081 for it in chart.one("Service", name)["spec"]["ports"]) == enabled
+    assert chart.environment("highwater-1")["HIGHWATER__SCHEMAS__LISTEN"] == ("0.0.0.0:8081" if enabled else "off")
+    assert ("highwater.events.svc:8081" in chart.notes) == enabled
 
 
 def the_notes_name_what_a_certificate_must_cover(chart: Chart) -> None:
@@ -246,13 +254,14 @@ RULES = [
     extra_volumes_are_mounted,
     no_variable_is_named_twice,
     the_console_accepts_the_names_of_its_services,
+    the_schema_registry_is_published_if_enabled,
     the_notes_name_what_a_certificate_must_cover,
 ]
 
 
 def on_this_machine(value, pod, first_port):
     """Pods have addresses of their own; here each has ten ports, in the order that scripts/lib.sh gives them."""
-    places = {7420: 0, 7421: 1, 7422: 2, 9092: 3, 7424: 4}
+    places = {7420: 0, 7421: 1, 7422: 2, 9092: 3, 7424: 4, 8081: 5}
     value = re.sub(r"0\.0\.0\.0:(\d+)", lambda it: f"127.0.0.1:{first_port + 10 * pod + places[int(it[1])]}", value)
     local = lambda it: f"127.0.0.1:{first_port + 10 * int(it[1]) + places[int(it[2])]}"
     return re.sub(r"highwater-(\d+)\.highwater-nodes\.events\.svc:(\d+)", local, value)

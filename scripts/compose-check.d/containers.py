@@ -5,6 +5,7 @@ variable on each line), NAME.ports (host address, host port and container port) 
 (one argument on each line).
 """
 
+import re
 import sys
 from pathlib import Path
 from typing import Any
@@ -37,7 +38,7 @@ def write(path: Path, environment: dict[str, str], ports: list[str], health: lis
     assert all(port.startswith("127.0.0.1:") for port in ports), "ports must be published on loopback"
     files = {
         ".env": [f"{name}={value}" for name, value in environment.items()],
-        ".ports": [port.replace(":", " ") for port in ports],
+        ".ports": [re.sub(r"\$\{\w+:-(\d+)\}", r"\1", port).replace(":", " ") for port in ports],
         ".health": health,
     }
     for suffix, lines in files.items():
@@ -54,7 +55,7 @@ def main(root: Path, out: Path) -> None:
         write(out / f"plain-{name}", environment, node["ports"], health)
         write(out / f"secure-{name}", environment | overrides["environment"], node["ports"], health)
     # As with `docker run -p` and ports that differ from the advertised ones.
-    write(out / "image-node1", image, ["127.0.0.1:17420:7420", "127.0.0.1:17424:7424"], health)
+    write(out / "image-node1", image, ["127.0.0.1:17420:7420", "127.0.0.1:17424:7424", "127.0.0.1:18081:8081"], health)
 
 
 if __name__ == "__main__":

@@ -88,7 +88,8 @@ curl() { command curl --silent --show-error --fail-with-body --max-time 60 "$@";
 # Runs curl in a neighbouring container, which resolves the name of the node $1.
 from_neighbour() {
     [ -e /run/netns/node9 ] || plug_in node9
-    in_network node9 curl --silent --show-error --fail-with-body --resolve "$1:7424:$(address "$1")" "${@:2}"
+    in_network node9 curl --silent --show-error --fail-with-body \
+        --resolve "$1:7424:$(address "$1")" --resolve "$1:8081:$(address "$1")" "${@:2}"
 }
 
 # Runs a command, whose output must contain $1.
@@ -117,6 +118,10 @@ check_cli_in_containers() {
     prints node1 in_container node2 broker-cli --timeout 60s consume spread --group billing -n 1
 }
 
+register_schema() {
+    retry prints '"id":1' curl --json '{"schema": "\"string\""}' "$1/subjects/greetings-value/versions"
+}
+
 plain() {
     local n
     start node{1,2,3}
@@ -125,7 +130,10 @@ plain() {
     prints '{"order": 2}' readme 'docker compose exec'
     check_cli_in_containers
     prints node3 broker-cli --server localhost:7430 --timeout 60s consume spread
+    register_schema http://localhost:8081
     for n in 1 2 3; do
+        prints string curl "http://localhost:$((8071 + 10 * n))/schemas/ids/1"
+        prints string from_neighbour "node$n" "http://node$n:8081/schemas/ids/1"
         retry prints orders curl "http://localhost:$((7414 + 10 * n))/topics"
         prints orders from_neighbour "node$n" "http://node$n:7424/topics"
         curl "http://localhost:$((7412 + 10 * n))/readyz" >/dev/null
@@ -152,6 +160,7 @@ secure() {
     for n in 1 2 3; do
         retry prints spread from_neighbour "node$n" --cacert certs/clients-ca.pem --oauth2-bearer "$(cat ada.key)" "https://node$n:7424/v1/topics"
         prints 401 command curl --silent --output /dev/null --write-out '%{http_code}' --cacert certs/clients-ca.pem "https://localhost:$((7414 + 10 * n))/v1/topics"
+        prints 401 command curl --silent --output /dev/null --write-out '%{http_code}' --cacert certs/clients-ca.pem "https://localhost:$((8071 + 10 * n))/subjects"
     done
 }
 
@@ -164,6 +173,7 @@ image() {
     "${cli[@]}" cluster health --wait >/dev/null
     prints orders curl http://localhost:17424/topics
     curl --json 1 http://localhost:17424/v1/topics/orders/events >/dev/null
+    register_schema http://localhost:18081
     # Exposed without authentication, so read-only.
     prints 403 command curl --silent --output /dev/null --write-out '%{http_code}' --request DELETE http://localhost:17424/v1/topics/orders
 }

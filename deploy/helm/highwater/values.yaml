@@ -41,7 +41,12 @@ web:
   # Lets the console make changes without authentication, for everyone who can reach the port.
   allowChanges: false
   # Host names to accept besides localhost and those of the Services, such as that of an Ingress.
+  # They apply to the schema registry too.
   hosts: []
+
+# The schema registry's REST API, on port 8081.
+schemas:
+  enabled: true
 
 # TLS for client connections: a Secret of type kubernetes.io/tls. Its certificate must cover
 # NAME.NAMESPACE.svc and *.NAME-nodes.NAMESPACE.svc. NAME is RELEASE-highwater, or RELEASE if that

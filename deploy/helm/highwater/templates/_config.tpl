@@ -19,10 +19,8 @@ kafka.advertise: {{ $pod }}:9092
 kafka.listen: "off"
 {{- end }}
 
-{{- if include "highwater.webEnabled" . }}
 {{- $web := .Values.web | default dict }}
-web.listen: 0.0.0.0:7424
-web.advertise: {{ $pod }}:7424
+{{- if or (include "highwater.webEnabled" .) (include "highwater.schemasEnabled" .) }}
 {{- $hosts := list }}
 {{- $name := include "highwater.name" . }}
 {{- range list $name (printf "$(POD_NAME).%s-nodes" $name) }}
@@ -30,11 +28,22 @@ web.advertise: {{ $pod }}:7424
 {{- $hosts = concat $hosts (list . $qualified (print $qualified ".svc") (print $qualified ".svc.cluster.local")) }}
 {{- end }}
 web.hosts: {{ concat $hosts ($web.hosts | default list) | join "," | quote }}
+{{- end }}
+
+{{- if include "highwater.webEnabled" . }}
+web.listen: 0.0.0.0:7424
+web.advertise: {{ $pod }}:7424
 {{- if $web.allowChanges }}
 web.allow_changes: true
 {{- end }}
 {{- else }}
 web.listen: "off"
+{{- end }}
+
+{{- if include "highwater.schemasEnabled" . }}
+schemas.listen: 0.0.0.0:8081
+{{- else }}
+schemas.listen: "off"
 {{- end }}
 
 {{- if .Values.external.enabled }}

@@ -33,6 +33,11 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if dig "enabled" true (.Values.web | default dict) }}true{{ end -}}
 {{- end }}
 
+{{/* Not empty if the schema registry's REST API is served. The value may be missing, as above. */}}
+{{- define "highwater.schemasEnabled" -}}
+{{- if dig "enabled" true (.Values.schemas | default dict) }}true{{ end -}}
+{{- end }}
+
 {{- define "highwater.image" -}}
 {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end }}

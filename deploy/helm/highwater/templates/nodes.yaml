@@ -82,6 +82,9 @@ spec:
             {{- if $web }}
             - {name: web, containerPort: 7424}
             {{- end }}
+            {{- if include "highwater.schemasEnabled" . }}
+            - {name: schemas, containerPort: 8081}
+            {{- end }}
             {{- if $kafka }}
             - {name: kafka, containerPort: 9092}
             {{- end }}

@@ -15,6 +15,9 @@ spec:
     {{- if include "highwater.webEnabled" . }}
     - {name: web, port: 7424, targetPort: web}
     {{- end }}
+    {{- if include "highwater.schemasEnabled" . }}
+    - {name: schemas, port: 8081, targetPort: schemas}
+    {{- end }}
     {{- if .Values.kafka.enabled }}
     - {name: kafka, port: 9092, targetPort: kafka}
     {{- end }}
@@ -31,6 +34,9 @@ spec:
     - {name: clients, port: 7420, targetPort: clients}
     {{- if include "highwater.webEnabled" . }}
     - {name: web, port: 7424, targetPort: web}
+    {{- end }}
+    {{- if include "highwater.schemasEnabled" . }}
+    - {name: schemas, port: 8081, targetPort: schemas}
     {{- end }}
     {{- if .Values.kafka.enabled }}
     - {name: kafka, port: 9092, targetPort: kafka}

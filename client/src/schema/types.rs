@@ -13,7 +13,7 @@ use crate::types::required;
 macro_rules! named_enum {
     (
         $(#[$doc:meta])* $name:ident, $wire:ident, $what:literal {
-            $($(#[$variant_doc:meta])* $variant:ident = $text:literal, $wire_variant:ident;)*
+            $($(#[$variant_doc:meta])* $variant:ident = $wire_variant:ident,)*
         }
     ) => {
         $(#[$doc])*
@@ -30,7 +30,7 @@ macro_rules! named_enum {
             /// Returns the name that the REST API uses, in upper case.
             pub fn as_str(self) -> &'static str {
                 match self {
-                    $(Self::$variant => $text,)*
+                    $(Self::$variant => v1::$wire::$wire_variant.name(),)*
                 }
             }
 
@@ -56,9 +56,9 @@ macro_rules! named_enum {
 
             /// Ignores case, and accepts hyphens for underscores.
             fn from_str(text: &str) -> Result<Self, String> {
-                let name = text.to_ascii_uppercase().replace('-', "_");
-                Self::ALL.iter().copied().find(|value| value.as_str() == name).ok_or_else(|| {
-                    let names = [$($text),*].join(", ");
+                let wire = v1::$wire::from_name(text);
+                wire.and_then(|wire| Self::from_wire(wire.into())).ok_or_else(|| {
+                    let names = [$(Self::$variant.as_str()),*].join(", ");
                     format!("'{}' is not a valid {}: use one of {names}", text.escape_debug(), $what)
                 })
             }
@@ -70,11 +70,11 @@ named_enum! {
     /// The language of a schema.
     SchemaType, SchemaType, "schema type" {
         /// Apache Avro.
-        Avro = "AVRO", Avro;
+        Avro = Avro,
         /// Protocol Buffers.
-        Protobuf = "PROTOBUF", Protobuf;
+        Protobuf = Protobuf,
         /// JSON Schema.
-        Json = "JSON", Json;
+        Json = Json,
     }
 }
 
@@ -82,19 +82,19 @@ named_enum! {
     /// What a new version of a subject must be compatible with.
     Compatibility, CompatibilityLevel, "compatibility level" {
         /// Nothing is checked.
-        None = "NONE", None;
+        None = None,
         /// The new schema can read data written with the latest version.
-        Backward = "BACKWARD", Backward;
+        Backward = Backward,
         /// The new schema can read data written with every version.
-        BackwardTransitive = "BACKWARD_TRANSITIVE", BackwardTransitive;
+        BackwardTransitive = BackwardTransitive,
         /// The latest version can read data written with the new schema.
-        Forward = "FORWARD", Forward;
+        Forward = Forward,
         /// Every version can read data written with the new schema.
-        ForwardTransitive = "FORWARD_TRANSITIVE", ForwardTransitive;
+        ForwardTransitive = ForwardTransitive,
         /// Backward and forward.
-        Full = "FULL", Full;
+        Full = Full,
         /// Backward and forward, with every version.
-        FullTransitive = "FULL_TRANSITIVE", FullTransitive;
+        FullTransitive = FullTransitive,
     }
 }
 
@@ -102,11 +102,11 @@ named_enum! {
     /// Which changes a subject accepts.
     Mode, SchemaMode, "mode" {
         /// Versions can be registered and deleted.
-        ReadWrite = "READWRITE", Readwrite;
+        ReadWrite = Readwrite,
         /// Versions and the compatibility level cannot change.
-        ReadOnly = "READONLY", Readonly;
+        ReadOnly = Readonly,
         /// Versions are [imported](super::Schemas::import) with their IDs, without checks.
-        Import = "IMPORT", Import;
+        Import = Import,
     }
 }
 

@@ -1,8 +1,8 @@
 //! The client's integration tests, in one binary.
 //!
 //! - `produce` and `consume` run against `fake`, a minimal broker with fault injection.
-//! - `real`, `compacted`, `worker`, `queues`, `transactions`, `exactly_once` and `registry` run
-//!   against in-process brokers.
+//! - `real`, `compacted`, `worker`, `queues`, `transactions`, `exactly_once`, `registry` and
+//!   `schemas` run against in-process brokers.
 //! - `services` covers recovery from the loss of brokers, topics and runtimes.
 //! - `transport` covers proxies and HTTP/2 errors.
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
@@ -16,6 +16,7 @@ mod produce;
 mod queues;
 mod real;
 mod registry;
+mod schemas;
 mod send_futures;
 mod services;
 mod transactions;

@@ -9,6 +9,7 @@ mod cluster;
 mod condition;
 mod queue;
 mod schedule;
+mod schema;
 mod transaction;
 
 use std::path::PathBuf;
@@ -28,12 +29,13 @@ pub(crate) use backup::{Backup, Prune, Restore, RunChoice};
 pub(crate) use cluster::Cluster;
 pub(crate) use queue::{ConsumeQueue, MessageArgs, Queue};
 pub(crate) use schedule::{Schedule, ScheduleArgs};
+pub(crate) use schema::{Schema, SchemaFile, SchemaImport};
 pub(crate) use transaction::{Transaction, TransactionFilterArgs};
 
 /// Administer a Highwater cluster, and produce and consume records.
 ///
 /// Exit codes: 0 success, 1 error, 2 usage error, 3 not found, 4 not allowed, 5 timed out, 6
-/// changes pending, 10 unhealthy.
+/// changes pending, 7 incompatible schema, 10 unhealthy.
 #[derive(Debug, Parser)]
 #[command(name = "broker-cli", version, propagate_version = false, max_term_width = 100)]
 pub(crate) struct Cli {
@@ -136,6 +138,9 @@ pub(crate) enum Command {
     /// List and cancel the records that 'produce --at' and '--delay' have scheduled.
     #[command(subcommand)]
     Schedule(Schedule),
+    /// Register, check, inspect and import schemas.
+    #[command(subcommand)]
+    Schema(Schema),
     /// Inspect and manage the cluster.
     #[command(subcommand)]
     Cluster(Cluster),
@@ -154,11 +159,11 @@ pub(crate) enum Command {
     /// List, watch and call registered services.
     #[command(subcommand)]
     Service(Service),
-    /// Create or update the topics, queues, users, rules and quotas that files declare.
+    /// Create or update the topics, queues, subjects, users, rules and quotas that files declare.
     Apply(Apply),
-    /// Print the topics, queues, users, rules, quotas and authorization state for `apply`.
+    /// Print the topics, queues, subjects, users, rules, quotas and authorization state for `apply`.
     Export,
-    /// Back up and restore topics, queues and committed offsets.
+    /// Back up and restore topics, queues, schemas and committed offsets.
     #[command(subcommand)]
     Backup(Backup),
     /// Manage named connection profiles.
@@ -485,6 +490,9 @@ pub(crate) struct Consume {
     /// Also print the records of open and aborted transactions.
     #[arg(long)]
     pub(crate) uncommitted: bool,
+    /// Print Avro, Protobuf and JSON Schema keys and values as JSON, using the schema registry.
+    #[arg(long)]
+    pub(crate) decode: bool,
     /// Accepted for compatibility with kafka-console-consumer; this is already the default.
     #[arg(long, hide = true)]
     pub(crate) from_beginning: bool,

@@ -4,6 +4,7 @@
 //! backup.json             the list of runs, and a second copy of the newest manifest
 //! runs/000007.json        the manifest of one run
 //! topics/NAME-ID/*.log    record batches as the brokers store them, shared between runs
+//! topics/__schemas/*.log  the schema registry
 //! .incomplete-run/        files of the run in progress
 //! ```
 //!
@@ -13,6 +14,7 @@
 pub(crate) mod data;
 pub(crate) mod directory;
 pub(crate) mod manifest;
+pub(crate) mod schemas;
 pub(crate) mod staging;
 
 use std::fs::File;

@@ -18,6 +18,7 @@ mod queue;
 mod quota;
 mod recover;
 mod schedule;
+mod schema;
 mod service;
 mod topic;
 mod transaction;
@@ -212,6 +213,7 @@ pub(crate) async fn run(session: Session, command: Command) -> Result<(), Failur
         Command::Group(subcommand) => group::run(&session, subcommand).await,
         Command::Queue(subcommand) => queue::run(&session, subcommand).await,
         Command::Schedule(subcommand) => schedule::run(&session, subcommand).await,
+        Command::Schema(subcommand) => schema::run(&session, subcommand).await,
         Command::Transaction(subcommand) => transaction::run(&session, subcommand).await,
         Command::Auth(subcommand) => access::run_auth(&session, subcommand).await,
         Command::User(subcommand) => access::run_user(&session, subcommand).await,

@@ -27,6 +27,8 @@ pub(crate) enum Exit {
     TimedOut = 5,
     /// `apply --plan` found changes to make.
     Pending = 6,
+    /// A schema breaks its subject's compatibility level.
+    Incompatible = 7,
     /// The cluster is unhealthy.
     Unhealthy = 10,
 }
@@ -144,6 +146,17 @@ fn exit_and_hint(reason_code: &str) -> (Exit, Option<&'static str>) {
         reason::UNKNOWN_SCHEDULE => {
             (Exit::NotFound, Some("'broker-cli schedule list' shows the pending schedules"))
         }
+        reason::UNKNOWN_SUBJECT | reason::UNKNOWN_SCHEMA => {
+            (Exit::NotFound, Some("'broker-cli schema list --deleted' shows the subjects"))
+        }
+        reason::UNKNOWN_SCHEMA_VERSION => {
+            (Exit::NotFound, Some("'broker-cli schema list SUBJECT --deleted' shows the versions"))
+        }
+        reason::INCOMPATIBLE_SCHEMA => (Exit::Incompatible, None),
+        reason::INVALID_SCHEMA
+        | reason::INVALID_SCHEMA_VERSION
+        | reason::INVALID_SUBJECT
+        | reason::SCHEMA_TOO_LARGE => (Exit::Usage, None),
         "NOT_FOUND" => (Exit::NotFound, None),
         reason::NO_RESPONDERS => {
             (Exit::NotFound, Some("'broker-cli service list' shows the registered services"))

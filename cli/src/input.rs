@@ -2,9 +2,11 @@
 //!
 //! Input that is not UTF-16 is passed through without validation, so lines may be binary.
 
+use std::fs::File;
 use std::io;
+use std::path::Path;
 
-use highwater_client::LARGE_RECORD_BYTES_MAX;
+use highwater_client::{LARGE_RECORD_BYTES_MAX, bounded};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt};
 
 /// The maximum line length: the largest event as JSON, in which an escaped byte takes up to six.
@@ -136,6 +138,14 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
         };
         decoded.inspect_err(|_| self.number += 1)?;
         Ok(!is_end)
+    }
+}
+
+/// Reads and decodes a file of at most `mib_max` MiB, or standard input if `path` is `-`.
+pub(crate) fn read_text(path: &Path, mib_max: u32) -> io::Result<String> {
+    match path.as_os_str() == "-" {
+        true => text(bounded::read(io::stdin(), mib_max)?),
+        false => text(bounded::read(File::open(path)?, mib_max)?),
     }
 }
 

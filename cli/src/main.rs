@@ -16,6 +16,7 @@ mod output;
 mod plan;
 mod position;
 mod profile;
+mod schema;
 mod shell;
 mod signals;
 mod template;

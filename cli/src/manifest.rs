@@ -1,12 +1,12 @@
-//! Parses and merges the files for `apply`, which declare topics, queues, users, rules, quotas and
-//! the authorization state. [`crate::plan`] compares the result with a cluster.
+//! Parses and merges the files for `apply`, which declare topics, queues, subjects, users, rules,
+//! quotas and the authorization state. [`crate::plan`] compares the result with a cluster.
 
 mod limits;
+mod subjects;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fs::{self, File};
-use std::io;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use highwater_client::{Auth, Quota, Right, bounded};
@@ -14,6 +14,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_yaml_ng::Value;
 
+pub(crate) use self::subjects::{Named, ReferenceEntry, SubjectEntry, VersionEntry};
 use crate::acl::AclEntry;
 use crate::failure::Failure;
 use crate::input;
@@ -24,8 +25,6 @@ const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 /// The size limit of one file, in MiB: enough for tens of thousands of topics.
 const FILE_MIB_MAX: u32 = 8;
 
-const STANDARD_INPUT: &str = "-";
-
 /// The desired state of a cluster, as declared in one or more files.
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
@@ -34,6 +33,11 @@ pub(crate) struct Manifest {
     pub(crate) topics: BTreeMap<String, TopicEntry>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "entries")]
     pub(crate) queues: BTreeMap<String, QueueEntry>,
+    /// The settings of the whole schema registry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) schema_registry: Option<SubjectEntry>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "entries")]
+    pub(crate) subjects: BTreeMap<String, SubjectEntry>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "entries")]
     pub(crate) share_groups: BTreeMap<String, ShareGroupEntry>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "entries")]
@@ -155,6 +159,7 @@ pub(crate) struct Prune {
     pub(crate) topics: Vec<String>,
     pub(crate) queues: Vec<String>,
     pub(crate) share_groups: Vec<String>,
+    pub(crate) subjects: Vec<String>,
     pub(crate) users: Vec<String>,
     /// The users whose rules the files declare completely, including deny rules.
     pub(crate) acls: Vec<String>,
@@ -236,17 +241,16 @@ impl Manifest {
         let mut declared_in = BTreeMap::new();
         for path in files(paths)? {
             let invalid = |cause: String| Failure::usage(format!("{}: {cause}", path.display()));
-            let raw = match path.as_os_str() == STANDARD_INPUT {
-                true => bounded::read(io::stdin(), FILE_MIB_MAX),
-                false => File::open(&path).and_then(|file| bounded::read(file, FILE_MIB_MAX)),
-            };
-            let raw = raw.map_err(|error| invalid(error.to_string()))?;
-            let text = input::text(raw).map_err(|error| invalid(error.to_string()))?;
+            let text = input::read_text(&path, FILE_MIB_MAX)
+                .map_err(|error| invalid(error.to_string()))?;
             let read = Self::parse(&text).map_err(invalid)?;
             let names = read.topics.keys().map(|name| format!("topic '{name}'"));
             let names = names.chain(read.queues.keys().map(|name| format!("queue '{name}'")));
             let names =
                 names.chain(read.share_groups.keys().map(|name| format!("share group '{name}'")));
+            let names = names.chain(read.subjects.keys().map(|name| format!("subject '{name}'")));
+            let registry = read.schema_registry.as_ref();
+            let names = names.chain(registry.map(|_| "'schema-registry'".to_owned()));
             let names = names.chain(read.auth.map(|_| "'auth'".to_owned()));
             let names =
                 names.chain(read.client_quotas.keys().map(|id| format!("client ID '{id}'")));
@@ -261,12 +265,20 @@ impl Manifest {
             if let Some((name, _)) = read.queues.iter().find(|(_, queue)| queue.topic.is_empty()) {
                 return Err(invalid(format!("queue '{name}' needs a 'topic'")));
             }
+            if registry.is_some_and(|entry| !entry.versions.is_empty()) {
+                return Err(invalid("'versions' belongs to an entry of 'subjects'".to_owned()));
+            }
+            // Password and schema files are relative to the manifest.
+            let dir = path.parent().unwrap_or(Path::new(""));
+            for (name, mut subject) in read.subjects {
+                subject.resolve_paths(dir);
+                merged.subjects.insert(name, subject);
+            }
+            merged.schema_registry = merged.schema_registry.or(read.schema_registry);
             merged.topics.extend(read.topics);
             merged.queues.extend(read.queues);
             merged.share_groups.extend(read.share_groups);
             for (name, mut user) in read.users {
-                // Resolve the password file relative to the manifest.
-                let dir = path.parent().unwrap_or(Path::new(""));
                 user.password_file = user.password_file.map(|file| dir.join(file));
                 merged.users.insert(name, user);
             }
@@ -276,6 +288,7 @@ impl Manifest {
             merged.prune.acls.extend(read.prune.acls);
             merged.prune.queues.extend(read.prune.queues);
             merged.prune.share_groups.extend(read.prune.share_groups);
+            merged.prune.subjects.extend(read.prune.subjects);
             merged.prune.topics.extend(read.prune.topics);
             merged.prune.users.extend(read.prune.users);
         }

@@ -4,15 +4,18 @@
 
 mod access;
 mod queues;
+mod subjects;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use highwater_client::queue::NewQueue;
+use highwater_client::schema::SettingsChange;
 use highwater_client::{Acl, Deletion, NewTopic, Quota, Right, TopicListing, escape};
 use serde::Serialize;
 
 pub(crate) use self::access::AccessState;
+pub(crate) use self::subjects::Registration;
 use crate::deletion::Loss;
 use crate::manifest::AuthSetting;
 use crate::output::{human_bytes, human_setting, or_dash};
@@ -69,6 +72,10 @@ pub(crate) enum Action {
         set: BTreeMap<String, String>,
         unset: Vec<String>,
     },
+    RegisterSchema(Box<Registration>),
+    /// Changes the settings of a subject or of the whole registry.
+    SetSchemaSettings(Option<String>, SettingsChange),
+    DeleteSubject(String),
     AddUser {
         name: String,
         password_file: Option<PathBuf>,
@@ -227,6 +234,8 @@ impl Step {
             Action::DeleteAcls(acls) if acls.iter().any(|acl| acl.is_deny) => Phase::RemoveDenials,
             Action::RemoveUser { drops_denials: true, .. } => Phase::RemoveDenials,
             Action::SetAuth { .. } => Phase::SetAuth,
+            // It must precede a step that sets READONLY mode, which would reject it.
+            Action::DeleteSubject(_) => Phase::AddAndAlter,
             _ if self.change == Change::Remove => Phase::Remove,
             _ => Phase::AddAndAlter,
         }

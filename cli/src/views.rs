@@ -8,6 +8,7 @@ mod blocking;
 mod group;
 mod queue;
 mod schedule;
+mod schema;
 mod service;
 mod transaction;
 
@@ -21,6 +22,9 @@ use highwater_client::{
     PlannedMove, QuarantinedReplica, RebalancePlan, TopicDescription, TopicListing, TopicOption,
 };
 use serde::Serialize;
+use serde_json::value::RawValue;
+
+use crate::output::Format;
 
 pub(crate) use access::{
     AuthView, ClientQuotaView, ExplanationView, KeyView, NewKeyView, QuotaView, UserView,
@@ -32,6 +36,10 @@ pub(crate) use queue::{
     RedriveView, SeekView, SelectionView, StuckView,
 };
 pub(crate) use schedule::ScheduleView;
+pub(crate) use schema::{
+    RegisteredView, SchemaCheckView, SchemaDeletionView, SchemaImportView, SchemaSetting,
+    SchemaSettingView, SchemaVersionView, SchemaView, SubjectView,
+};
 pub(crate) use service::{ChangeView, InstanceView, ResponseView, ServiceView};
 pub(crate) use transaction::{AbortView, TransactionListView, TransactionView};
 
@@ -59,9 +67,58 @@ pub(crate) struct RecordView<'a> {
     partition: u32,
     offset: i64,
     timestamp_ms: i64,
-    key: Option<Text>,
-    value: Option<Text>,
+    key: Option<Content>,
+    value: Option<Content>,
     headers: Vec<HeaderView<'a>>,
+    /// Present if the key was decoded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_schema_id: Option<i32>,
+    /// Present if the value was decoded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_schema_id: Option<i32>,
+}
+
+/// A key or value that was converted to JSON with its schema.
+#[derive(Debug)]
+pub(crate) struct Decoded {
+    pub(crate) schema_id: i32,
+    pub(crate) json: String,
+}
+
+/// A record's key or value. Decoded data keeps the order of its fields.
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+enum Content {
+    Text(Text),
+    Json(Box<RawValue>),
+    Yaml(serde_yaml_ng::Value),
+}
+
+impl Content {
+    fn decoded(Decoded { json, .. }: &Decoded, format: Format) -> Self {
+        let nested = match format {
+            Format::Yaml => serde_json::from_str(json).map(Self::Yaml),
+            _ => RawValue::from_string(json.clone()).map(Self::Json),
+        };
+        // The YAML library rejects some JSON, such as very deep nesting.
+        nested.unwrap_or_else(|_| Self::Text(Text::Utf8(json.clone())))
+    }
+}
+
+impl RecordView<'_> {
+    /// Replaces the key and the value by their decoded forms, for output in `format`.
+    pub(crate) fn decoded(
+        mut self,
+        key: Option<&Decoded>,
+        value: Option<&Decoded>,
+        format: Format,
+    ) -> Self {
+        self.key = key.map(|it| Content::decoded(it, format)).or(self.key);
+        self.value = value.map(|it| Content::decoded(it, format)).or(self.value);
+        self.key_schema_id = key.map(|it| it.schema_id);
+        self.value_schema_id = value.map(|it| it.schema_id);
+        self
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -83,9 +140,11 @@ impl<'a> From<&'a Event> for RecordView<'a> {
             partition: event.partition,
             offset: event.offset,
             timestamp_ms: event.timestamp_ms,
-            key: event.key.as_ref().map(Text::from),
-            value: event.value.as_ref().map(Text::from),
+            key: event.key.as_ref().map(|key| Content::Text(key.into())),
+            value: event.value.as_ref().map(|value| Content::Text(value.into())),
             headers: event.headers.iter().map(Into::into).collect(),
+            key_schema_id: None,
+            value_schema_id: None,
         }
     }
 }

@@ -150,6 +150,9 @@ pub use highwater_proto::escape;
 pub use highwater_proto::isolation::Isolation;
 /// Shared with `broker-cli`, which depends only on this crate.
 #[doc(hidden)]
+pub use highwater_proto::pem;
+/// Shared with `broker-cli`, which depends only on this crate.
+#[doc(hidden)]
 pub use highwater_proto::quantity;
 pub use operate::{Copies, HealthCheck, HealthProblem, Lost, RecoveryTarget, ReplicaCopy};
 pub use producer::{

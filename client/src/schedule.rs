@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchBuilder, BatchLimits, BatchView, Compression};
+use highwater_proto::batch::BatchView;
 use highwater_proto::v1;
 use highwater_proto::v1::new_schedule::Time;
 use prost::Message;
@@ -315,16 +315,8 @@ impl StoredBatch {
     /// Encodes schedules that were listed [with their events](ScheduleFilter::with_records), for a
     /// backup. The error is a human-readable message.
     pub fn from_schedules(first_offset: i64, schedules: &[Schedule]) -> Result<Self, String> {
-        let mut builder = BatchBuilder::new(Compression::None);
-        builder.set_topic_limits(BatchLimits::CEILING);
-        for Schedule { wire, .. } in schedules {
-            let pushed = builder.push(wire.at_ms, None, Some(&wire.encode_to_vec()), &[]);
-            pushed.map_err(|error| error.to_string())?;
-        }
-        let batch = builder.build().map_err(|error| error.to_string())?;
-        // The base offset is a batch's first field, and its checksum does not cover it.
-        let base_offset = first_offset.to_be_bytes();
-        Self::parse([&base_offset, &batch[base_offset.len()..]].concat().into())
+        let value = |Schedule { wire, .. }: &Schedule| (wire.at_ms, wire.encode_to_vec());
+        Self::from_values(first_offset, schedules.iter().map(value))
     }
 
     /// Decodes a batch from [`StoredBatch::from_schedules`]. The error is a human-readable message.

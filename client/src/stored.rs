@@ -4,7 +4,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::batch::{BatchHeader, BatchView, HEADER_BYTES, without_transaction};
+use highwater_proto::batch::{
+    BatchBuilder, BatchHeader, BatchLimits, BatchView, Compression, HEADER_BYTES,
+    without_transaction,
+};
 use highwater_proto::v1;
 use tonic::Code;
 
@@ -121,6 +124,24 @@ impl StoredBatch {
         };
         essential(self) == essential(other)
             && self.bytes().get(HEADER_BYTES..) == other.bytes().get(HEADER_BYTES..)
+    }
+
+    /// Builds a batch of records without keys, from their timestamps in milliseconds and their
+    /// values. The error is a human-readable message.
+    pub fn from_values(
+        first_offset: i64,
+        values: impl IntoIterator<Item = (i64, Vec<u8>)>,
+    ) -> Result<Self, String> {
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.set_topic_limits(BatchLimits::CEILING);
+        for (timestamp_ms, value) in values {
+            let pushed = builder.push(timestamp_ms, None, Some(&value), &[]);
+            pushed.map_err(|error| error.to_string())?;
+        }
+        let batch = builder.build().map_err(|error| error.to_string())?;
+        // The base offset is a batch's first field, and its checksum does not cover it.
+        let base_offset = first_offset.to_be_bytes();
+        Self::parse([&base_offset, &batch[base_offset.len()..]].concat().into())
     }
 
     /// Decodes the batch's events. The error is a human-readable message.

@@ -11,7 +11,7 @@ use crate::output::parse_duration;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Backup {
-    /// Save topics, queues and committed offsets as a new run; only new data is written.
+    /// Save topics, queues, schemas and committed offsets as a new run; only new data is written.
     Create {
         /// Backup directory.
         #[arg(value_name = "DIRECTORY")]
@@ -41,7 +41,7 @@ pub(crate) enum Backup {
         #[command(flatten)]
         out: OutputArgs,
     },
-    /// Create topics and queues from a backup and restore committed offsets; repeat it to resume.
+    /// Create topics, queues and schemas from a backup and restore committed offsets; repeat it to resume.
     Restore(Restore),
     /// Delete old runs and the files that no other run uses.
     Prune(Prune),
@@ -72,6 +72,9 @@ pub(crate) struct Restore {
     /// Do not restore this queue, or queues with this prefix ('*' for all); may be repeated.
     #[arg(long, value_name = "NAME")]
     pub(crate) skip_queues: Vec<String>,
+    /// Do not restore the schema registry.
+    #[arg(long)]
+    pub(crate) skip_schemas: bool,
     /// Restore the intact topics even if others are damaged; still exits with 1.
     #[arg(long)]
     pub(crate) skip_damaged: bool,

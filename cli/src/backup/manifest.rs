@@ -37,6 +37,17 @@ pub(crate) struct Run {
     pub(crate) groups: BTreeMap<String, Vec<SavedOffset>>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) queues: BTreeMap<String, SavedQueue>,
+    /// `None` if the registry was empty, or the run is older than the registry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) schemas: Option<SavedSchemas>,
+}
+
+/// The schema registry. `super::schemas` reads and writes its files.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(crate) struct SavedSchemas {
+    pub(crate) subjects: usize,
+    pub(crate) versions: usize,
+    pub(crate) files: Vec<DataFile>,
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -145,7 +156,11 @@ impl Run {
     }
 
     pub(crate) fn files(&self) -> impl Iterator<Item = &DataFile> {
-        self.topics.values().flat_map(TopicCopy::files)
+        self.topics.values().flat_map(TopicCopy::files).chain(self.schema_files())
+    }
+
+    pub(crate) fn schema_files(&self) -> impl Iterator<Item = &DataFile> {
+        self.schemas.iter().flat_map(|schemas| &schemas.files)
     }
 
     /// Rejects paths that lead out of the backup directory, and names that are unsafe to print.
@@ -159,6 +174,9 @@ impl Run {
             matches!(parts[..], [TOPICS, directory, file] if is_legal(directory) && is_legal(file))
                 && Path::new(path).components().all(|part| matches!(part, Component::Normal(_)))
         };
+        if !self.schema_files().all(|file| is_data_path(&file.path)) {
+            return Err(DecodeError::Corrupt("the entry of the schemas is invalid".to_owned()));
+        }
         for (name, topic) in &self.topics {
             let is_valid = is_legal(name)
                 && is_legal(&topic.id)

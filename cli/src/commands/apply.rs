@@ -5,11 +5,12 @@
 
 mod queues;
 mod share_groups;
+mod subjects;
 
 use std::collections::BTreeMap;
 
 use highwater_client::queue::Queue;
-use highwater_client::{Acl, Admin, NewTopic, TopicListing};
+use highwater_client::{Acl, Admin, Client, NewTopic, TopicListing};
 
 use super::Session;
 use super::acl::list_if_supported;
@@ -30,8 +31,8 @@ const RULE_STEPS_MAX: usize = 500;
 pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> {
     let Apply { plan: is_dry_run, prune, files, out } = apply;
     let manifest = Manifest::read(&files)?;
-    let admin = session.connect().await?.admin();
-    let mut steps = plan(session, &admin, &manifest, is_dry_run || prune).await?;
+    let client = session.connect().await?;
+    let mut steps = plan(session, &client, &manifest, is_dry_run || prune).await?;
     let format = session.format(out);
     if is_dry_run {
         let is_pending = |step: &Step| prune || step.change != Change::Remove;
@@ -63,7 +64,7 @@ pub(crate) async fn run(session: &Session, apply: Apply) -> Result<(), Failure> 
     }
     let batches = steps.chunk_by(can_share_request).flat_map(|chunk| chunk.chunks(RULE_STEPS_MAX));
     for (done, batch) in batches.enumerate() {
-        execute(session, &admin, batch).await.map_err(|failure| match done {
+        execute(session, &client, batch).await.map_err(|failure| match done {
             0 => failure,
             _ => failure.and_hint(
                 "the steps printed above were applied; run the command again to apply the rest",
@@ -127,10 +128,11 @@ fn confirm_losses(yes: bool, steps: &[Step]) -> Result<(), Failure> {
 /// to be available, so they are planned only on request.
 async fn plan(
     session: &Session,
-    admin: &Admin,
+    client: &Client,
     manifest: &Manifest,
     with_removals: bool,
 ) -> Result<Vec<Step>, Failure> {
+    let admin = &client.admin();
     let listed = session.with_timeout("listing topics", admin.list_topics(false)).await?;
     let existing: BTreeMap<&str, &TopicListing> =
         listed.iter().map(|topic| (topic.name.as_str(), topic)).collect();
@@ -159,6 +161,7 @@ async fn plan(
     };
     let planned = queues::plan(session, admin, manifest, &queues, with_removals).await?;
     steps.extend(planned.steps);
+    steps.extend(subjects::plan(&client.schemas(), manifest, with_removals).await?);
     let mentions_users = !manifest.users.is_empty() || !manifest.prune.users.is_empty();
     if mentions_users || !manifest.acls.is_empty() || !manifest.prune.acls.is_empty() {
         steps.extend(Step::access(manifest, &access_state(session, admin).await?)?);
@@ -253,7 +256,8 @@ async fn plan_removal(
 }
 
 /// Executes one step, or several for which [`can_share_request`] holds.
-async fn execute(session: &Session, admin: &Admin, batch: &[Step]) -> Result<(), Failure> {
+async fn execute(session: &Session, client: &Client, batch: &[Step]) -> Result<(), Failure> {
+    let (admin, schemas) = (&client.admin(), client.schemas());
     let Some((step, others)) = batch.split_first() else { return Ok(()) };
     let mut context = format!("{} ({})", step.what, step.how);
     if !others.is_empty() {
@@ -295,6 +299,16 @@ async fn execute(session: &Session, admin: &Admin, batch: &[Step]) -> Result<(),
         Action::ConfigureShareGroup { name, set, unset } => {
             let changed = admin.update_share_group_config(name, set.clone(), unset.clone());
             session.with_timeout(&context, changed).await.map(drop)
+        }
+        Action::RegisterSchema(registration) => {
+            subjects::register(session, &schemas, &context, registration).await
+        }
+        Action::SetSchemaSettings(subject, change) => {
+            let changed = schemas.update_settings(subject.as_deref(), change.clone());
+            session.with_timeout(&context, changed).await.map(drop)
+        }
+        Action::DeleteSubject(name) => {
+            session.with_timeout(&context, schemas.delete(name, None)).await.map(drop)
         }
         Action::AddUser { name, password_file, may } => {
             let password = password_file.as_ref().map(|file| read_secret(file)).transpose()?;

@@ -12,7 +12,7 @@ use super::{Session, report};
 use crate::args::Backup;
 use crate::failure::{Exit, Failure};
 use crate::manifest::matches_any;
-use crate::output;
+use crate::output::{self, count};
 
 /// The size of one fetch or restore request, unless a single batch is larger.
 const REQUEST_BYTES: u32 = 3 << 20;
@@ -80,12 +80,4 @@ async fn lacks_permission(
 
 fn warn(text: impl std::fmt::Display) {
     output::notice(&format!("warning: {text}"));
-}
-
-/// Formats a count with its noun: `1 topic`, `2 topics`.
-fn count(number: impl std::fmt::Display, noun: &str) -> String {
-    match number.to_string().as_str() {
-        "1" => format!("1 {noun}"),
-        number => format!("{number} {noun}s"),
-    }
 }

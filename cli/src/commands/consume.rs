@@ -3,6 +3,7 @@
 //!
 //! Reconnecting is left to the client library.
 
+mod decode;
 mod queue;
 mod range;
 
@@ -14,6 +15,7 @@ use futures::{FutureExt, StreamExt};
 use highwater_client::{ConsumeError, Event, Events, Isolation, escape, reason};
 use serde::Serialize;
 
+use self::decode::{DecodedRecord, Decoder};
 use self::range::{ReadRange, Source};
 use super::{Session, diagnosis};
 use crate::args::{Consume, PositionOrFormat};
@@ -85,7 +87,8 @@ pub(crate) async fn run(session: &Session, consume: Consume) -> Result<(), Failu
         builder = builder.partitions(consume.partitions);
     }
     let events = session.with_timeout("subscribing", builder.subscribe()).await?;
-    match print(events, &style, &mut stop, consume.follow).await {
+    let decoder = Decoder::new(&client, consume.decode);
+    match print(events, decoder, &style, &mut stop, consume.follow).await {
         Err(failure) if failure.has_reason(reason::CONNECTION) => {
             Err(diagnosis::diagnose(&client, failure).await)
         }
@@ -114,6 +117,7 @@ async fn consume_in_group(
     let mut events = session.with_timeout("joining the group", subscribing).await?;
     let mut out = BufWriter::with_capacity(1 << 16, io::stdout());
     write_heading(style, &mut out)?;
+    let mut decoder = Decoder::new(&client, consume.decode);
     let mut remaining = consume.number;
     let mut outcome = Ok(());
     while remaining != Some(0) && outcome.is_ok() {
@@ -125,7 +129,8 @@ async fn consume_in_group(
         };
         match event {
             Some(Ok(event)) => {
-                outcome = quiet_on_broken_pipe(write_event(&event, style, &mut out));
+                let decoded = decoder.decode(&event).await;
+                outcome = quiet_on_broken_pipe(write_event(&event, &decoded, style, &mut out));
                 remaining = remaining.map(|remaining| remaining - 1);
             }
             Some(Err(error)) if error.is_retriable() => crate::output::notice(&error.to_string()),
@@ -232,6 +237,7 @@ impl StopCondition {
 
 async fn print(
     mut events: Events,
+    mut decoder: Decoder,
     style: &Style,
     stop: &mut StopCondition,
     follow: bool,
@@ -262,45 +268,57 @@ async fn print(
             None => break,
         };
         if stop.should_print(&event) {
-            quiet_on_broken_pipe(write_event(&event, style, &mut out))?;
+            let decoded = decoder.decode(&event).await;
+            quiet_on_broken_pipe(write_event(&event, &decoded, style, &mut out))?;
         }
     }
     quiet_on_broken_pipe(out.flush())
 }
 
-fn write_event(event: &Event, style: &Style, out: &mut impl Write) -> io::Result<()> {
-    write_with_view(event, || RecordView::from(event), style, out)
+fn write_event(
+    event: &Event,
+    decoded: &DecodedRecord,
+    style: &Style,
+    out: &mut impl Write,
+) -> io::Result<()> {
+    write_with_view(event, decoded, |record| record, style, out)
 }
 
-/// Writes an event. `view` returns its form in JSON and YAML.
-fn write_with_view<V: Serialize>(
-    event: &Event,
-    view: impl FnOnce() -> V,
+/// Writes an event. `view` completes its form in JSON and YAML.
+fn write_with_view<'a, V: Serialize>(
+    event: &'a Event,
+    decoded: &DecodedRecord,
+    view: impl FnOnce(RecordView<'a>) -> V,
     style: &Style,
     out: &mut impl Write,
 ) -> io::Result<()> {
     let text = |bytes: Option<&[u8]>| {
         escape::line(&String::from_utf8_lossy(bytes.unwrap_or(b"-"))).into_owned()
     };
+    let (key, value) = (decoded.key.as_ref(), decoded.value.as_ref());
+    let view = |format| view(RecordView::from(event).decoded(key, value, format));
     match style {
-        Style::Template(template) => template.write(event, out),
+        Style::Template(template) => template.write(&decoded.as_text(event), out),
         Style::Json => {
-            let json = serde_json::to_string(&view())?;
+            let json = serde_json::to_string(&view(Format::Json))?;
             writeln!(out, "{}", escape::line(&json))
         }
         Style::Yaml => {
             out.write_all(b"---\n")?;
-            serde_yaml_ng::to_writer(out, &view()).map_err(io::Error::other)
+            serde_yaml_ng::to_writer(out, &view(Format::Yaml)).map_err(io::Error::other)
         }
-        Style::Table => writeln!(
-            out,
-            "{:<9}  {:<10}  {:<24}  {}  {}",
-            event.partition,
-            event.offset,
-            Timestamp(event.timestamp_ms).to_string(),
-            text(event.key.as_deref()),
-            text(event.value.as_deref()),
-        ),
+        Style::Table => {
+            let event = decoded.as_text(event);
+            writeln!(
+                out,
+                "{:<9}  {:<10}  {:<24}  {}  {}",
+                event.partition,
+                event.offset,
+                Timestamp(event.timestamp_ms).to_string(),
+                text(event.key.as_deref()),
+                text(event.value.as_deref()),
+            )
+        }
     }
 }
 
@@ -360,7 +378,7 @@ mod tests {
     #[test]
     fn tables_show_a_dash_for_a_missing_key() {
         let mut out = Vec::new();
-        write_event(&event(3, 7), &Style::Table, &mut out).unwrap();
+        write_event(&event(3, 7), &DecodedRecord::default(), &Style::Table, &mut out).unwrap();
         let line = "3          7           1970-01-01T00:00:00.000Z  -  v\n";
         assert_eq!(String::from_utf8(out).unwrap(), line);
     }

@@ -1,14 +1,18 @@
-//! `export`: prints topics, queues, users, rules, quotas and the authorization state as a file for
-//! `apply`.
+//! `export`: prints topics, queues, subjects, users, rules, quotas and the authorization state as a
+//! file for `apply`.
+
+mod subjects;
 
 use std::collections::BTreeSet;
 
-use highwater_client::{Admin, Auth, Quota, Right};
+use highwater_client::schema::Compatibility;
+use highwater_client::{Auth, Client, Quota, Right};
 
 use super::Session;
 use super::apply::access_state;
 use super::queue::{definitions_if_supported, share_group_configs};
 use super::quota::all_quotas;
+use super::schema::read::{all_if_supported, registry_settings};
 use crate::acl::{self, AclEntry};
 use crate::failure::Failure;
 use crate::manifest::{
@@ -19,8 +23,7 @@ use crate::plan::AccessState;
 use crate::shell::printable;
 
 pub(crate) async fn run(session: &Session) -> Result<(), Failure> {
-    let admin = session.connect().await?.admin();
-    let manifest = read(session, &admin).await?;
+    let manifest = read(session, &session.connect().await?).await?;
     let text = serde_yaml_ng::to_string(&manifest);
     let text = text.map_err(|error| Failure::error(format!("cannot print: {error}")))?;
     if let Err(cause) = Manifest::check_size(&text) {
@@ -29,7 +32,8 @@ pub(crate) async fn run(session: &Session) -> Result<(), Failure> {
     output::print(&text)
 }
 
-async fn read(session: &Session, admin: &Admin) -> Result<Manifest, Failure> {
+async fn read(session: &Session, client: &Client) -> Result<Manifest, Failure> {
+    let (admin, schemas) = (&client.admin(), client.schemas());
     let mut manifest = Manifest::default();
     let access = access_state(session, admin).await?;
     let setting = |(key, value)| (key, Setting(Some(value)));
@@ -52,6 +56,12 @@ async fn read(session: &Session, admin: &Admin) -> Result<Manifest, Failure> {
     for (group, config) in share_group_configs(session, admin).await? {
         let config = config.into_iter().map(setting).collect();
         manifest.share_groups.insert(group, ShareGroupEntry { config });
+    }
+    let registry = all_if_supported(session, admin, &schemas).await?;
+    if !registry.is_empty() {
+        let settings = session.with_timeout("reading schema settings", registry_settings(&schemas));
+        let level = settings.await?.map_or(Compatibility::Backward, |it| it.compatibility);
+        subjects::add(&mut manifest, &registry, level);
     }
     add_users_and_rules(&mut manifest, &access)?;
     for quota in all_quotas(session, admin).await? {

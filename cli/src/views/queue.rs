@@ -190,8 +190,8 @@ pub(crate) struct MessageView<'a> {
     delivery_count: u32,
 }
 
-impl<'a> From<&'a QueueMessage> for MessageView<'a> {
-    fn from(message: &'a QueueMessage) -> Self {
-        Self { record: RecordView::from(&**message), delivery_count: message.delivery_count() }
+impl<'a> MessageView<'a> {
+    pub(crate) fn new(record: RecordView<'a>, message: &QueueMessage) -> Self {
+        Self { record, delivery_count: message.delivery_count() }
     }
 }

@@ -7,6 +7,7 @@ mod permissions;
 mod queues;
 mod restore;
 mod runs;
+mod schemas;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -58,7 +59,7 @@ fn spawn(configuration: &Path, arguments: &[&str]) -> Child {
 
 /// Asserts the exit code, and that standard error contains `text`.
 #[track_caller]
-fn assert_exit(output: &Output, code: i32, text: &str) {
+pub(crate) fn assert_exit(output: &Output, code: i32, text: &str) {
     assert_eq!(output.status.code(), Some(code), "{}", stderr(output));
     assert!(stderr(output).contains(text), "{text:?} is not in: {}", stderr(output));
 }

@@ -23,6 +23,7 @@ mod produce_conditional;
 mod produce_transaction;
 mod queues;
 mod schedules;
+mod schemas;
 mod secured;
 mod transaction_admin;
 mod unavailable;

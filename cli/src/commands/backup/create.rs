@@ -1,5 +1,5 @@
 //! `backup create`: saves committed offsets, schedules and queues, then partition bounds, then
-//! records.
+//! records, then schemas.
 //!
 //! In that order, no saved offset points past the saved records, and the bounds cover everything
 //! that was committed when the command began, up to the first open transaction of each partition.
@@ -8,6 +8,7 @@
 mod held_back;
 mod partition;
 mod queues;
+mod schemas;
 mod source;
 
 use std::collections::BTreeMap;
@@ -54,7 +55,8 @@ pub(super) async fn run(
     selection.sort();
     selection.dedup();
     let mut run = Run { created_at_ms: env::wall_ms(), selection, ..Run::default() };
-    let admin = session.connect().await?.admin();
+    let client = session.connect().await?;
+    let admin = client.admin();
     let cluster = session.with_timeout("describing the cluster", admin.cluster_info()).await?;
     run.cluster_id = cluster.broker.cluster_id;
     let topics = list_topics(session, &admin, &run.selection).await?;
@@ -116,6 +118,8 @@ pub(super) async fn run(
     }
     add_offsets(&mut run, groups);
     queues::add(&mut run, queues);
+    let saved_schemas = schemas::save(session, &client, (&backup_dir, path), &staging).await;
+    run.schemas = saved_schemas.map_err(|failure| failure.context("nothing was saved"))?;
     backup_dir.commit(staging, &run)?;
 
     for partition in &held_back {
@@ -145,8 +149,8 @@ async fn list_topics(
     Ok(topics)
 }
 
-/// Warns or fails if the caller's permissions may hide topics, groups or queues. Brokers omit those
-/// from lists without any error.
+/// Warns or fails if the caller's permissions may hide topics, groups, queues or subjects. Brokers
+/// omit those from lists without any error.
 async fn check_visibility(
     session: &Session,
     admin: &Admin,
@@ -156,6 +160,7 @@ async fn check_visibility(
     const ALL_TOPICS: &str = "see topic *";
     const ALL_GROUPS: &str = "consume group *";
     const ALL_QUEUES: &str = "see queue *";
+    const ALL_SUBJECTS: &str = "see subject *";
     let lacks = async |permission: &str| lacks_permission(session, admin, permission).await;
     if !enforces_permissions(session, admin).await? {
         return Ok(());
@@ -170,8 +175,13 @@ async fn check_visibility(
     if lacks(ALL_GROUPS).await? {
         warn(format!("without permission '{ALL_GROUPS}', this run may lack committed offsets"));
     }
-    if has_queues(session, admin).await? && lacks(ALL_QUEUES).await? {
-        warn(format!("without permission '{ALL_QUEUES}', this run may lack queues"));
+    // Queues and schemas need the same feature level.
+    if has_queues(session, admin).await? {
+        for (permission, what) in [(ALL_QUEUES, "queues"), (ALL_SUBJECTS, "schemas")] {
+            if lacks(permission).await? {
+                warn(format!("without permission '{permission}', this run may lack {what}"));
+            }
+        }
     }
     Ok(())
 }

@@ -27,6 +27,9 @@ pub(super) struct RunSummary {
     records: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     schedules: Option<NonZeroU64>,
+    /// The number of versions in the schema registry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema_versions: Option<usize>,
     /// The size of the run's files, including those that it shares with other runs.
     bytes: u64,
     missing: Vec<String>,
@@ -45,6 +48,7 @@ impl RunSummary {
             schedules: NonZeroU64::new(
                 run.topics.values().map(TopicCopy::schedule_count).fold(0, u64::saturating_add),
             ),
+            schema_versions: run.schemas.as_ref().map(|schemas| schemas.versions),
             bytes: run.files().map(|file| file.bytes).fold(0, u64::saturating_add),
             missing: run.missing.clone(),
         }
@@ -58,7 +62,9 @@ impl RunSummary {
         };
         let schedules = self.schedules.map(|it| format!(" and {}", count(it, "schedule")));
         let (schedules, groups) = (schedules.unwrap_or_default(), count(self.groups, "group"));
-        format!("{records}{schedules} of {topics},{queues} and the offsets of {groups}")
+        let schemas = self.schema_versions.map(|it| format!(" {},", count(it, "schema version")));
+        let schemas = schemas.unwrap_or_default();
+        format!("{records}{schedules} of {topics},{queues}{schemas} and the offsets of {groups}")
     }
 
     fn row(&self) -> [String; 8] {
@@ -145,19 +151,19 @@ pub(super) async fn verify(
             damaged.push(DamagedFile { damage, topic: None, runs: [number].into() });
         }
         let Ok(run) = backup_dir.load(number) else { continue };
-        for (name, topic) in &run.topics {
-            for file in topic.files() {
-                if !checked.contains_key(file) {
-                    let position = data::scan(path, file, 0).await.err().map(|damage| {
-                        let topic = Some(name.clone());
-                        damaged.push(DamagedFile { damage, topic, runs: BTreeSet::new() });
-                        damaged.len() - 1
-                    });
-                    checked.insert(file.clone(), position);
-                }
-                if let Some(position) = checked[file] {
-                    damaged[position].runs.insert(number);
-                }
+        let topics = run.topics.iter();
+        let files = topics.flat_map(|(name, it)| it.files().map(move |file| (Some(name), file)));
+        for (name, file) in files.chain(run.schema_files().map(|file| (None, file))) {
+            if !checked.contains_key(file) {
+                let position = data::scan(path, file, 0).await.err().map(|damage| {
+                    let topic = name.cloned();
+                    damaged.push(DamagedFile { damage, topic, runs: BTreeSet::new() });
+                    damaged.len() - 1
+                });
+                checked.insert(file.clone(), position);
+            }
+            if let Some(position) = checked[file] {
+                damaged[position].runs.insert(number);
             }
         }
         if !run.missing.is_empty() {

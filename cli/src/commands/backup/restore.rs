@@ -1,10 +1,11 @@
-//! `backup restore`: checks everything, then creates topics, fills them, commits offsets, creates
-//! queues and schedules, and applies the topics' own settings. Until that last step completes,
-//! repeating the command resumes the restore.
+//! `backup restore`: checks everything, then imports schemas, creates topics, fills them, commits
+//! offsets, creates queues and schedules, and applies the topics' own settings. Until that last step
+//! completes, repeating the command resumes the restore.
 
 mod partition;
 mod plan;
 mod queues;
+mod schemas;
 mod select;
 mod settings;
 
@@ -16,14 +17,19 @@ use highwater_client::{Admin, CommittedOffset, NewTopic, Start};
 use serde::Serialize;
 
 use self::plan::{Job, Plan, Progress};
+use self::schemas::SchemaPlan;
 use self::settings::Config;
 use super::{CONCURRENT_PARTITIONS, Session, count, report, schedules, warn};
 use crate::args::Restore;
 use crate::backup::directory::{Access, BackupDir};
+use crate::commands::schema::import::Import;
 use crate::failure::Failure;
+use crate::signals::interrupted;
+use crate::views::SchemaImportView;
 
 /// Offsets in one commit request; each may carry 4 KiB of metadata.
 const COMMIT_OFFSETS_MAX: usize = 500;
+const RESUME_HINT: &str = "repeat the command to resume the restore";
 
 /// The context shared by all steps of a restore.
 struct Restorer<'a> {
@@ -38,6 +44,8 @@ struct RestoreReport<'a> {
     topics: Vec<RestoredTopic<'a>>,
     groups: Vec<&'a str>,
     queues: Vec<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schemas: Option<SchemaImportView>,
     damaged_topics: &'a [String],
 }
 
@@ -57,18 +65,33 @@ struct RestoredTopic<'a> {
 pub(super) async fn run(session: &Session, arguments: &Restore) -> Result<(), Failure> {
     let backup_dir = BackupDir::open(&arguments.backup_dir, Access::Read)?;
     let topics = select::select(&backup_dir, arguments)?;
-    let restorer = Restorer { session, admin: session.connect().await?.admin(), arguments };
-    let planned = restorer.plan(topics).await;
-    let mut plan = planned.map_err(|failure| failure.context("nothing was restored"))?;
-    if !arguments.dry_run {
-        restorer.create_topics(&mut plan).await?;
-        let filled = restorer.fill(&plan).await;
-        filled.map_err(|failure| failure.and_hint("repeat the command to resume the restore"))?;
+    let client = session.connect().await?;
+    let restorer = Restorer { session, admin: client.admin(), arguments };
+    let unchanged = |failure: Failure| failure.context("nothing was restored");
+    let mut plan = restorer.plan(topics).await.map_err(unchanged)?;
+    let schemas = restorer.plan_schemas(&client.schemas(), &backup_dir, &plan).await;
+    let schemas = schemas.map_err(unchanged)?;
+    match schemas.import.as_ref().filter(|import| !import.is_empty()) {
+        _ if arguments.dry_run => {}
+        None => restorer.restore_topics(&mut plan).await?,
+        Some(import) => {
+            import.apply().await.map_err(|failure| failure.and_hint(RESUME_HINT))?;
+            // The import has installed handlers for the signals, which no longer end the process.
+            tokio::select! {
+                restored = restorer.restore_topics(&mut plan) => restored,
+                _ = interrupted() => Err(Failure::error("interrupted").hint(RESUME_HINT)),
+            }?;
+        }
     }
-    show(session, arguments, &plan)
+    show(session, arguments, &plan, &schemas)
 }
 
 impl Restorer<'_> {
+    async fn restore_topics(&self, plan: &mut Plan) -> Result<(), Failure> {
+        self.create_topics(plan).await?;
+        self.fill(plan).await.map_err(|failure| failure.and_hint(RESUME_HINT))
+    }
+
     /// Creates all topics before any is filled, so that a cluster limit stops the restore early.
     async fn create_topics(&self, plan: &mut Plan) -> Result<(), Failure> {
         for index in 0..plan.jobs.len() {
@@ -185,7 +208,12 @@ impl Restorer<'_> {
     }
 }
 
-fn show(session: &Session, arguments: &Restore, plan: &Plan) -> Result<(), Failure> {
+fn show(
+    session: &Session,
+    arguments: &Restore,
+    plan: &Plan,
+    schemas: &SchemaPlan,
+) -> Result<(), Failure> {
     let topics = plan.jobs.iter().map(|job| RestoredTopic {
         name: &job.topic.name,
         source: &job.topic.source,
@@ -201,6 +229,7 @@ fn show(session: &Session, arguments: &Restore, plan: &Plan) -> Result<(), Failu
         topics: topics.collect(),
         groups: plan::groups(plan.jobs.iter()).into_iter().collect(),
         queues: queues.map(|queue| queue.name.as_str()).collect(),
+        schemas: schemas.import.as_ref().map(Import::view),
         damaged_topics: &plan.damaged_topics,
     };
     let verb = if arguments.dry_run { "would restore" } else { "restored" };
@@ -218,9 +247,19 @@ fn show(session: &Session, arguments: &Restore, plan: &Plan) -> Result<(), Failu
     lines.extend(
         restored.queues.iter().map(|name| format!("{verb} queue '{}'", name.escape_debug())),
     );
+    let mut lacks_schemas = schemas.is_damaged;
+    if let Some(SchemaImportView { added_versions, existing_versions, omitted, .. }) =
+        &restored.schemas
+    {
+        let added = count(added_versions, "schema version");
+        lines.push(format!("{verb} {added}; {existing_versions} already present"));
+        omitted.iter().for_each(|what| warn(format!("not restored: {what}")));
+        lacks_schemas |= !omitted.is_empty();
+    }
     lines.push(format!("{verb} the offsets of {}", count(restored.groups.len(), "group")));
     report(session, arguments.out, &restored, &lines.join("\n"))?;
     match plan.damaged_topics.join("', '").as_str() {
+        "" if lacks_schemas => Err(Failure::error("some schemas cannot be restored")),
         "" => Ok(()),
         names => Err(Failure::error(format!("damaged and not restored: '{names}'"))
             .hint("an earlier run may have an intact copy: use --run with --topics")),

@@ -9,6 +9,7 @@ use highwater_client::queue::{QueueError, QueueMessage, QueueMessages, QueueStat
 use highwater_client::reason;
 use tokio::io::AsyncWriteExt;
 
+use super::decode::Decoder;
 use super::{Style, write_heading, write_with_view};
 use crate::args::{Consume, PositionOrFormat};
 use crate::commands::{Session, diagnosis};
@@ -27,6 +28,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 struct Printer<'a> {
     consume: &'a Consume,
     style: &'a Style,
+    decoder: Decoder,
     /// The number of messages left to print.
     remaining: u64,
     /// The messages that are being printed. They outlive the consumer, so that closing it releases
@@ -49,7 +51,8 @@ pub(super) async fn run(
     let client = session.connect().await?;
     let remaining = consume.number.unwrap_or(u64::MAX);
     let (batch, settlements) = Default::default();
-    let mut printer = Printer { consume, style, remaining, batch, settlements };
+    let decoder = Decoder::new(&client, consume.decode);
+    let mut printer = Printer { consume, style, decoder, remaining, batch, settlements };
     let mut signal = pin!(interrupted());
     // Install the signal handlers before any message is locked.
     if let Some(outcome) = signal.as_mut().now_or_never() {
@@ -130,7 +133,9 @@ impl Printer<'_> {
                 .extend(chunk.into_iter().filter_map(|it| it.map_err(|e| errors.push(e)).ok()));
             let mut text = Vec::new();
             for message in &self.batch {
-                write_with_view(message, || MessageView::from(message), self.style, &mut text)?;
+                let decoded = self.decoder.decode(message).await;
+                let view = |record| MessageView::new(record, message);
+                write_with_view(message, &decoded, view, self.style, &mut text)?;
             }
             quiet_on_broken_pipe(stdout.write_all(&text).await)?;
             quiet_on_broken_pipe(stdout.flush().await)?;

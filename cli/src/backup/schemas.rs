@@ -1,0 +1,137 @@
+//! The schema registry in a backup: data files in which each record is a version or the settings
+//! of a subject, as JSON.
+
+use std::path::Path;
+
+use highwater_client::StoredBatch;
+use highwater_client::schema::{Definition, Guid, Reference, SchemaVersion, Settings};
+use serde::{Deserialize, Serialize};
+
+use super::Damage;
+use super::data::Batches;
+use super::manifest::{SavedSchemas, TOPICS};
+use super::staging::Staging;
+use crate::failure::Failure;
+use crate::schema::Snapshot;
+
+/// The size at which a batch is complete.
+const BATCH_BYTES: usize = 1 << 20;
+
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Entry {
+    Version {
+        subject: String,
+        version: i32,
+        id: i32,
+        guid: Option<String>,
+        deleted: bool,
+        #[serde(rename = "type")]
+        schema_type: String,
+        schema: String,
+        /// The name, the subject and the version of each.
+        references: Vec<(String, String, i32)>,
+        metadata: Option<String>,
+    },
+    /// The subject is empty for the whole registry.
+    Settings {
+        subject: String,
+        compatibility: Option<String>,
+        mode: Option<String>,
+        normalize: Option<bool>,
+    },
+}
+
+fn entries(snapshot: &Snapshot) -> impl Iterator<Item = Entry> {
+    let versions = snapshot.versions.values().cloned().map(|version| {
+        let Definition { schema_type, text, references, metadata, .. } = version.definition;
+        Entry::Version {
+            subject: version.subject,
+            version: version.version,
+            id: version.id,
+            guid: version.guid.map(|guid| guid.to_string()),
+            deleted: version.is_deleted,
+            schema_type: schema_type.to_string(),
+            schema: text,
+            references: references
+                .into_iter()
+                .map(|it| (it.name, it.subject, it.version))
+                .collect(),
+            metadata,
+        }
+    });
+    versions.chain(snapshot.settings.iter().map(|(subject, settings)| Entry::Settings {
+        subject: subject.clone(),
+        compatibility: settings.compatibility.map(|level| level.to_string()),
+        mode: settings.mode.map(|mode| mode.to_string()),
+        normalize: settings.normalize,
+    }))
+}
+
+fn add_entry(snapshot: &mut Snapshot, json: &[u8]) -> Result<(), String> {
+    match serde_json::from_slice(json).map_err(|error| error.to_string())? {
+        Entry::Version {
+            subject,
+            version,
+            id,
+            guid,
+            deleted,
+            schema_type,
+            schema,
+            references,
+            metadata,
+        } => {
+            let references = references.into_iter().map(|it| Reference::new(it.0, it.1, it.2));
+            let definition = Definition::new(schema_type.parse()?, schema);
+            let definition = definition.references(references).metadata(metadata);
+            let mut version = SchemaVersion::new(subject, version, id, definition);
+            (version.guid, version.is_deleted) = (guid.as_deref().and_then(Guid::parse), deleted);
+            snapshot.insert(version);
+        }
+        Entry::Settings { subject, compatibility, mode, normalize } => {
+            let mut settings = Settings::default();
+            settings.compatibility = compatibility.map(|name| name.parse()).transpose()?;
+            settings.mode = mode.map(|name| name.parse()).transpose()?;
+            settings.normalize = normalize;
+            snapshot.set_settings(&subject, settings);
+        }
+    }
+    Ok(())
+}
+
+/// Writes a registry to new files.
+pub(crate) async fn write(staging: &Staging, snapshot: &Snapshot) -> Result<SavedSchemas, Failure> {
+    // A topic's directory ends in its ID, so this name is free.
+    let mut writer = staging.writer(&format!("{TOPICS}/__schemas"), "registry", false);
+    let mut entries = entries(snapshot).peekable();
+    let (mut values, mut bytes, mut next_offset) = (Vec::new(), 0, 0);
+    while let Some(entry) = entries.next() {
+        let value =
+            serde_json::to_vec(&entry).map_err(|error| Failure::error(error.to_string()))?;
+        bytes += value.len();
+        values.push(value);
+        if bytes >= BATCH_BYTES || entries.peek().is_none() {
+            let batch = StoredBatch::from_values(next_offset, values.drain(..).map(|it| (0, it)));
+            let batch = batch.map_err(Failure::error)?;
+            writer.write(&batch).await?;
+            (bytes, next_offset) = (0, batch.next_offset());
+        }
+    }
+    let (subjects, versions) = (snapshot.subjects().len(), snapshot.versions.len());
+    Ok(SavedSchemas { subjects, versions, files: writer.finish().await? })
+}
+
+/// Reads and checks a saved registry.
+pub(crate) fn read(backup_dir: &Path, saved: &SavedSchemas) -> Result<Snapshot, Damage> {
+    let mut snapshot = Snapshot::default();
+    for file in &saved.files {
+        let damage = |problem: String| Damage::new(&backup_dir.join(&file.path), problem);
+        let mut batches = Batches::open(backup_dir, file)?;
+        while let Some(batch) = batches.next_batch()? {
+            for record in batch.events(&"".into(), 0).map_err(damage)? {
+                add_entry(&mut snapshot, &record.value.unwrap_or_default()).map_err(damage)?;
+            }
+        }
+    }
+    Ok(snapshot)
+}

@@ -1,0 +1,316 @@
+//! An HTTP client for the registry that `schema import` reads.
+//!
+//! It sends only GET requests, and follows no redirect: that could send the credentials elsewhere.
+
+use std::cell::RefCell;
+use std::fs::File;
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use futures::future::{Fuse, FutureExt, LocalBoxFuture};
+use highwater_client::{bounded, pem};
+use http::{HeaderValue, Request, StatusCode, Uri, header};
+use http_body_util::{BodyExt, Empty, LengthLimitError, Limited};
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper_util::rt::TokioIo;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
+
+use crate::args::SchemaImport;
+use crate::failure::{Exit, Failure};
+use crate::output::notice;
+use crate::profile::read_secret;
+
+const ACCEPT: &str = "application/vnd.schemaregistry.v1+json, application/json";
+const USER_AGENT: &str = concat!("broker-cli/", env!("CARGO_PKG_VERSION"));
+/// The maximum size of a response: enough for a list of 100,000 long subjects.
+const RESPONSE_BYTES_MAX: usize = 32 << 20;
+/// The maximum length of the server's explanation in an error.
+const MESSAGE_CHARS_MAX: usize = 200;
+const ATTEMPTS_MAX: u32 = 6;
+/// The first backoff between attempts, which then doubles.
+const BACKOFF_FIRST: Duration = Duration::from_millis(100);
+
+/// A registry's REST API.
+pub(super) struct Registry {
+    /// The URL without a trailing slash. It has no credentials.
+    url: String,
+    host: String,
+    port: u16,
+    authority: String,
+    path_prefix: String,
+    tls: Option<TlsConnector>,
+    authorization: Option<HeaderValue>,
+    timeout: Duration,
+    idle: RefCell<Vec<Connection>>,
+}
+
+struct Connection {
+    sender: SendRequest<Empty<Bytes>>,
+    /// Moves the connection's data. It is polled only during a request.
+    driver: Fuse<LocalBoxFuture<'static, ()>>,
+}
+
+/// Why a request has no response.
+enum Unanswered {
+    Transient(String),
+    Final(Failure),
+}
+
+impl Registry {
+    pub(super) fn new(arguments: &SchemaImport, timeout: Duration) -> Result<Self, Failure> {
+        // The URL is not repeated in these errors, because it may contain a password.
+        if arguments.url.contains('@') {
+            return Err(Failure::usage("the registry's URL must not contain credentials")
+                .hint("use --source-user with --source-password-file, or --source-token-file"));
+        }
+        let invalid = || {
+            Failure::usage("the registry's URL is not valid")
+                .hint("write http://HOST:PORT or https://HOST:PORT, optionally with a path")
+        };
+        let uri: Uri = arguments.url.parse().map_err(|_| invalid())?;
+        let (tls, default_port) = match uri.scheme_str() {
+            Some("https") => (Some(connector(arguments.source_ca_file.as_deref())?), 443),
+            Some("http") if arguments.source_ca_file.is_some() => {
+                return Err(Failure::usage("--source-ca-file needs an https:// URL"));
+            }
+            Some("http") => (None, 80),
+            _ => return Err(invalid()),
+        };
+        let authority = uri.authority().filter(|_| uri.query().is_none()).ok_or_else(invalid)?;
+        let has_valid_port =
+            authority.port_u16().is_some() || authority.host() == authority.as_str();
+        let host = authority.host().trim_matches(['[', ']']).to_owned();
+        if host.is_empty() || !has_valid_port {
+            return Err(invalid());
+        }
+        let authorization = authorization(arguments)?;
+        let is_local = host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback());
+        if authorization.is_some() && tls.is_none() && !is_local {
+            notice("warning: the credentials are sent unencrypted, because the URL is http://");
+        }
+        Ok(Self {
+            url: arguments.url.trim_end_matches('/').to_owned(),
+            host,
+            port: authority.port_u16().unwrap_or(default_port),
+            authority: authority.to_string(),
+            path_prefix: uri.path().trim_end_matches('/').to_owned(),
+            tls,
+            authorization,
+            timeout,
+            idle: RefCell::default(),
+        })
+    }
+
+    /// Fetches a JSON document. `path` begins with a slash.
+    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        let (status, body) = self.request(path).await?;
+        self.parse(path, status, &body)
+    }
+
+    /// Like [`get`](Self::get), but returns `None` if the resource or the route does not exist.
+    pub(super) async fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Failure> {
+        match self.request(path).await? {
+            (
+                StatusCode::NOT_FOUND
+                | StatusCode::METHOD_NOT_ALLOWED
+                | StatusCode::NOT_IMPLEMENTED,
+                _,
+            ) => Ok(None),
+            (status, body) => self.parse(path, status, &body).map(Some),
+        }
+    }
+
+    fn parse<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        status: StatusCode,
+        body: &[u8],
+    ) -> Result<T, Failure> {
+        const CHECK_URL: &str = "check that the URL is that of a schema registry";
+        #[derive(Deserialize)]
+        struct ErrorBody {
+            message: String,
+        }
+        let request = format!("GET {}{path}", self.url);
+        if status.is_success() {
+            return serde_json::from_slice(body).map_err(|error| {
+                Failure::error(format!("{request}: unexpected response: {error}")).hint(CHECK_URL)
+            });
+        }
+        let message = format!("{request}: {status}");
+        let failure = match status.as_u16() {
+            // The server's explanation is omitted, because it may quote the credentials.
+            401 | 403 => {
+                return Err(Failure::new(Exit::NotAllowed, message).hint(
+                    "pass credentials that may read every subject and its settings: --source-user with --source-password-file, or --source-token-file",
+                ));
+            }
+            300..=399 => {
+                Failure::error(message).hint("redirects are not followed: use the final URL")
+            }
+            404 => Failure::error(message).hint(CHECK_URL),
+            _ => Failure::error(message),
+        };
+        Err(match serde_json::from_slice(body) {
+            Ok(ErrorBody { message }) => {
+                failure.with_cause(&message.chars().take(MESSAGE_CHARS_MAX).collect::<String>())
+            }
+            Err(_) => failure,
+        })
+    }
+
+    /// Sends a request, and retries it after a transient failure.
+    async fn request(&self, path: &str) -> Result<(StatusCode, Bytes), Failure> {
+        let (mut attempt, url) = (1, &self.url);
+        loop {
+            let is_last = attempt == ATTEMPTS_MAX;
+            // The server may have closed every idle connection, so a retry uses a new one.
+            let idle = self.idle.borrow_mut().pop().filter(|_| attempt == 1);
+            let Ok(result) = tokio::time::timeout(self.timeout, self.exchange(idle, path)).await
+            else {
+                let message = format!("GET {url}{path}: no response within {:?}", self.timeout);
+                return Err(Failure::new(Exit::TimedOut, message).hint("try a longer --timeout"));
+            };
+            match result {
+                Ok((status, _))
+                    if !is_last && matches!(status.as_u16(), 408 | 429 | 500 | 502..=504) => {}
+                Ok(response) => return Ok(response),
+                Err(Unanswered::Transient(_)) if !is_last => {}
+                Err(Unanswered::Transient(why)) => {
+                    return Err(Failure::new(Exit::TimedOut, format!("GET {url}{path}: {why}"))
+                        .hint(
+                            "check the URL, including its scheme, and that the registry is running",
+                        ));
+                }
+                Err(Unanswered::Final(failure)) => return Err(failure.context(url)),
+            }
+            tokio::time::sleep(BACKOFF_FIRST * 2_u32.pow(attempt - 1)).await;
+            attempt += 1;
+        }
+    }
+
+    async fn exchange(
+        &self,
+        idle: Option<Connection>,
+        path: &str,
+    ) -> Result<(StatusCode, Bytes), Unanswered> {
+        let mut request = Request::get(format!("{}{path}", self.path_prefix))
+            .header(header::HOST, &self.authority)
+            .header(header::ACCEPT, ACCEPT)
+            .header(header::USER_AGENT, USER_AGENT);
+        if let Some(authorization) = &self.authorization {
+            request = request.header(header::AUTHORIZATION, authorization);
+        }
+        let request = request.body(Empty::new());
+        let request =
+            request.map_err(|error| Unanswered::Final(Failure::error(error.to_string())))?;
+        let Connection { mut sender, mut driver } = match idle {
+            Some(connection) => connection,
+            None => self.connect().await?,
+        };
+        let response = async {
+            sender.ready().await.map_err(transient)?;
+            let response = sender.send_request(request).await.map_err(transient)?;
+            let status = response.status();
+            match Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await {
+                Ok(body) => Ok((status, body.to_bytes())),
+                Err(error) if error.is::<LengthLimitError>() => {
+                    let message = format!("the response exceeds {} MiB", RESPONSE_BYTES_MAX >> 20);
+                    Err(Unanswered::Final(Failure::error(message)))
+                }
+                Err(error) => Err(transient(error)),
+            }
+        };
+        // The response can still be completed, or fail, after the connection has closed.
+        let driving = (&mut driver).then(|()| std::future::pending());
+        let response = tokio::select! {
+            response = response => response?,
+            never = driving => never,
+        };
+        if !sender.is_closed() {
+            self.idle.borrow_mut().push(Connection { sender, driver });
+        }
+        Ok(response)
+    }
+
+    async fn connect(&self) -> Result<Connection, Unanswered> {
+        let stream = TcpStream::connect((&*self.host, self.port)).await.map_err(transient)?;
+        stream.set_nodelay(true).map_err(transient)?;
+        let Some(tls) = &self.tls else { return handshake(stream).await };
+        let failed = |why: String| {
+            let hint = "check the URL's scheme and host; for a private CA, pass --source-ca-file";
+            Unanswered::Final(Failure::error(format!("TLS failed: {why}")).hint(hint))
+        };
+        let name = ServerName::try_from(self.host.clone()).map_err(|it| failed(it.to_string()))?;
+        match tls.connect(name, stream).await {
+            Ok(stream) => handshake(stream).await,
+            Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
+                Err(failed(error.to_string()))
+            }
+            Err(error) => Err(transient(error)),
+        }
+    }
+}
+
+async fn handshake(
+    stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
+) -> Result<Connection, Unanswered> {
+    let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(transient)?;
+    // The connection's error also fails the request, which reports it.
+    let driver = async move { drop(connection.await) };
+    Ok(Connection { sender, driver: driver.boxed_local().fuse() })
+}
+
+fn transient(error: impl ToString) -> Unanswered {
+    Unanswered::Transient(error.to_string())
+}
+
+fn authorization(arguments: &SchemaImport) -> Result<Option<HeaderValue>, Failure> {
+    let basic = arguments.source_user.as_ref().zip(arguments.source_password_file.as_ref());
+    let text = match (basic, &arguments.source_token_file) {
+        (Some((user, file)), _) => {
+            format!("Basic {}", STANDARD.encode(format!("{user}:{}", read_secret(file)?)))
+        }
+        (None, Some(file)) => format!("Bearer {}", read_secret(file)?.trim()),
+        (None, None) => return Ok(None),
+    };
+    let mut value = HeaderValue::try_from(text)
+        .map_err(|_| Failure::usage("--source-token-file must contain one line of text"))?;
+    value.set_sensitive(true);
+    Ok(Some(value))
+}
+
+/// Returns a connector that trusts the CAs in a file, or else the system's.
+fn connector(ca_file: Option<&Path>) -> Result<TlsConnector, Failure> {
+    let mut roots = RootCertStore::empty();
+    match ca_file {
+        Some(path) => {
+            let invalid = |why: String| Failure::usage(format!("{}: {why}", path.display()));
+            let content = File::open(path).and_then(bounded::read_config);
+            let content = content.map_err(|error| invalid(error.to_string()))?;
+            for block in pem::certificates(&content).map_err(invalid)? {
+                roots.add(block.der.into()).map_err(|error| invalid(error.to_string()))?;
+            }
+        }
+        None => _ = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs),
+    }
+    if roots.is_empty() {
+        return Err(Failure::error("this machine has no system CA certificates")
+            .hint("pass the registry's CA with --source-ca-file"));
+    }
+    let config = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(|error| Failure::error(format!("cannot set up TLS: {error}")))?;
+    Ok(TlsConnector::from(Arc::new(config.with_root_certificates(roots).with_no_client_auth())))
+}

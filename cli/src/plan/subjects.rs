@@ -1,0 +1,323 @@
+//! The steps that register schemas, change their settings and delete subjects.
+//!
+//! The plan is played through on a copy of the subjects, so each new version is checked against
+//! the versions and the settings that will exist by then.
+
+use std::collections::{BTreeMap, HashSet};
+
+use highwater_client::schema::{
+    Compatibility, Definition, Mode, Reference, SchemaVersion, Settings,
+};
+
+use super::{Action, Change, Step};
+use crate::failure::{Exit, Failure};
+use crate::manifest::{Manifest, ReferenceEntry, SubjectEntry, VersionEntry, matches_any};
+use crate::output::count;
+use crate::schema::{REGISTRY, Snapshot, change_to, is_same_metadata};
+use crate::shell::printable;
+
+/// The registration of one version.
+#[derive(Debug)]
+pub(crate) struct Registration {
+    pub(crate) subject: String,
+    pub(crate) definition: Definition,
+    /// The number that the version must get, since later steps may refer to it.
+    pub(crate) version: i32,
+    /// The level for this registration alone, and the subject's settings to restore afterwards.
+    pub(crate) level: Option<(Compatibility, Settings)>,
+}
+
+struct Planner<'a> {
+    declared: &'a BTreeMap<String, SubjectEntry>,
+    /// The cluster as it is after `steps`. Planned versions have the ID 0.
+    state: Snapshot,
+    /// The level that applies if neither a subject nor the registry has one.
+    default_level: Compatibility,
+    /// The version numbers of each subject's entries that are already planned.
+    numbers: BTreeMap<&'a str, Vec<i32>>,
+    steps: Vec<Step>,
+}
+
+impl Step {
+    /// Plans the declared subjects. `state` has them, their settings and whatever they refer to;
+    /// with `prunes`, it has every subject.
+    pub(crate) fn subjects(
+        manifest: &Manifest,
+        state: Snapshot,
+        default_level: Compatibility,
+        prunes: bool,
+    ) -> Result<Vec<Self>, Failure> {
+        let (declared, (numbers, steps)) = (&manifest.subjects, Default::default());
+        let mut planner = Planner { declared, state, default_level, numbers, steps };
+        let registry = manifest.schema_registry.iter().map(|entry| (REGISTRY, entry));
+        let subjects = declared.iter().map(|(name, entry)| (name.as_str(), entry));
+        let scopes: Vec<_> = registry.chain(subjects).collect();
+        // A mode that rejects registrations is set after them, and the registry's last of all.
+        for (subject, entry) in &scopes {
+            let current = planner.state.settings_of(subject);
+            let mut wanted = entry.applied_to(current);
+            if planner.effective_mode(subject, wanted) != Mode::ReadWrite {
+                wanted.mode = current.mode;
+            }
+            planner.set(subject, wanted)?;
+        }
+        planner.plan_versions()?;
+        if prunes {
+            planner.prune(&manifest.prune.subjects);
+        }
+        for (subject, entry) in scopes.iter().rev() {
+            planner.set(subject, entry.applied_to(planner.state.settings_of(subject)))?;
+        }
+        Ok(planner.steps)
+    }
+}
+
+fn resource(subject: &str) -> String {
+    match subject {
+        REGISTRY => "schema registry".to_owned(),
+        _ => format!("subject {}", printable(subject)),
+    }
+}
+
+impl<'a> Planner<'a> {
+    fn effective_mode(&self, subject: &str, own: Settings) -> Mode {
+        let inherited = self.state.settings_of(REGISTRY).mode.filter(|_| subject != REGISTRY);
+        own.mode.or(inherited).unwrap_or(Mode::ReadWrite)
+    }
+
+    fn set(&mut self, subject: &str, wanted: Settings) -> Result<(), Failure> {
+        fn difference<T: PartialEq + ToString>(
+            key: &str,
+            from: Option<T>,
+            to: Option<T>,
+        ) -> Option<String> {
+            let text = |it: &Option<T>| it.as_ref().map_or("the default".to_owned(), T::to_string);
+            (from != to).then(|| format!("{key}: {} -> {}", text(&from), text(&to)))
+        }
+        let current = self.state.settings_of(subject);
+        let level = difference("compatibility", current.compatibility, wanted.compatibility);
+        let normalize = difference("normalize", current.normalize, wanted.normalize);
+        let is_frozen =
+            [current, wanted].iter().all(|it| self.effective_mode(subject, *it) == Mode::ReadOnly);
+        if is_frozen && (level.is_some() || normalize.is_some()) {
+            return Err(
+                not_writable(Mode::ReadOnly).context(&format!("planning {}", resource(subject)))
+            );
+        }
+        let how = [level, normalize, difference("mode", current.mode, wanted.mode)];
+        let how = how.into_iter().flatten().collect::<Vec<_>>().join(", ");
+        if !how.is_empty() {
+            self.state.set_settings(subject, wanted);
+            let subject_name = Some(subject.to_owned()).filter(|it| it != REGISTRY);
+            let action = Action::SetSchemaSettings(subject_name, change_to(wanted));
+            self.steps.push(Step::new(Change::Alter, resource(subject), how, action));
+        }
+        Ok(())
+    }
+
+    /// Plans every entry after its predecessor and after the entries that it refers to.
+    fn plan_versions(&mut self) -> Result<(), Failure> {
+        let declared = self.declared;
+        let mut pending: Vec<_> =
+            declared.iter().filter(|(_, it)| !it.versions.is_empty()).collect();
+        while let Some(&(first, _)) = pending.first() {
+            let mut has_progressed = false;
+            for &(subject, entry) in &pending {
+                while let Some(version) = entry.versions.get(self.planned(subject).len())
+                    && version.references.iter().all(|it| self.is_ready(it))
+                {
+                    let position = self.planned(subject).len() + 1;
+                    let context = format!("planning entry {position} of subject '{subject}'");
+                    let is_last = position == entry.versions.len();
+                    let number = self.plan_version(subject, version, is_last);
+                    let number = number.map_err(|failure| failure.context(&context))?;
+                    self.numbers.entry(subject).or_default().push(number);
+                    has_progressed = true;
+                }
+            }
+            if !has_progressed {
+                let message = format!("the references of subject '{first}' lead into a cycle");
+                return Err(Failure::usage(message));
+            }
+            pending.retain(|(subject, entry)| self.planned(subject).len() < entry.versions.len());
+        }
+        Ok(())
+    }
+
+    fn planned(&self, subject: &str) -> &[i32] {
+        self.numbers.get(subject).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the position of the entry that a reference names, if the files declare it. An entry
+    /// without a `version` is numbered one above its predecessor.
+    fn position_of(&self, reference: &ReferenceEntry) -> Option<usize> {
+        let entries = &self.declared.get(&reference.subject)?.versions;
+        let Some(wanted) = reference.version else { return entries.len().checked_sub(1) };
+        let mut label = 0_i32;
+        entries.iter().position(|entry| {
+            label = entry.version.unwrap_or(label.saturating_add(1));
+            label == wanted
+        })
+    }
+
+    fn is_ready(&self, reference: &ReferenceEntry) -> bool {
+        self.position_of(reference).is_none_or(|at| at < self.planned(&reference.subject).len())
+    }
+
+    fn resolve(&self, reference: &ReferenceEntry) -> Result<Reference, Failure> {
+        let ReferenceEntry { name, subject, version } = reference;
+        let declared = self.position_of(reference).map(|at| self.planned(subject)[at]);
+        let latest =
+            || self.state.versions_of(subject).rfind(|it| !it.is_deleted).map(|it| it.version);
+        let version = declared.or(*version).or_else(latest).ok_or_else(|| {
+            Failure::usage(format!("it refers to subject '{subject}', which has no versions"))
+        })?;
+        Ok(Reference::new(name, subject, version))
+    }
+
+    /// Returns the number that the entry has or gets in the registry.
+    fn plan_version(
+        &mut self,
+        subject: &'a str,
+        entry: &VersionEntry,
+        is_last: bool,
+    ) -> Result<i32, Failure> {
+        let references: Result<Vec<_>, _> =
+            entry.references.iter().map(|it| self.resolve(it)).collect();
+        let definition = entry.definition()?.references(references?);
+        let (own, registry) = (self.state.settings_of(subject), self.state.settings_of(REGISTRY));
+        let normalizes = own.normalize.or(registry.normalize) == Some(true);
+        if let Some(existing) = self.find(subject, entry, &definition, normalizes, is_last) {
+            let is_new = |number: &i32| self.state.versions[&(subject.to_owned(), *number)].id == 0;
+            if existing.id != 0 && self.planned(subject).iter().any(is_new) {
+                let number = existing.version;
+                let message = format!("it is version {number}, but an entry before it is new");
+                return Err(Failure::usage(message).hint(
+                    "a registered version cannot change: add a new one at the end of 'versions'",
+                ));
+            }
+            return Ok(existing.version);
+        }
+        let mode = self.effective_mode(subject, own);
+        if mode != Mode::ReadWrite {
+            return Err(not_writable(mode));
+        }
+        let schema = self.state.parse(&definition).map_err(Failure::usage)?;
+        let number = self
+            .state
+            .versions_of(subject)
+            .next_back()
+            .map_or(1, |it| it.version.saturating_add(1));
+        let usual_level =
+            own.compatibility.or(registry.compatibility).unwrap_or(self.default_level);
+        let level = entry.compatibility.map_or(usual_level, |it| it.0);
+        let reasons = self.state.incompatibilities((subject, number), &schema, level);
+        let reasons = reasons.map_err(Failure::error)?;
+        if !reasons.is_empty() {
+            let message = format!("it is not compatible at level {level}: {}", reasons.join("; "));
+            return Err(Failure::new(Exit::Incompatible, message)
+                .hint("for a deliberate break, give the entry 'compatibility: NONE'"));
+        }
+        let mut how = format!("version {number}, {}", definition.schema_type);
+        how.extend(entry.file.iter().map(|file| format!(", from {}", file.display())));
+        how.extend((level != usual_level).then(|| format!(", checked at level {level}")));
+        let mut stored = definition.clone();
+        stored.text = if normalizes { schema.normalized_text() } else { schema.text() };
+        self.state.insert(SchemaVersion::new(subject, number, 0, stored));
+        let level = (level != usual_level).then_some((level, own));
+        let registration =
+            Registration { subject: subject.to_owned(), definition, version: number, level };
+        let action = Action::RegisterSchema(Box::new(registration));
+        self.steps.push(Step::new(Change::Add, resource(subject), how, action));
+        Ok(number)
+    }
+
+    /// Returns the version that makes an entry's registration unnecessary.
+    fn find(
+        &self,
+        subject: &str,
+        entry: &VersionEntry,
+        wanted: &Definition,
+        normalizes: bool,
+        is_last: bool,
+    ) -> Option<&SchemaVersion> {
+        let has_references = |found: &Definition| {
+            let mut pairs = entry.references.iter().zip(&wanted.references);
+            found.references.len() == wanted.references.len()
+                && pairs.all(|(declared, wanted)| {
+                    // Only the last entry follows the latest version of a subject that it uses.
+                    let is_any_version = declared.version.is_none() && !is_last;
+                    found.references.iter().any(|it| {
+                        (&it.name, &it.subject) == (&wanted.name, &wanted.subject)
+                            && (is_any_version || it.version == wanted.version)
+                    })
+                })
+        };
+        // The entry's printed text, for each list of references with which it has been parsed.
+        let mut printed: Vec<(&[Reference], Option<String>)> = Vec::new();
+        let print = |definition: &Definition| {
+            let schema = self.state.parse(definition).ok()?;
+            Some(if normalizes { schema.normalized_text() } else { schema.text() })
+        };
+        let latest =
+            self.state.versions_of(subject).rfind(|it| !it.is_deleted).map(|it| it.version);
+        for version in self.state.versions_of(subject).rev() {
+            let found = &version.definition;
+            // A soft-deleted version stays deleted if it is only history.
+            let counts = !version.is_deleted || (!is_last && latest > Some(version.version));
+            let is_candidate = counts
+                && found.schema_type == wanted.schema_type
+                && (wanted.metadata.is_none() || is_same_metadata(found, wanted))
+                && has_references(found);
+            if !is_candidate {
+                continue;
+            }
+            if printed.iter().all(|(references, _)| *references != found.references) {
+                let definition = Definition::new(wanted.schema_type, &wanted.text);
+                let text = print(&definition.references(found.references.iter().cloned()));
+                printed.push((found.references.as_slice(), text));
+            }
+            let text =
+                printed.iter().find(|it| it.0 == found.references).and_then(|it| it.1.as_ref());
+            if text.is_some_and(|it| {
+                *it == found.text || normalizes && Some(it) == print(found).as_ref()
+            }) {
+                return Some(version);
+            }
+        }
+        None
+    }
+
+    /// Soft-deletes the matching subjects that are not declared and that nothing else uses, each
+    /// after those that refer to it.
+    fn prune(&mut self, patterns: &[String]) {
+        loop {
+            let live = || self.state.versions.values().filter(|it| !it.is_deleted);
+            let used: HashSet<&str> = live()
+                .flat_map(|it| {
+                    it.definition.references.iter().filter(move |to| to.subject != it.subject)
+                })
+                .map(|reference| &*reference.subject)
+                .collect();
+            let mut unused: BTreeMap<String, usize> = BTreeMap::new();
+            for SchemaVersion { subject, .. } in live() {
+                let is_kept = self.declared.contains_key(subject) || used.contains(&**subject);
+                if !is_kept && matches_any(patterns, subject) {
+                    *unused.entry(subject.clone()).or_default() += 1;
+                }
+            }
+            if unused.is_empty() {
+                return;
+            }
+            self.state.versions.retain(|slot, _| !unused.contains_key(&slot.0));
+            self.steps.extend(unused.into_iter().map(|(subject, versions)| {
+                let how = format!("soft-deletes {}", count(versions, "version"));
+                Step::new(Change::Remove, resource(&subject), how, Action::DeleteSubject(subject))
+            }));
+        }
+    }
+}
+
+fn not_writable(mode: Mode) -> Failure {
+    Failure::usage(format!("the mode is {mode}")).hint("declare 'mode: READWRITE' to change it")
+}

@@ -1,0 +1,200 @@
+//! A copy of all or part of a registry, in which schemas can be parsed and compared.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use highwater_client::schema::{
+    Compatibility, Definition, Reference, SchemaType, SchemaVersion, Settings, SettingsChange,
+};
+use highwater_schemas::{Import, Schema};
+use serde_json::{Map, Value};
+
+/// The key of the registry's own settings in [`Snapshot::settings`]. No subject has this name.
+pub(crate) const REGISTRY: &str = "";
+
+/// A subject and a version number.
+pub(crate) type Slot = (String, i32);
+
+pub(crate) fn slot_of(reference: &Reference) -> Slot {
+    (reference.subject.clone(), reference.version)
+}
+
+/// Versions with their definitions, including soft-deleted ones, and settings.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Snapshot {
+    pub(crate) versions: BTreeMap<Slot, SchemaVersion>,
+    /// By subject. It has no entry without a value.
+    pub(crate) settings: BTreeMap<String, Settings>,
+}
+
+impl Snapshot {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.versions.is_empty() && self.settings.is_empty()
+    }
+
+    pub(crate) fn insert(&mut self, version: SchemaVersion) {
+        self.versions.insert((version.subject.clone(), version.version), version);
+    }
+
+    pub(crate) fn set_settings(&mut self, subject: &str, settings: Settings) {
+        match settings == Settings::default() {
+            true => _ = self.settings.remove(subject),
+            false => _ = self.settings.insert(subject.to_owned(), settings),
+        }
+    }
+
+    pub(crate) fn settings_of(&self, subject: &str) -> Settings {
+        self.settings.get(subject).copied().unwrap_or_default()
+    }
+
+    /// Returns a subject's versions, oldest first.
+    pub(crate) fn versions_of(
+        &self,
+        subject: &str,
+    ) -> impl DoubleEndedIterator<Item = &SchemaVersion> + use<'_> {
+        let (first, last) = ((subject.to_owned(), i32::MIN), (subject.to_owned(), i32::MAX));
+        self.versions.range(first..=last).map(|(_, version)| version)
+    }
+
+    /// Returns the subjects that have versions, by name.
+    pub(crate) fn subjects(&self) -> Vec<&str> {
+        let mut subjects: Vec<&str> = self.versions.keys().map(|slot| &*slot.0).collect();
+        subjects.dedup();
+        subjects
+    }
+
+    /// Returns the length of each version's longest chain of references. A version is absent if a
+    /// chain is cyclic or leads to a missing version.
+    pub(crate) fn depths(&self) -> HashMap<&Slot, usize> {
+        let mut referrers: HashMap<Slot, Vec<&Slot>> = HashMap::new();
+        let (mut unresolved, mut level) = (HashMap::new(), Vec::new());
+        for (slot, version) in &self.versions {
+            let references = &version.definition.references;
+            references.iter().for_each(|it| referrers.entry(slot_of(it)).or_default().push(slot));
+            match references.len() {
+                0 => level.push(slot),
+                count => _ = unresolved.insert(slot, count),
+            }
+        }
+        let (mut depths, mut depth) = (HashMap::new(), 0);
+        while !level.is_empty() {
+            for slot in std::mem::take(&mut level) {
+                depths.insert(slot, depth);
+                for referrer in referrers.remove(slot).unwrap_or_default() {
+                    let count = unresolved.entry(referrer).and_modify(|count| *count -= 1);
+                    level.extend((*count.or_default() == 0).then_some(referrer));
+                }
+            }
+            depth += 1;
+        }
+        depths
+    }
+
+    /// Returns the versions that a definition uses, directly or indirectly, each with the name by
+    /// which it is imported and after those that it uses itself.
+    ///
+    /// As in the broker, a name stands for one schema, and the definition's own references decide.
+    pub(crate) fn imports<'a>(
+        &'a self,
+        definition: &'a Definition,
+    ) -> Result<Vec<(&'a str, &'a SchemaVersion)>, String> {
+        enum Step<'a> {
+            Visit(&'a Reference),
+            Emit(&'a str, &'a SchemaVersion),
+        }
+        let visit_all = |it: &'a Definition| it.references.iter().rev().map(Step::Visit);
+        let direct: HashMap<&str, &Reference> =
+            definition.references.iter().map(|it| (&*it.name, it)).collect();
+        let mut steps: Vec<_> = visit_all(definition).collect();
+        let (mut imports, mut names) = (Vec::new(), HashSet::new());
+        while let Some(step) = steps.pop() {
+            match step {
+                Step::Emit(name, version) => imports.push((name, version)),
+                Step::Visit(reference) if names.insert(&reference.name) => {
+                    let reference = direct.get(&*reference.name).copied().unwrap_or(reference);
+                    let version = self.versions.get(&slot_of(reference)).ok_or_else(|| {
+                        let Reference { subject, version, .. } = reference;
+                        format!("it refers to version {version} of '{subject}', which is missing")
+                    })?;
+                    steps.push(Step::Emit(&reference.name, version));
+                    steps.extend(visit_all(&version.definition));
+                }
+                Step::Visit(_) => {}
+            }
+        }
+        Ok(imports)
+    }
+
+    /// Parses a definition whose references are in this snapshot.
+    pub(crate) fn parse(&self, definition: &Definition) -> Result<Schema, String> {
+        let schema_type = match definition.schema_type {
+            SchemaType::Avro => highwater_schemas::SchemaType::Avro,
+            SchemaType::Protobuf => highwater_schemas::SchemaType::Protobuf,
+            SchemaType::Json => highwater_schemas::SchemaType::Json,
+            other => return Err(format!("this broker-cli cannot parse {other} schemas")),
+        };
+        let imports = self.imports(definition)?.into_iter();
+        let imports: Vec<_> =
+            imports.map(|(name, it)| Import { name, text: &it.definition.text }).collect();
+        Schema::parse(schema_type, &definition.text, &imports).map_err(|error| error.to_string())
+    }
+
+    /// Returns why `new` could not follow the live versions of `subject` below `number`.
+    pub(crate) fn incompatibilities(
+        &self,
+        (subject, number): (&str, i32),
+        new: &Schema,
+        level: Compatibility,
+    ) -> Result<Vec<String>, String> {
+        use Compatibility as Level;
+        let (is_backward, is_forward, count) = match level {
+            Level::None => return Ok(Vec::new()),
+            Level::Backward => (true, false, 1),
+            Level::Forward => (false, true, 1),
+            Level::Full => (true, true, 1),
+            Level::BackwardTransitive => (true, false, usize::MAX),
+            Level::ForwardTransitive => (false, true, usize::MAX),
+            _ => (true, true, usize::MAX),
+        };
+        let earlier = self.versions_of(subject).rev();
+        for old in earlier.filter(|it| !it.is_deleted && it.version < number).take(count) {
+            let (number, old) = (old.version, self.parse(&old.definition)?);
+            let mut reasons = Vec::new();
+            if is_backward {
+                reasons.extend(new.incompatibilities(&old).iter().map(|reason| {
+                    format!(
+                        "the new schema (reader) cannot read version {number} (writer): {reason}"
+                    )
+                }));
+            }
+            if is_forward {
+                reasons.extend(old.incompatibilities(new).iter().map(|reason| {
+                    format!(
+                        "version {number} (reader) cannot read the new schema (writer): {reason}"
+                    )
+                }));
+            }
+            if !reasons.is_empty() {
+                return Ok(reasons);
+            }
+        }
+        Ok(Vec::new())
+    }
+}
+
+/// Returns the change that sets exactly these settings, unless it must remove `normalize` alone.
+pub(crate) fn change_to(settings: Settings) -> SettingsChange {
+    let change = SettingsChange::default().compatibility(settings.compatibility);
+    let change = change.mode(settings.mode).force(true);
+    settings.normalize.into_iter().fold(change, SettingsChange::normalize)
+}
+
+/// Whether the registry would store two definitions' metadata alike. It drops null members.
+pub(crate) fn is_same_metadata(a: &Definition, b: &Definition) -> bool {
+    let members = |definition: &Definition| {
+        let text = definition.metadata.as_deref().unwrap_or("{}");
+        let mut members: Map<String, Value> = serde_json::from_str(text).ok()?;
+        members.retain(|_, value| !value.is_null());
+        Some(members)
+    };
+    a.metadata == b.metadata || members(a).is_some_and(|it| Some(it) == members(b))
+}

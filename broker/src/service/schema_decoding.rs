@@ -22,7 +22,7 @@ use crate::budget::{ReadLimits, Reservation, UNRESERVED_BYTES_MAX};
 use crate::env::Clock;
 use crate::error::BrokerError;
 pub(crate) use resolve::SchemaDecoder;
-use resolve::{Resolution, Resolutions};
+use resolve::{Registration, Resolution, Resolutions};
 
 /// A chunk size at which ordinary records need no reservation.
 pub(crate) const CHUNK_BYTES_DEFAULT: usize = UNRESERVED_BYTES_MAX / 2;
@@ -231,7 +231,7 @@ impl Job {
 
     fn decode(&self, part: Part, record: &v1::FetchedRecord) -> Option<Decoded> {
         let framed = part.framed(record)?;
-        let Resolution { schema, is_of_topic } = self.resolutions.get(&(part, framed.schema))?;
+        let Resolution { schema, registration } = self.resolutions.get(&(part, framed.schema))?;
         let decoded = match schema {
             Ok((schema, source)) => {
                 let json = schema.decode(&framed.payload()).map_err(|error| {
@@ -243,11 +243,14 @@ impl Job {
             }
             Err(why) => Decoded { schema: None, json: Err(why.clone()) },
         };
-        // A big-endian 64-bit number from 2^24 on begins like an event with a small schema ID.
-        let may_be_number = !is_of_topic
-            && part.header(record).is_none()
-            && part.data(record).is_some_and(|data| data.len() == size_of::<i64>());
-        (decoded.json.is_ok() || !may_be_number).then_some(decoded)
+        let may_be_plain = part.header(record).is_none()
+            && match registration {
+                Registration::ForTopic => false,
+                // A big-endian 64-bit number from 2^24 on begins like a prefix with a small ID.
+                Registration::Elsewhere => part.data(record)?.len() == size_of::<i64>(),
+                Registration::Missing => true,
+            };
+        (decoded.json.is_ok() || !may_be_plain).then_some(decoded)
     }
 }
 

@@ -87,8 +87,23 @@ pub(super) type Resolutions = HashMap<(Part, SchemaKey), Resolution>;
 pub(super) struct Resolution {
     /// The schema, or why it is unavailable.
     pub(super) schema: Result<(Arc<Schema>, Arc<SchemaSource>), String>,
-    /// Whether the schema is in the topic's default subject.
-    pub(super) is_of_topic: bool,
+    pub(super) registration: Registration,
+}
+
+/// Where a schema is registered, which suggests whether a prefix with its ID is a coincidence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Registration {
+    /// In the subject that is named after the topic.
+    ForTopic,
+    Elsewhere,
+    Missing,
+}
+
+impl Resolution {
+    fn missing(key: SchemaKey) -> Self {
+        let why = format!("has schema {key}, which was not found in the registry");
+        Self { schema: Err(why), registration: Registration::Missing }
+    }
 }
 
 impl Service {
@@ -118,9 +133,7 @@ impl Service {
                 }
                 let resolution = match ids.get(&key) {
                     Some(id) => self.resolve(principal, decoder, *id, &part.subject(topic)).await,
-                    None if part.header(record).is_some() => {
-                        Resolution { schema: Err(not_found(key)), is_of_topic: false }
-                    }
+                    None if part.header(record).is_some() => Resolution::missing(key),
                     None => continue,
                 };
                 resolutions.insert((part, key), resolution);
@@ -172,23 +185,25 @@ impl Service {
     ) -> Resolution {
         let key = SchemaKey::Id(id);
         let is_of_topic = self.schemas.is_in_subject(key, topic_subject);
+        let registration =
+            if is_of_topic { Registration::ForTopic } else { Registration::Elsewhere };
         let subject = match is_of_topic && self.may_read_subject(principal, topic_subject) {
             true => Some(topic_subject.into()),
             false => self.any_readable_subject(principal, decoder, key),
         };
         let Some(subject) = subject else {
             let why = format!("needs a permission on a subject that has schema {id}");
-            return Resolution { schema: Err(why), is_of_topic };
+            return Resolution { schema: Err(why), registration };
         };
         let schema = match self.schemas.parsed(key).await {
             Ok(Some(schema)) => {
                 let source = SchemaSource { id, schema_type: schema.schema_type(), subject };
                 Ok((schema, Arc::new(source)))
             }
-            Ok(None) => Err(not_found(key)),
+            Ok(None) => return Resolution::missing(key),
             Err(error) => Err(format!("has schema {id}, which cannot be loaded: {error}")),
         };
-        Resolution { schema, is_of_topic }
+        Resolution { schema, registration }
     }
 
     fn any_readable_subject(
@@ -216,10 +231,6 @@ impl Service {
 fn schema_keys(records: &VecDeque<v1::FetchedRecord>) -> HashSet<SchemaKey> {
     let parts = records.iter().flat_map(|record| Part::BOTH.map(|part| part.framed(record)));
     parts.flatten().map(|framed| framed.schema).collect()
-}
-
-fn not_found(key: SchemaKey) -> String {
-    format!("has schema {key}, which was not found in the registry")
 }
 
 #[cfg(test)]

@@ -15,8 +15,8 @@ pub(super) fn queue(name: &str, end: &str) -> String {
     format!("/queues/{}{end}", url_encode(name))
 }
 
-/// Returns the URL of a subject's page. The name is a parameter, because browsers and proxies
-/// rewrite a path segment that is `..` or contains a slash.
+/// Returns the URL of a subject's page. The name is a parameter, because it can contain slashes,
+/// which some proxies decode in a path.
 pub(super) fn subject(name: &str) -> String {
     format!("/schemas/subject?name={}", url_encode(name))
 }

@@ -184,7 +184,7 @@ async fn subject_names_are_text_in_pages_and_links() {
     let registry = Registry::new(&site.broker.clients());
     let names = [
         ("a/b c.proto", "a/b c.proto"),
-        ("..", ".."),
+        ("a/../b ", "a/../b "),
         ("50%2F?x=1&y#z+é", "50%2F?x=1&amp;y#z+é"),
         ("\"><script>x</script>", "&quot;&gt;&lt;script&gt;x&lt;/script&gt;"),
     ];

@@ -37,6 +37,7 @@ mod message_set;
 mod normalize;
 mod record;
 mod restore;
+mod schemas;
 mod split;
 #[cfg(test)]
 mod tests;
@@ -53,6 +54,7 @@ pub use message_set::{MessageFormat, batch_from_message_set};
 pub use normalize::validate_and_normalize;
 pub use record::RecordView;
 pub use restore::{check_stored, gap, prepare_restore};
+pub use schemas::SchemaMismatch;
 pub use split::BatchPart;
 pub use timestamps::{check_timestamps, stamp_append_time};
 pub use transaction::{
@@ -243,6 +245,14 @@ pub enum BatchError {
         timestamp_ms: i64,
         /// The allowed timestamp that is nearest to it.
         limit_ms: i64,
+    },
+    /// A record's value does not identify a schema that its topic accepts.
+    #[error("record {index} {why}")]
+    SchemaNotAllowed {
+        /// Position of the record in the batch, from 0.
+        index: u32,
+        /// What is wrong, and what to do.
+        why: String,
     },
     /// A record is larger than the limit.
     #[error("record {index} has {bytes} bytes, more than the {bytes_max} allowed")]

@@ -58,6 +58,8 @@ const COMPACT: &str = "compact";
 const MAX_COMPACTION_LAG: &str = "max.compaction.lag.ms";
 const MIN_COMPACTION_LAG: &str = "min.compaction.lag.ms";
 const DIRTY_RATIO: &str = "min.cleanable.dirty.ratio";
+const COMPRESSION_TYPE: &str = "compression.type";
+const SCHEMA_VALIDATION: &str = "schema.validation";
 const INT_MAX: i64 = i32::MAX as i64;
 /// The value with which Kafka writes "no limit" where -1 is not allowed.
 const LONG_MAX: &str = "9223372036854775807";
@@ -72,7 +74,7 @@ pub const TOPIC_KEYS: &[TopicKey] = &[
         kind: Kind::Policies,
     },
     TopicKey {
-        name: "compression.type",
+        name: COMPRESSION_TYPE,
         default_value: "producer",
         bounds: "producer, none, gzip, snappy, lz4, zstd",
         description: "Codec that batches are stored with; producer keeps the publisher's.",
@@ -150,6 +152,13 @@ pub const TOPIC_KEYS: &[TopicKey] = &[
         kind: Kind::Number { min: -1, max: i64::MAX },
     },
     TopicKey {
+        name: SCHEMA_VALIDATION,
+        default_value: "none",
+        bounds: "none or id",
+        description: "What published values must have: id requires the ID of a schema that is registered under the subject TOPIC-value.",
+        kind: Kind::Word(&["none", "id"]),
+    },
+    TopicKey {
         name: "segment.bytes",
         default_value: "67108864",
         bounds: "1048576..2147483647 (bytes)",
@@ -200,7 +209,7 @@ impl TopicConfig {
         let word = |name: &str| effective(config, name);
         let number = |name: &str| word(name).parse::<i64>().unwrap_or_default();
         let limit = |name: &str| u64::try_from(number(name)).ok();
-        let compression = word("compression.type");
+        let compression = word(COMPRESSION_TYPE);
         let policies = word(CLEANUP_POLICY);
         Self {
             retention_ms: limit("retention.ms"),
@@ -225,6 +234,11 @@ pub(crate) fn max_compaction_lag_ms(config: &BTreeMap<String, String>) -> Option
 /// Returns `min.cleanable.dirty.ratio`.
 pub(crate) fn dirty_ratio_min(config: &BTreeMap<String, String>) -> f64 {
     effective(config, DIRTY_RATIO).parse().unwrap_or_default()
+}
+
+/// Returns whether `schema.validation` is `id`.
+pub(crate) fn requires_schemas(config: &BTreeMap<String, String>) -> bool {
+    config.get(SCHEMA_VALIDATION).is_some_and(|value| value == "id")
 }
 
 /// Returns a key's stored value, or its default if that is missing or invalid.
@@ -291,7 +305,8 @@ impl Kind {
             Self::Word(accepted) => {
                 let word = normalize_words(value);
                 // Kafka spells this 'uncompressed' for topics and 'none' for producers.
-                let word = if word == "uncompressed" { "none" } else { &word };
+                let is_uncompressed = name == COMPRESSION_TYPE && word == "uncompressed";
+                let word = if is_uncompressed { "none" } else { &word };
                 (*accepted.iter().find(|known| known.eq_ignore_ascii_case(word))?).to_owned()
             }
             Self::Boolean | Self::Policies | Self::Replicas => normalize_words(value),
@@ -463,6 +478,8 @@ mod tests {
             ("max.message.bytes", "20971521"),
             ("max.message.bytes", "1e3"),
             ("compression.type", "brotli"),
+            ("schema.validation", "true"),
+            ("schema.validation", "uncompressed"),
             ("cleanup.policy", "compact,archive"),
             ("retention.ms", "7w"),
             ("segment.bytes", "1KiB"),
@@ -543,6 +560,8 @@ mod tests {
             ("follower.replication.throttled.replicas", "all", "PARTITION:NODE"),
             ("unclean.leader.election.enable", "True", "never elected"),
             ("remote.storage.enable", "true", "tiered storage"),
+            ("confluent.value.schema.validation", "true", "set schema.validation=id"),
+            ("confluent.key.schema.validation", "true", "keys are not validated"),
         ] {
             let error = checked(one(name, value)).unwrap_err().to_string();
             assert!(error.contains(name) && error.contains(why), "{error}");

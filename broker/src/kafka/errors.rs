@@ -180,7 +180,9 @@ fn code_for_batch(error: &BatchError) -> i16 {
 pub(super) fn invalid_record(error: &BrokerError) -> Option<i32> {
     match error {
         BrokerError::InvalidBatch(
-            BatchError::InvalidRecord { index, .. } | BatchError::TimestampNotAllowed { index, .. },
+            BatchError::InvalidRecord { index, .. }
+            | BatchError::TimestampNotAllowed { index, .. }
+            | BatchError::SchemaNotAllowed { index, .. },
         ) => i32::try_from(*index).ok(),
         _ => None,
     }

@@ -1,5 +1,6 @@
-//! Metrics of this node's copy of the schema registry.
+//! Metrics of this node's copy of the schema registry, and of `schema.validation`.
 
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
@@ -19,6 +20,7 @@ pub(super) struct SchemaSeries {
     schemas: Gauge,
     bytes: Gauge,
     versions: Gauge,
+    rejections: Counter,
 }
 
 impl SchemaSeries {
@@ -26,10 +28,19 @@ impl SchemaSeries {
         registry.register("schemas", "Schemas in the registry", self.schemas.clone());
         registry.register("schema_bytes", "Total size of those schemas", self.bytes.clone());
         registry.register("schema_versions", "Versions of all subjects", self.versions.clone());
+        registry.register(
+            "schema_rejections",
+            "Batches and requests that a topic's schema.validation rejected",
+            self.rejections.clone(),
+        );
     }
 }
 
 impl Metrics {
+    pub(crate) fn schema_rejected(&self) {
+        self.schemas.rejections.inc();
+    }
+
     pub(crate) fn set_schema_usage(&self, usage: SchemaUsage) {
         self.schemas.schemas.set(gauge_value(usage.schemas as u64));
         self.schemas.bytes.set(gauge_value(usage.bytes as u64));

@@ -11,7 +11,8 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::poll_immediate;
 use highwater_proto::batch::{
-    self, BatchBuilder, BatchError, BatchHeader, BatchLimits, BatchView, Compression, ValidateDepth,
+    self, BatchBuilder, BatchError, BatchHeader, BatchLimits, BatchView, Compression,
+    SchemaMismatch, ValidateDepth,
 };
 use highwater_proto::v1;
 
@@ -22,7 +23,7 @@ use super::size_limits::{batch_limits, check_batch_bytes, kafka_batch_limits};
 use super::{PublishCache, Service, TransactionPermit, acks, reject_internal_topic, wire_offset};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
-use crate::cluster::topic_config::{TimestampPolicy, TopicConfig};
+use crate::cluster::topic_config::{TimestampPolicy, TopicConfig, requires_schemas};
 use crate::error::BrokerError;
 use crate::net::{InFlight, InFlightPermit};
 use crate::replica::{
@@ -94,6 +95,8 @@ pub(crate) struct PendingAppend {
     bytes: u64,
     acks: v1::Acks,
     stamps_append_time: bool,
+    /// Why the batch is rejected, unless it turns out to be a retry of a stored one.
+    mismatch: Option<SchemaMismatch>,
     /// The deadline, on the node's monotonic clock.
     expires_at: Duration,
     _permit: InFlightPermit,
@@ -211,26 +214,39 @@ impl Service {
         let config = TopicConfig::read(&topic.config);
         let timestamps = TimestampPolicy::read(&topic.config);
         let allowed = timestamps.allowed(|| self.clock.wall_ms());
-        let ((batch, header), may_sync) = {
+        let mut may_sync = MaySync::Yes;
+        let (batch, header) = {
             let validation =
                 self.validate_batch(&topic.name, &handle, produce.batch, &config, allowed, rules);
-            let mut validation = pin!(validation);
-            // Each wait for the decompressor ends the caller's deferral, so a request with many
-            // such batches would get an inline sync for each.
-            match poll_immediate(&mut validation).await {
-                Some(validated) => (validated?, MaySync::Yes),
-                None => (validation.await?, MaySync::No),
-            }
+            forbid_sync_after_wait(pin!(validation), &mut may_sync).await?
         };
         if is_relay(header.producer_id, header.producer_epoch) {
             let why = "is reserved for the broker in this epoch".to_owned();
             return Err(BrokerError::InvalidArgument { field: "producer_id".to_owned(), why });
         }
+        let mut mismatch = None;
+        if requires_schemas(&topic.config) {
+            // Boxed, so that it does not enlarge the future of every batch.
+            let search =
+                Box::pin(self.find_mismatch_in_batch(&topic.name, &handle, &batch, &header));
+            mismatch = forbid_sync_after_wait(search, &mut may_sync).await?;
+            // The batch may have been stored before the setting or the subject changed. Rejecting its
+            // retry would let the producer reuse its sequence numbers, so the replica decides.
+            let has_key = required.as_ref().is_some_and(|it| it.idempotency_key.is_some());
+            if let Some(mismatch) = mismatch.filter(|_| !header.is_idempotent() && !has_key) {
+                return Err(self.reject_mismatch(&topic.name, mismatch));
+            }
+        }
         let bytes = batch.len();
         let permit = in_flight.acquire(bytes).await;
         let first_sequence = self.first_sequence(&produce.topic, &header, origin);
         let stamps_append_time = timestamps == TimestampPolicy::LogAppendTime;
-        let conditions = Conditions { first_sequence, stamps_append_time, ..Conditions::default() };
+        let conditions = Conditions {
+            first_sequence,
+            stamps_append_time,
+            is_retry_only: mismatch.is_some(),
+            ..Conditions::default()
+        };
         let (ticket, acks) = match (transaction, required) {
             (None, None) => {
                 let ticket = handle.append_with(batch, &header, acks, conditions, may_sync)?;
@@ -258,6 +274,7 @@ impl Service {
             bytes: bytes as u64,
             acks,
             stamps_append_time,
+            mismatch,
             expires_at: self.clock.monotonic() + produce_timeout(produce.timeout_ms),
             _permit: permit,
             handle,
@@ -291,8 +308,14 @@ impl Service {
         let timed_out =
             || BrokerError::OutcomeUnknown { why: "the batch was not durable within its timeout" };
         let outcome = tokio::time::timeout(remaining, enqueued.ticket).await;
+        let explain = |error| match (error, enqueued.mismatch) {
+            (BrokerError::InvalidBatch(_), Some(mismatch)) => {
+                self.reject_mismatch(&topic, mismatch)
+            }
+            (error, _) => error,
+        };
         let Appended { base_offset, leader_epoch, duplicate, append_time_ms } =
-            outcome.map_err(|_| timed_out())??;
+            outcome.map_err(|_| timed_out())?.map_err(explain)?;
         traces::record_publish_events(append_time_ms, &*self.clock);
         if duplicate {
             self.metrics.duplicate_acknowledged();
@@ -349,6 +372,19 @@ impl Service {
         };
         handle.decompressor().check_published(&self.tasks, topic, bytes, check_within).await
     }
+}
+
+/// Awaits a step of validation. Each wait ends the caller's deferral, so a request with many batches
+/// that wait would get an inline sync for each.
+async fn forbid_sync_after_wait<F: Future + Unpin>(
+    mut step: F,
+    may_sync: &mut MaySync,
+) -> F::Output {
+    if let Some(output) = poll_immediate(&mut step).await {
+        return output;
+    }
+    *may_sync = MaySync::No;
+    step.await
 }
 
 fn check(

@@ -77,6 +77,7 @@ mod revocation;
 mod scan;
 mod schedules;
 mod schema_decoding;
+mod schema_validation;
 mod schemas;
 mod scrape;
 mod sessions;

@@ -14,8 +14,8 @@ use highwater_proto::v1;
 use super::error::CallError;
 use super::size_limits::batch_limits;
 use super::visible_cluster::count;
-use super::{Service, reject_internal_topic};
-use crate::cluster::topic_config::{TimestampPolicy, TopicConfig};
+use super::{RequestConditions, Service, reject_internal_topic};
+use crate::cluster::topic_config::{TimestampPolicy, TopicConfig, requires_schemas};
 use crate::error::BrokerError;
 
 /// The timestamp that stands for none, as in Kafka.
@@ -58,9 +58,15 @@ impl Service {
         name: &str,
         compression: Compression,
         records: Vec<(Option<u32>, v1::Record)>,
+        required: Option<&RequestConditions>,
     ) -> Result<PartitionedBatches, PublishError> {
         reject_internal_topic(name)?;
         let topic = self.topic(name, "", true).await?;
+        let mut mismatch = None;
+        if requires_schemas(&topic.config) {
+            let records: Vec<_> = records.iter().map(|(_, record)| record).collect();
+            mismatch = Box::pin(self.find_mismatch_in_records(name, &records)).await?;
+        }
         let any = self.next_partition(topic.partitions.len());
         let partitions = count(topic.partitions.len());
         let config = TopicConfig::read(&topic.config);
@@ -90,6 +96,12 @@ impl Service {
                 .and_then(|()| record.push_to(builder, now_ms))
                 .map_err(|error| reject(with_index(error, index).into()))?;
             record_partitions.push(partition);
+        }
+        // A single batch is atomic anyway, and only its leader can recognize it as a retry.
+        let may_be_retry = builders.len() == 1
+            && required.is_some_and(|it| it.conditions.idempotency_key.is_some());
+        if let Some(mismatch) = mismatch.filter(|_| !may_be_retry) {
+            return Err(self.reject_record(name, mismatch));
         }
         let mut batches = Vec::with_capacity(builders.len());
         for (partition, mut builder) in builders {

@@ -101,7 +101,7 @@ impl PublishPermit<'_> {
             service.place_records(topic, required, &mut records).await?;
         }
         let PartitionedBatches { batches, record_partitions } =
-            service.partition_records(topic, Compression::None, records).await?;
+            service.partition_records(topic, Compression::None, records, required.as_ref()).await?;
         let request = v1::ProduceRequest { topic: topic.to_owned(), ..Default::default() };
         let acks =
             service.produce_each(in_flight, &request, batches, required.as_ref()).await?.acks;
@@ -293,7 +293,8 @@ impl Service {
         if let Some(required) = required {
             self.place_records(&request.topic, required, &mut records).await?;
         }
-        let partitioned = self.partition_records(&request.topic, compression.into(), records).await;
+        let partitioned =
+            self.partition_records(&request.topic, compression.into(), records, required).await;
         partitioned.map(|it| it.batches).map_err(|rejected| rejected.error)
     }
 }

@@ -14,6 +14,7 @@ use super::quota_buckets::Limit;
 use super::{CallError, FaultPoint, PublishError, Service, reject_internal_topic};
 use crate::access::rights::Operation;
 use crate::access::{Principal, Resource, Right};
+use crate::cluster::topic_config::requires_schemas;
 use crate::error::BrokerError;
 use crate::schedules::{ScheduleError, check_request};
 
@@ -61,6 +62,13 @@ impl Service {
         let topic = self.topic(&request.topic, "", true).await?;
         check_request(&request, &topic, self.clock.wall_ms())
             .map_err(|(index, error)| PublishError { index, error: error.into() })?;
+        if requires_schemas(&topic.config) {
+            // `check_request` has verified that each schedule has a record.
+            let records: Vec<_> = request.schedules.iter().flat_map(|it| &it.record).collect();
+            if let Some(mismatch) = self.find_mismatch_in_records(&topic.name, &records).await? {
+                return Err(self.reject_record(&topic.name, mismatch));
+            }
+        }
         Ok(self.schedules.create(&topic, request, deadline).await.map_err(CallError::from)?)
     }
 

@@ -16,6 +16,7 @@ const CHECKS: &[&str] = &[
     "authorize_batch",
     "authorize_operation",
     "is_allowed",
+    "may_list",
     "may_see",
 ];
 

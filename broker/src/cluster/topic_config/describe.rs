@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{INT_MAX, Kind, TOPIC_KEYS, kafka, rules};
+use super::{COMPRESSION_TYPE, INT_MAX, Kind, SCHEMA_VALIDATION, TOPIC_KEYS, kafka, rules};
 
 /// A setting's type, as reported to Kafka clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,9 +68,13 @@ pub(crate) fn settings(config: &BTreeMap<String, String>, replicas: u32) -> Vec<
     // write really needs: a majority.
     let majority = rules::majority(replicas).to_string();
     let own = TOPIC_KEYS.iter().map(|it| {
-        let is_size = it.name == "max.message.bytes";
-        let default_value = if is_size { KAFKA_BATCH_BYTES_DEFAULT } else { it.default_value };
-        (it.name, &it.kind, Some(default_value), it.description)
+        let default_value = match it.name {
+            "max.message.bytes" => Some(KAFKA_BATCH_BYTES_DEFAULT),
+            // Reported only if it is set: tools copy whole configurations, and Kafka rejects it.
+            SCHEMA_VALIDATION => None,
+            _ => Some(it.default_value),
+        };
+        (it.name, &it.kind, default_value, it.description)
     });
     let kafka_only = kafka::KEYS.iter().map(|it| {
         let by_replicas = (it.name == kafka::MIN_INSYNC_REPLICAS).then_some(majority.as_str());
@@ -83,7 +87,7 @@ pub(crate) fn settings(config: &BTreeMap<String, String>, replicas: u32) -> Vec<
         let broker_name = BROKER_NAMES.iter().find(|(key, _)| *key == name).map(|(_, it)| *it);
         all.push(Setting {
             name: name.to_owned(),
-            value: kind.kafka_spelling(value),
+            value: kind.kafka_spelling(name, value),
             default: broker_name.zip(default_value.map(str::to_owned)),
             is_set: set.is_some(),
             kind: kind.value_kind(),
@@ -107,11 +111,13 @@ impl Kind {
     }
 
     /// Returns a stored value as Kafka prints it. Tools compare these strings to detect drift.
-    fn kafka_spelling(&self, stored: &str) -> String {
+    fn kafka_spelling(&self, name: &str, stored: &str) -> String {
         let spelled = match self.value_kind() {
             ValueKind::Int | ValueKind::Long => stored.parse::<i64>().ok().map(|it| it.to_string()),
             ValueKind::Double => stored.parse().ok().map(java_fraction),
-            ValueKind::Text if stored == "none" => Some("uncompressed".to_owned()),
+            ValueKind::Text if name == COMPRESSION_TYPE && stored == "none" => {
+                Some("uncompressed".to_owned())
+            }
             _ => None,
         };
         spelled.unwrap_or_else(|| stored.to_owned())
@@ -142,6 +148,7 @@ mod tests {
             ("compression.type", "none", "uncompressed"),
             ("cleanup.policy", "delete,compact", "delete,compact"),
             ("retention.ms", "007", "7"),
+            ("schema.validation", "none", "none"),
             ("min.cleanable.dirty.ratio", "1", "1.0"),
             ("min.cleanable.dirty.ratio", ".010", "0.01"),
             ("min.cleanable.dirty.ratio", "0.0001", "1.0E-4"),

@@ -20,6 +20,8 @@ pub(super) struct KafkaKey {
 }
 
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+pub(super) const CONFLUENT_KEY_VALIDATION: &str = "confluent.key.schema.validation";
+pub(super) const CONFLUENT_VALUE_VALIDATION: &str = "confluent.value.schema.validation";
 
 /// Maximum length of a value, as in Kafka. Replica lists can be long.
 const VALUE_BYTES_MAX: usize = (32 << 10) - 1;
@@ -33,6 +35,14 @@ pub(super) const KEYS: &[KafkaKey] = &[
     },
     key("compression.lz4.level", Kind::Number { min: 1, max: 17 }, "9"),
     key("compression.zstd.level", Kind::Number { min: -131_072, max: 22 }, "3"),
+    KafkaKey {
+        rejected: Some(("true", "keys are not validated; schema.validation=id checks values")),
+        ..without_default(CONFLUENT_KEY_VALIDATION, Kind::Boolean, NO_EFFECT)
+    },
+    KafkaKey {
+        rejected: Some(("true", "set schema.validation=id instead")),
+        ..without_default(CONFLUENT_VALUE_VALIDATION, Kind::Boolean, NO_EFFECT)
+    },
     key("file.delete.delay.ms", long(0), "60000"),
     // Any value is satisfied: the fsync starts as soon as a record is appended.
     key("flush.messages", long(1), LONG_MAX),

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use super::kafka::MIN_INSYNC_REPLICAS;
+use super::kafka::{CONFLUENT_KEY_VALIDATION, CONFLUENT_VALUE_VALIDATION, MIN_INSYNC_REPLICAS};
 use super::{
-    CLEANUP_POLICY, MAX_COMPACTION_LAG, MIN_COMPACTION_LAG, TopicConfig, invalid,
-    max_compaction_lag_ms, timestamps,
+    CLEANUP_POLICY, MAX_COMPACTION_LAG, MIN_COMPACTION_LAG, SCHEMA_VALIDATION, TopicConfig,
+    invalid, max_compaction_lag_ms, timestamps,
 };
 use crate::error::BrokerError;
 
@@ -72,6 +72,14 @@ pub(crate) fn adapt_to_level(
     if let Some(policies) = set.get_mut(CLEANUP_POLICY).filter(|it| *it == "delete,compact") {
         "compact,delete".clone_into(policies);
     }
+    // Older nodes do not know these keys, and behave as these values specify.
+    set.retain(|name, value| {
+        !matches!(
+            (name.as_str(), value.as_str()),
+            (SCHEMA_VALIDATION, "none")
+                | (CONFLUENT_KEY_VALIDATION | CONFLUENT_VALUE_VALIDATION, "false")
+        )
+    });
     if let Some((name, value)) = set.iter().find(|(name, value)| !is_released(name, value)) {
         return too_new(name, &format!("the value '{value}'"));
     }
@@ -89,6 +97,7 @@ fn is_released(name: &str, value: &str) -> bool {
     let number = value.parse::<i64>().unwrap_or_default();
     match name {
         CLEANUP_POLICY => !value.is_empty(),
+        SCHEMA_VALIDATION => false,
         "retention.ms" | "retention.bytes" => number == -1 || number > 0,
         // Older nodes apply their default to Kafka's, which has the same effect.
         "max.message.bytes" => (1..=1_048_588).contains(&number),
@@ -129,6 +138,7 @@ mod tests {
             ("retention.ms", "0"),
             ("retention.bytes", "-2"),
             ("max.message.bytes", "1048589"),
+            ("schema.validation", "id"),
             ("segment.ms", "999"),
             ("segment.bytes", "1073741825"),
             ("max.compaction.lag.ms", "86400000"),
@@ -143,6 +153,7 @@ mod tests {
         }
         let mut defaults = super::super::complete(&BTreeMap::new());
         adapt_to_level(None, &mut defaults, &[], 5).unwrap();
+        assert!(!defaults.contains_key(SCHEMA_VALIDATION), "older nodes do not know the key");
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //! that state is committed and leadership is confirmed (`reads.rs`). Otherwise a deposed leader, or
 //! one whose last entry is later truncated, would report a state that never existed.
 
-use highwater_proto::batch::BatchHeader;
+use highwater_proto::batch::{BatchError, BatchHeader};
 use highwater_proto::v1::FenceClaim;
 
 use super::{Conditions, Core, Effects};
@@ -44,10 +44,7 @@ impl Core {
         expected: &Expectations,
         next_offset: u64,
     ) -> Result<Option<EntryPosition>, BrokerError> {
-        let original = match is_keyed(header) {
-            true => self.derived.keyed_batches.check(header)?,
-            false => self.check_producer(header, conditions)?,
-        };
+        let original = self.find_original(header, conditions)?;
         if original.is_some() {
             return Ok(original);
         }
@@ -59,6 +56,34 @@ impl Core {
                 Err(ConditionError::WrongOffset { expected, next_offset }.into())
             }
             _ => Ok(None),
+        }
+    }
+
+    /// Returns the original of a batch with [`Conditions::is_retry_only`].
+    pub(super) fn require_original(
+        &self,
+        header: &BatchHeader,
+        conditions: &Conditions,
+    ) -> Result<EntryPosition, BrokerError> {
+        use BrokerError::{OutOfOrderSequence, UnknownProducer};
+        match self.find_original(header, conditions) {
+            Ok(Some(original)) => Ok(original),
+            Ok(None) | Err(OutOfOrderSequence { .. } | UnknownProducer { .. }) => {
+                let (value, problem) = (header.base_sequence.into(), "the batch is not a retry");
+                Err(BatchError::InvalidField { field: "base sequence", value, problem }.into())
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn find_original(
+        &self,
+        header: &BatchHeader,
+        conditions: &Conditions,
+    ) -> Result<Option<EntryPosition>, BrokerError> {
+        match is_keyed(header) {
+            true => Ok(self.derived.keyed_batches.check(header)?),
+            false => self.check_producer(header, conditions),
         }
     }
 

@@ -53,6 +53,9 @@ pub(crate) struct Conditions {
     pub(crate) may_use_reserve: bool,
     /// Lets a transactional batch open its transaction in this partition.
     pub(crate) verification: Option<Verification>,
+    /// Whether the batch may only be acknowledged as a duplicate. If it is new, nothing is
+    /// appended, and the error is `InvalidBatch`.
+    pub(crate) is_retry_only: bool,
 }
 
 #[derive(Debug)]

@@ -128,6 +128,22 @@ impl Core {
                 );
                 return Err(BrokerError::InvalidArgument { field: "from".to_owned(), why });
             }
+            ProposalBody::Batch { header, conditions, .. }
+            | ProposalBody::Conditional { header, conditions, .. }
+                if conditions.is_retry_only =>
+            {
+                match self.require_original(&header, &conditions) {
+                    Ok(original) => self.respond_as_duplicate(
+                        token,
+                        original,
+                        Acks::QuorumFsync,
+                        draft,
+                        effects,
+                    ),
+                    Err(error) => draft.defer_error(token, error),
+                }
+                return Ok(());
+            }
             ProposalBody::Batch { batch, header, acks, conditions } => {
                 // A transaction must not commit with a batch that was acknowledged and then lost.
                 let acks = if header.is_transactional() { Acks::QuorumFsync } else { acks };
@@ -146,11 +162,7 @@ impl Core {
                     Ok(Some(original)) => {
                         self.respond_as_duplicate(token, original, acks, draft, effects)
                     }
-                    Err(error) => draft.errors.push(DeferredError {
-                        token,
-                        index: draft.next_index - 1,
-                        error,
-                    }),
+                    Err(error) => draft.defer_error(token, error),
                 }
                 return Ok(());
             }
@@ -562,6 +574,10 @@ impl Draft {
     fn next_position(&self, term: u64) -> EntryPosition {
         let Self { next_offset: offset, next_index: index, append_time_ms, .. } = *self;
         EntryPosition { offset, index, term, append_time_ms }
+    }
+
+    fn defer_error(&mut self, token: u64, error: BrokerError) {
+        self.errors.push(DeferredError { token, index: self.next_index - 1, error });
     }
 
     fn append_kind(&self) -> AppendKind {

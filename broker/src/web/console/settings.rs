@@ -39,6 +39,7 @@ const SECTIONS: [(&str, &[(&str, &str)]); 4] = [
         &[
             ("max.message.bytes", "Largest event"),
             ("compression.type", "Compression"),
+            ("schema.validation", "Schema validation"),
             ("message.timestamp.type", "Timestamps"),
             ("message.timestamp.before.max.ms", "Oldest timestamp accepted"),
             ("message.timestamp.after.max.ms", "Furthest future timestamp accepted"),

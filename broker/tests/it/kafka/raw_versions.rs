@@ -108,6 +108,15 @@ impl KafkaConnection {
         self.send_raw("test", key as i16, version, body).await.expect("the connection stays open")
     }
 
+    /// Produces one message to "orders" in a version below 3, and returns the error code.
+    pub(crate) async fn produce_message(&mut self, version: i16, value: &str) -> i16 {
+        let (acks, timeout_ms, set) = (-1_i16, 30_000, message(i8::from(version == 2), 0, value));
+        let partition = fields![1, "orders", 1, 0];
+        let request = fields![acks, timeout_ms, partition, sized(set)];
+        let response = self.raw(ApiKey::Produce, version, request).await;
+        i16::from_be_bytes(*response[partition.len()..].first_chunk().unwrap())
+    }
+
     /// Returns the message set of a Fetch from "orders", after checking the rest of the response.
     async fn fetch_messages(&mut self, version: i16, from: i64, bytes_max: i32) -> Vec<u8> {
         let limits = fields![NO_REPLICA, 0, 1, (version >= 3).then_some(1 << 20)];

@@ -1,8 +1,8 @@
 //! The settings of a topic during and after its restore.
 //!
-//! Retention and compaction are suspended while a topic is being filled. The value that suspends
-//! compaction also identifies the restore, so a repeated command recognizes its own topics without
-//! any state outside the cluster.
+//! Retention, compaction and schema validation are suspended while a topic is being filled. The
+//! value that suspends compaction also identifies the restore, so a repeated command recognizes its
+//! own topics without any state outside the cluster.
 
 use std::collections::BTreeMap;
 
@@ -17,10 +17,11 @@ const COMPACTION_LAG: &str = "min.compaction.lag.ms";
 const MAX_COMPACTION_LAG: &str = "max.compaction.lag.ms";
 const RETENTION_MS: &str = "retention.ms";
 const RETENTION_BYTES: &str = "retention.bytes";
+const SCHEMA_VALIDATION: &str = "schema.validation";
 const UNLIMITED: &str = "-1";
 /// The settings that [`while_restoring`] may change.
-pub(super) const SUSPENDED: [&str; 5] =
-    [POLICY, COMPACTION_LAG, MAX_COMPACTION_LAG, RETENTION_MS, RETENTION_BYTES];
+pub(super) const SUSPENDED: [&str; 6] =
+    [POLICY, COMPACTION_LAG, MAX_COMPACTION_LAG, RETENTION_MS, RETENTION_BYTES, SCHEMA_VALIDATION];
 
 /// A marker is stored as `min.compaction.lag.ms`: this base (285 million years) plus a 32-bit
 /// fingerprint.
@@ -60,6 +61,8 @@ pub(super) fn while_restoring(config: &Config, marker: Marker) -> Config {
     set(COMPACTION_LAG, &(MARKER_BASE + u64::from(marker.0)).to_string());
     // The maximum lag may not be below the minimum.
     config.remove(MAX_COMPACTION_LAG);
+    // A schedule may be older than the setting, or its schema may not be restored.
+    config.remove(SCHEMA_VALIDATION);
     // Only a policy that includes `delete` allows the trim that restores the log start offset.
     if is_compacted(&config) {
         config.insert(POLICY.to_owned(), "compact,delete".to_owned());
@@ -121,6 +124,14 @@ mod tests {
         let restoring = while_restoring(&config(&[(MAX_COMPACTION_LAG, "1000")]), Marker(0));
         assert!(
             !restoring.contains_key(MAX_COMPACTION_LAG) && SUSPENDED.contains(&MAX_COMPACTION_LAG)
+        );
+    }
+
+    #[test]
+    fn schema_validation_is_suspended() {
+        let restoring = while_restoring(&config(&[(SCHEMA_VALIDATION, "id")]), Marker(0));
+        assert!(
+            !restoring.contains_key(SCHEMA_VALIDATION) && SUSPENDED.contains(&SCHEMA_VALIDATION)
         );
     }
 

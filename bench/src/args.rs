@@ -20,7 +20,7 @@ pub(crate) struct Cli {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Measure publishing, at full speed or at a fixed rate.
-    Produce(Load),
+    Produce(Produce),
     /// Measure reading a topic from its start.
     Consume(Consume),
     /// Measure end-to-end latency, from an event's scheduled send time until it is read.
@@ -48,6 +48,15 @@ pub(crate) enum Command {
     /// Compare with other brokers; requires a build with `--features compare`.
     #[cfg(not(feature = "compare"))]
     Compare,
+}
+
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Produce {
+    #[command(flatten)]
+    pub(crate) load: Load,
+    /// Register a schema under the subject TOPIC-value, and begin each value with its ID.
+    #[arg(long)]
+    pub(crate) schema: bool,
 }
 
 #[derive(Clone, Debug, Args)]

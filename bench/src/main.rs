@@ -28,7 +28,7 @@ use anyhow::{Context, bail};
 use clap::Parser;
 use highwater_client::{Client, ClientBuilder, NewTopic, reason};
 
-use crate::args::{Cli, Command, Consume};
+use crate::args::{Cli, Command, Consume, Produce};
 use crate::load::{Load, Output, ReadOptions};
 use crate::processes::Processes;
 use crate::report::Report;
@@ -55,8 +55,9 @@ fn main() -> ExitCode {
 
 fn run(command: Command) -> anyhow::Result<()> {
     let runtime = || tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    let has_schema = matches!(command, Command::Produce(Produce { schema: true, .. }));
     let (kind, load, read_options) = match command {
-        Command::Produce(load) => ("produce", load, ReadOptions::default()),
+        Command::Produce(Produce { load, .. }) => ("produce", load, ReadOptions::default()),
         Command::Consume(Consume { load, read_options }) => ("consume", load, read_options),
         Command::E2e(load) => ("e2e", load, ReadOptions::default()),
         Command::Failover(args) => {
@@ -87,13 +88,14 @@ fn run(command: Command) -> anyhow::Result<()> {
             "this build has no drivers for other brokers: use scripts/compare, or build with --features compare"
         ),
     };
-    runtime()?.block_on(measure(kind, &load, &read_options))
+    runtime()?.block_on(measure(kind, &load, &read_options, has_schema))
 }
 
 async fn measure(
     kind: &'static str,
     load: &Load,
     read_options: &ReadOptions,
+    has_schema: bool,
 ) -> anyhow::Result<()> {
     let client = ClientBuilder::from_env()?
         .servers(load.servers.as_str())
@@ -109,7 +111,7 @@ async fn measure(
     let before = processes.sample();
     let own_before = processes::own_cpu_seconds();
     let mut measured = match kind {
-        "produce" => produce::run(&client, load).await?,
+        "produce" => produce::run(&client, load, has_schema).await?,
         "consume" => consume::run(&client, load, read_options).await?,
         _ => end_to_end::run(&client, load).await?,
     };

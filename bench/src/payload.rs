@@ -20,16 +20,24 @@ pub(crate) struct Payloads {
 
 impl Payloads {
     pub(crate) fn new(seed: u64, record_bytes: usize) -> Self {
+        Self::with_prefix(seed, record_bytes, &[])
+    }
+
+    /// Returns values that begin with `prefix`, which counts towards their size.
+    pub(crate) fn with_prefix(seed: u64, record_bytes: usize, prefix: &[u8]) -> Self {
         let mut pool = vec![0; POOL_BYTES.max(2 * record_bytes)];
         SmallRng::seed_from_u64(seed).fill_bytes(&mut pool);
+        for value in pool.chunks_exact_mut(record_bytes.max(1)) {
+            value[..prefix.len()].copy_from_slice(prefix);
+        }
         Self { pool: pool.into(), record_bytes, next: 0 }
     }
 
     /// Returns a generator for producer `index`, starting at a different position in the pool.
     pub(crate) fn for_producer(&self, index: usize, producers: usize) -> Self {
         let mut other = self.clone();
-        let share = self.pool.len() / producers.max(1);
-        other.next = (share * index).min(self.pool.len() - self.record_bytes);
+        let start = self.pool.len() / producers.max(1) * index;
+        other.next = start - start % self.record_bytes.max(1);
         other
     }
 
@@ -80,6 +88,12 @@ mod tests {
         let firsts: std::collections::HashSet<_> =
             (0..8).map(|index| payloads.for_producer(index, 8).next()).collect();
         assert_eq!(firsts.len(), 8);
+    }
+
+    #[test]
+    fn every_value_of_every_producer_has_the_prefix() {
+        let mut payloads = Payloads::with_prefix(7, 1000, b"prefix").for_producer(1, 3);
+        assert!((0..=POOL_BYTES / 1000).all(|_| payloads.next().starts_with(b"prefix")));
     }
 
     #[test]

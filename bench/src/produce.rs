@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Context;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use highwater_client::schema::{Definition, SchemaKey, SchemaType};
 use highwater_client::{Client, Producer, Record, SendError, Ticket};
 
 use crate::env::{Clock, spawn};
@@ -57,8 +58,20 @@ impl ProducerStats {
 }
 
 /// Runs the benchmark. Throughput counts only payload bytes.
-pub(crate) async fn run(client: &Client, load: &Load) -> anyhow::Result<RunResult> {
-    let payloads = Payloads::new(load.seed, load.record_bytes as usize);
+pub(crate) async fn run(
+    client: &Client,
+    load: &Load,
+    has_schema: bool,
+) -> anyhow::Result<RunResult> {
+    let mut prefix = Vec::new();
+    if has_schema {
+        let (subject, schema) = (format!("{}-value", load.topic), r#""bytes""#);
+        let definition = Definition::new(SchemaType::Avro, schema);
+        let registered = client.schemas().register(&subject, &definition).await;
+        SchemaKey::Id(registered.context("cannot register a schema")?.version.id)
+            .write(&mut prefix);
+    }
+    let payloads = Payloads::with_prefix(load.seed, load.record_bytes as usize, &prefix);
     let tasks = start(client, load, load.rate, &payloads, None).await?;
     let mut all = ProducerStats::new();
     for task in tasks {

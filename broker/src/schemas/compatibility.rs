@@ -94,8 +94,3 @@ impl Comparison {
         Ok(Vec::new())
     }
 }
-
-/// Returns a level's name as users write it.
-pub(crate) fn level_name(level: Level) -> &'static str {
-    level.as_str_name().trim_start_matches("COMPATIBILITY_LEVEL_")
-}

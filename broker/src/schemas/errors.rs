@@ -8,7 +8,7 @@ use crate::error::{BrokerError, SchemaErrorKind};
 
 const SUBJECT_BYTES_MAX: usize = 1_024;
 
-pub(crate) fn check_subject(subject: &str) -> Result<(), BrokerError> {
+pub(super) fn check_subject(subject: &str) -> Result<(), BrokerError> {
     let problem = if subject.is_empty() || subject.len() > SUBJECT_BYTES_MAX {
         format!("it must have 1 to {SUBJECT_BYTES_MAX} bytes")
     } else if subject.contains(char::is_control) {

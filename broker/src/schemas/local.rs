@@ -10,7 +10,7 @@ use highwater_proto::v1::{self, CompatibilityLevel};
 use parking_lot::RwLock;
 
 use super::candidate::Candidate;
-use super::compatibility::{Comparison, level_name};
+use super::compatibility::Comparison;
 use super::errors::{check_subject, unknown_subject};
 use super::parser::ParsedSchemas;
 use super::registration::{existing_version, next_version};
@@ -88,7 +88,7 @@ impl LocalCopy {
             return Err(SchemaErrorKind::Incompatible.error(format!(
                 "the schema is incompatible with subject '{}', whose compatibility level is {}: {}",
                 excerpt(subject),
-                level_name(comparison.level),
+                comparison.level.name(),
                 reasons.join("; ")
             )));
         }

@@ -37,7 +37,6 @@ use std::sync::Arc;
 use highwater_proto::v1::CompatibilityLevel;
 use tokio::sync::Semaphore;
 
-pub(crate) use self::compatibility::level_name;
 use self::follower::CatchUpRounds;
 use self::local::LocalCopy;
 use self::shard::Shard;

@@ -7,7 +7,6 @@ use super::subject_permissions::SubjectAction;
 use super::{CallError, Service};
 use crate::access::Principal;
 use crate::error::BrokerError;
-use crate::schemas::level_name;
 
 impl Service {
     pub(crate) async fn register_schema(
@@ -175,12 +174,9 @@ impl Service {
 
 /// Describes a change of settings for an audit record.
 fn describe_update(request: &v1::SchemaServiceUpdateSettingsRequest) -> String {
-    let mode_name = request.mode().as_str_name().trim_start_matches("SCHEMA_MODE_");
     let changes = [
-        request
-            .compatibility
-            .map(|_| format!("compatibility={}", level_name(request.compatibility()))),
-        request.mode.map(|_| format!("mode={mode_name}")),
+        request.compatibility.map(|_| format!("compatibility={}", request.compatibility().name())),
+        request.mode.map(|_| format!("mode={}", request.mode().name())),
         request.normalize.map(|normalize| format!("normalize={normalize}")),
     ];
     format!("set {}", changes.into_iter().flatten().collect::<Vec<_>>().join(", "))

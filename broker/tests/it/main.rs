@@ -24,6 +24,7 @@ mod produce;
 mod queues;
 mod quotas;
 mod schedules;
+mod schema_replication;
 mod tls;
 mod topic_acls;
 mod topics;

@@ -23,7 +23,8 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("proto/generate", &[]),
     ("storage", &[]),
     ("transport", &[]),
-    ("broker", &["proto", "storage", "transport"]),
+    ("broker", &["proto", "schemas", "storage", "transport"]),
+    ("broker/schemas", &[]),
     // Stand-ins for third-party crates.
     ("broker/raft/messages", &[]),
     ("broker/raft/protobuf", &[]),
@@ -31,7 +32,7 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("client/derive", &[]),
     // For users' tests: the only crate that depends on both the broker and the client.
     ("client/testing", &["broker", "client", "storage"]),
-    ("cli", &["client"]),
+    ("cli", &["client", "schemas"]),
     ("examples", &["client"]),
     ("examples/shop", &["client"]),
     // The micro-benchmarks measure the codec and the log themselves.
@@ -43,6 +44,7 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str])] = &[
 /// Third-party crates that each workspace crate must not depend on.
 const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("storage", &["tonic", "prost", "raft", "tokio", "protobuf", "axum"]),
+    ("broker/schemas", &["tonic", "raft", "tokio", "axum"]),
     ("proto", &["raft", "tokio", "protobuf", "axum"]),
     ("client", &["raft", "protobuf", "axum"]),
     ("cli", &["tonic", "prost", "raft", "protobuf"]),

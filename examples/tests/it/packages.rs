@@ -3,8 +3,16 @@
 use std::path::{Path, PathBuf};
 
 /// The crates that other projects may depend on.
-const PACKAGES: [&str; 7] =
-    ["proto", "storage", "broker", "client", "client/derive", "client/testing", "cli"];
+const PACKAGES: [&str; 8] = [
+    "proto",
+    "storage",
+    "broker",
+    "broker/schemas",
+    "client",
+    "client/derive",
+    "client/testing",
+    "cli",
+];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))

@@ -50,7 +50,8 @@ impl Oracle {
     }
 
     pub(super) fn follow_commits(&mut self, cluster: &mut Cluster<'_>, group: u64) {
-        for entry in cluster.take_committed(group) {
+        for entry in cluster.take_committed(group).into_iter().filter(|it| it.meta.offset_span > 0)
+        {
             for record in decode_records(entry.payload).into_iter().map(SchemaRecord::from) {
                 match Change::decode(&record.key, &record.value).expect("the record is valid") {
                     Some(Change::Schema { id, stored }) if !stored.is_removed => {

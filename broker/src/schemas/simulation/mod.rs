@@ -26,9 +26,9 @@ use super::SCHEMAS_LEVEL;
 use crate::replica::PartitionSettings;
 use crate::replica::simulation::{Address, Cluster, Delivery, Feature, Phase, Rpcs};
 
-const CLIENTS: usize = 4;
+const CLIENTS: usize = 8;
 /// How long a client waits for a response, and a node works on a request.
-const TIMEOUT: Duration = Duration::from_millis(1_500);
+const TIMEOUT: Duration = Duration::from_millis(700);
 /// The time without messages after which no node still works on a request.
 const QUIET: Duration = Duration::from_secs(2);
 

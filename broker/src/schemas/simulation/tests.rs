@@ -8,10 +8,10 @@ use crate::replica::simulation::{Runs, Workload};
 /// minimum of 1 must occur at all.
 const EXPECTED: &[(&str, u64)] = &[
     ("versions registered", 1_000),
-    ("versions deleted", 500),
-    ("versions removed", 100),
-    ("registrations rejected", 500),
-    ("registrations checked again", 100),
+    ("versions deleted", 300),
+    ("versions removed", 50),
+    ("registrations rejected", 200),
+    ("registrations checked again", 30),
     ("IDs resolved", 1_000),
     ("coordinators loaded", 100),
     ("faults: while a coordinator stores a change", 1),

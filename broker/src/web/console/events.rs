@@ -102,7 +102,8 @@ impl EventTable<'_> {
     /// Renders the start of a key, value or header, or else the text around its first match.
     fn excerpt(self, part: Part<'_>, bytes: Option<&[u8]>) -> Markup {
         let Some(bytes) = bytes else { return html! { span.none { "none" } } };
-        let Ok(text) = std::str::from_utf8(bytes) else {
+        // Avro and Protobuf values that were not decoded are often valid UTF-8 by chance.
+        let Some(text) = std::str::from_utf8(bytes).ok().filter(|it| !it.starts_with('\0')) else {
             return html! { span.none { (size(bytes.len() as u64)) " of binary data" } };
         };
         let marks = self.filter.marks(part, text);

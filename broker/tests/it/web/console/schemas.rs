@@ -34,6 +34,7 @@ async fn events_are_shown_searched_and_downloaded_as_json_and_copied_as_bytes() 
     produce(&site, vec![first, order(id, "cup", 50), value(framed(id, b"\x7e"))]).await;
 
     let list = site.page("/topics/orders").await;
+    assert_shows(&list, &["6 B of binary data"]);
     let reason = format!("The value cannot be decoded with schema {id}: ");
     assert_shows(
         &list,

@@ -4,7 +4,7 @@ use highwater_proto::internal::{ScheduleRecord, ScheduleTimer};
 use highwater_proto::v1::ScheduleState;
 use ring::digest::{SHA256, digest};
 
-use super::sorted_set::SortedSet;
+use super::sorted_set::{Packable, SortedSet};
 
 /// A schedule's position in time order. Schedules with equal times are in the order of creation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,6 +19,36 @@ impl Timer {
     pub(super) const MIN: Self = Self { time_ms: i64::MIN, offset: 0 };
 }
 
+/// Keeps 48 bits of each field: times up to the year 6429, and 89 years of offsets at 100,000 a second.
+impl Packable for Timer {
+    type Packed = [u8; 12];
+
+    fn pack(self) -> Self::Packed {
+        let mut packed = [0; 12];
+        packed[..6].copy_from_slice(&self.time_ms.to_be_bytes()[2..]);
+        packed[6..].copy_from_slice(&self.offset.to_be_bytes()[2..]);
+        packed
+    }
+
+    fn unpack(&[a, b, c, d, e, f, g, h, i, j, k, l]: &Self::Packed) -> Self {
+        // The shift extends the sign.
+        let time_ms = i64::from_be_bytes([a, b, c, d, e, f, 0, 0]) >> 16;
+        Self { time_ms, offset: u64::from_be_bytes([0, 0, g, h, i, j, k, l]) }
+    }
+}
+
+impl Packable for (u64, Timer) {
+    type Packed = ([u8; 8], [u8; 12]);
+
+    fn pack(self) -> Self::Packed {
+        (self.0.to_ne_bytes(), self.1.pack())
+    }
+
+    fn unpack((hash, timer): &Self::Packed) -> Self {
+        (u64::from_ne_bytes(*hash), Timer::unpack(timer))
+    }
+}
+
 impl From<ScheduleTimer> for Timer {
     fn from(ScheduleTimer { time_ms, offset }: ScheduleTimer) -> Self {
         Self { time_ms, offset }
@@ -31,7 +61,7 @@ impl From<Timer> for ScheduleTimer {
     }
 }
 
-/// The current record of each schedule, in 40 bytes.
+/// The current record of each schedule, in 32 bytes.
 ///
 /// Invariant: each timer is in `by_id` and in exactly one other set. IDs are known only by a hash,
 /// so the leader rejects an ID whose hash another one has.
@@ -95,7 +125,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_schedule_takes_less_than_48_bytes() {
+    fn packing_keeps_times_and_offsets_of_48_bits() {
+        for (time_ms, offset) in [(0, 0), (-1, 1), ((1 << 47) - 1, (1 << 48) - 1), (-(1 << 47), 7)]
+        {
+            let item = (u64::MAX - offset, Timer { time_ms, offset });
+            assert_eq!(<(u64, Timer)>::unpack(&item.pack()), item);
+        }
+    }
+
+    #[test]
+    fn a_schedule_takes_less_than_40_bytes() {
         const SCHEDULES: u32 = 20_000;
         for time_of in [|n: u32| n, |n: u32| n.wrapping_mul(2_654_435_761)] {
             let mut index = Index::default();
@@ -106,7 +145,7 @@ mod tests {
                 index.insert(&n.to_be_bytes(), n.into(), &record);
             }
             let bytes = index.by_id.allocated_bytes() + index.pending.allocated_bytes();
-            assert!(bytes < 48 * SCHEDULES as usize, "{bytes}");
+            assert!(bytes < 40 * SCHEDULES as usize, "{bytes}");
         }
     }
 }

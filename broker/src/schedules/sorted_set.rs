@@ -7,39 +7,49 @@ const BLOCK_ITEMS_MAX: usize = 256;
 /// The number of items by which a block's allocation grows.
 const GROWTH_ITEMS: usize = 16;
 
+/// A value that has a smaller form for storage.
+pub(super) trait Packable: Copy + Ord {
+    type Packed: Copy + std::fmt::Debug;
+
+    fn pack(self) -> Self::Packed;
+    fn unpack(packed: &Self::Packed) -> Self;
+}
+
 /// Invariant: no block is empty, and the items ascend across all blocks.
 #[derive(Debug)]
-pub(super) struct SortedSet<T> {
-    blocks: Vec<Vec<T>>,
+pub(super) struct SortedSet<T: Packable> {
+    blocks: Vec<Vec<T::Packed>>,
     len: usize,
 }
 
-impl<T> Default for SortedSet<T> {
+impl<T: Packable> Default for SortedSet<T> {
     fn default() -> Self {
         Self { blocks: Vec::new(), len: 0 }
     }
 }
 
-impl<T: Copy + Ord> PartialEq for SortedSet<T> {
+impl<T: Packable> PartialEq for SortedSet<T> {
     fn eq(&self, other: &Self) -> bool {
-        self.blocks.iter().flatten().eq(other.blocks.iter().flatten())
+        let theirs = other.blocks.iter().flatten().map(T::unpack);
+        self.blocks.iter().flatten().map(T::unpack).eq(theirs)
     }
 }
 
-impl<T: Copy + Ord> SortedSet<T> {
+impl<T: Packable> SortedSet<T> {
     pub(super) fn len(&self) -> usize {
         self.len
     }
 
     pub(super) fn first(&self) -> Option<T> {
-        self.blocks.first()?.first().copied()
+        self.blocks.first()?.first().map(T::unpack)
     }
 
     /// Returns the items that are at least `from`, in ascending order.
     pub(super) fn iter_from(&self, from: T) -> impl Iterator<Item = T> {
         let mut blocks = self.blocks[self.block_of(from)..].iter();
-        let first = blocks.next().map(|block| &block[block.partition_point(|it| *it < from)..]);
-        first.into_iter().flatten().chain(blocks.flatten()).copied()
+        let first =
+            blocks.next().map(|block| &block[block.partition_point(|it| T::unpack(it) < from)..]);
+        first.into_iter().flatten().chain(blocks.flatten()).map(T::unpack)
     }
 
     pub(super) fn contains(&self, item: T) -> bool {
@@ -52,11 +62,11 @@ impl<T: Copy + Ord> SortedSet<T> {
         }
         let index = self.block_of(item).min(self.blocks.len() - 1);
         let block = &mut self.blocks[index];
-        let Err(position) = block.binary_search(&item) else { return };
+        let Err(position) = block.binary_search_by_key(&item, T::unpack) else { return };
         if block.len() == block.capacity() {
             block.reserve_exact(GROWTH_ITEMS);
         }
-        block.insert(position, item);
+        block.insert(position, item.pack());
         self.len += 1;
         if block.len() == BLOCK_ITEMS_MAX {
             let upper = block.split_off(BLOCK_ITEMS_MAX / 2);
@@ -70,7 +80,7 @@ impl<T: Copy + Ord> SortedSet<T> {
     pub(super) fn remove(&mut self, item: T) -> bool {
         let index = self.block_of(item);
         let Some(block) = self.blocks.get_mut(index) else { return false };
-        let Ok(position) = block.binary_search(&item) else { return false };
+        let Ok(position) = block.binary_search_by_key(&item, T::unpack) else { return false };
         block.remove(position);
         self.len -= 1;
         if block.is_empty() {
@@ -83,14 +93,14 @@ impl<T: Copy + Ord> SortedSet<T> {
 
     /// Returns the index of the first block that has an item at or above `item`.
     fn block_of(&self, item: T) -> usize {
-        self.blocks.partition_point(|block| block.last().is_some_and(|last| *last < item))
+        self.blocks.partition_point(|block| block.last().is_some_and(|last| T::unpack(last) < item))
     }
 
     /// Returns the size of the set's allocations.
     #[cfg(test)]
     pub(super) fn allocated_bytes(&self) -> usize {
         let items: usize = self.blocks.iter().map(Vec::capacity).sum();
-        items * size_of::<T>() + self.blocks.capacity() * size_of::<Vec<T>>()
+        items * size_of::<T::Packed>() + self.blocks.capacity() * size_of::<Vec<T>>()
     }
 }
 
@@ -102,6 +112,18 @@ mod tests {
     use rand::{Rng, SeedableRng};
 
     use super::*;
+
+    impl Packable for u32 {
+        type Packed = Self;
+
+        fn pack(self) -> Self {
+            self
+        }
+
+        fn unpack(packed: &Self) -> Self {
+            *packed
+        }
+    }
 
     #[test]
     fn behaves_like_a_btree_set() {

@@ -54,10 +54,11 @@ pub(super) fn versions_to_delete(
     };
     for Version { number, .. } in &versions {
         if let Some((_, referrer)) = registry.referrers(subject, *number).find(is_obstacle) {
+            // The caller may not be allowed to see the referring subject's name.
+            let (id, how) = (referrer.id, if *permanent { "permanently delete" } else { "delete" });
             return Err(SchemaErrorKind::Referenced.error(format!(
-                "version {number} of subject '{name}' is referenced by schema {}; delete the \
-                 versions that have that schema first",
-                referrer.id
+                "version {number} of subject '{name}' is referenced by schema {id}; first {how} \
+                 the versions that have it, which GET /schemas/ids/{id}/versions?deleted=true lists"
             )));
         }
     }

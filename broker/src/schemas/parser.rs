@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use highwater_proto::schema::SchemaKey;
+use highwater_proto::schema::{LATEST_VERSION, SchemaKey};
 use highwater_proto::typed::excerpt;
 use highwater_proto::v1::{self, SchemaDefinition, SchemaReference};
 use highwater_schemas::limits::{IMPORTED_BYTES_MAX, IMPORTS_MAX};
@@ -99,10 +99,13 @@ fn referenced(
 
 pub(super) fn unknown_reference(reference: &SchemaReference) -> BrokerError {
     let (name, subject) = (excerpt(&reference.name), excerpt(&reference.subject));
+    let version = match reference.version {
+        LATEST_VERSION => String::new(),
+        number => format!("version {number} of "),
+    };
     invalid_schema(format!(
-        "the reference '{name}' names version {} of subject '{subject}', which does not exist; \
-         register that schema first",
-        reference.version
+        "the reference '{name}' names {version}subject '{subject}', which does not exist; register \
+         that schema first"
     ))
 }
 

@@ -10,7 +10,7 @@ use prost::Message;
 
 use super::compatibility::Comparison;
 use super::digest::Digest;
-use super::errors::not_permitted;
+use super::errors::{invalid_schema, not_permitted};
 use super::parser::unknown_reference;
 use super::records::Change;
 use super::registry::{Registry, Version};
@@ -112,8 +112,15 @@ pub(super) fn register(
     let mut reference_ids = Vec::new();
     for reference in schema.definition.iter().flat_map(|it| &it.references) {
         let version = registry.version(&reference.subject, reference.version);
-        let version = version.filter(|it| imported_id.is_some() || !it.is_deleted);
-        reference_ids.push(version.ok_or_else(|| unknown_reference(reference))?.id);
+        let version = version.ok_or_else(|| unknown_reference(reference))?;
+        if version.is_deleted && imported_id.is_none() {
+            return Err(invalid_schema(format!(
+                "version {} of subject '{}' is soft-deleted; refer to another version",
+                version.number,
+                excerpt(&reference.subject)
+            )));
+        }
+        reference_ids.push(version.id);
     }
     let current = Comparison::for_registration(registry, &subject).precondition(&reference_ids);
     if current != Digest::from_bytes(&precondition) {

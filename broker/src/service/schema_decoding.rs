@@ -83,6 +83,15 @@ impl DecodedRecord {
         readable(self.value.as_deref(), self.stored.value.as_deref())
     }
 
+    /// Whether the value was decoded from a format whose exact numbers become JSON strings.
+    pub(crate) fn value_quotes_numbers(&self) -> bool {
+        matches!(
+            self.value.as_deref(),
+            Some(Decoded { schema: Some(schema), json: Ok(_) })
+                if schema.schema_type != SchemaType::Json
+        )
+    }
+
     /// The memory of the stored record and of its JSON.
     pub(crate) fn memory_bytes(&self) -> usize {
         memory_bytes(&self.stored) + decoded_bytes(&self.key) + decoded_bytes(&self.value)

@@ -6,6 +6,7 @@
 //! that it decodes to.
 //!
 //! Comparisons are typed: a number is compared only with numbers, and a string only with strings.
+//! The exception is decoded Avro and Protobuf, which have decimals and 64-bit integers as strings.
 //! A missing field or header matches no comparison, not even `!=`.
 
 mod json;
@@ -114,7 +115,7 @@ impl Filter {
     pub(super) fn marks(&self, part: Part<'_>, text: &str) -> Vec<Range<usize>> {
         let terms = self.alternatives.iter().flatten().filter(|term| term.scope.covers(part));
         let mut marks: Vec<_> =
-            terms.flat_map(|term| term.find(text.as_bytes(), MARKS_MAX)).collect();
+            terms.flat_map(|term| term.find(text.as_bytes(), MARKS_MAX, false)).collect();
         marks.retain(|mark| !mark.is_empty());
         marks.sort_by_key(|mark| mark.start);
         marks.dedup_by(|next, kept| {
@@ -162,8 +163,9 @@ impl Scope {
 
 impl Term {
     fn matches(&self, record: &DecodedRecord) -> bool {
+        let quotes_numbers = record.value_quotes_numbers();
         let accepts = |bytes: Option<Cow<'_, [u8]>>| match bytes {
-            Some(bytes) => !self.find(&bytes, 1).is_empty(),
+            Some(bytes) => !self.find(&bytes, 1, quotes_numbers).is_empty(),
             // A null key or value differs from every text, but has no fields.
             None => self.test.is_negative() && !matches!(self.scope, Scope::Field(_)),
         };
@@ -177,12 +179,12 @@ impl Term {
 
     /// Returns where the term matches, and stops looking after `count_max` matches. A match without
     /// a location is an empty range.
-    fn find(&self, bytes: &[u8], count_max: usize) -> Vec<Range<usize>> {
+    fn find(&self, bytes: &[u8], count_max: usize, quotes_numbers: bool) -> Vec<Range<usize>> {
         let Scope::Field(path) = &self.scope else { return self.test.find(bytes, count_max) };
         let mut found = Vec::new();
         if let Some(root) = Node::parse(bytes) {
             root.visit(path, &mut |field| {
-                if found.len() < count_max && self.test.accepts_field(field) {
+                if found.len() < count_max && self.test.accepts_field(field, quotes_numbers) {
                     found.push(field.span());
                 }
             });
@@ -219,8 +221,12 @@ impl Test {
         is_match.then_some(0..marked_bytes).into_iter().collect()
     }
 
-    fn accepts_field(&self, field: Node<'_>) -> bool {
+    fn accepts_field(&self, field: Node<'_>, quotes_numbers: bool) -> bool {
         match self {
+            Self::Compares(
+                comparison,
+                operand @ Operand { typed: Pattern::Scalar(Scalar::Number(_)), .. },
+            ) if quotes_numbers => comparison.holds(operand.order_of_text(field.text().as_bytes())),
             Self::Compares(comparison, operand) => comparison.holds(operand.typed.order_of(field)),
             _ => !self.find(field.text().as_bytes(), 1).is_empty(),
         }

@@ -35,6 +35,7 @@ pub(crate) fn read(
 pub(crate) fn infer(text: &str) -> Result<SchemaType, String> {
     const UNKNOWN: &str = "cannot infer the schema's type";
     let is_keyword = |word| matches!(word, "syntax" | "edition" | "message" | "enum");
+    let text = &without_comments(text);
     match serde_json::from_str(text) {
         Ok(json) => infer_from_json(&json).ok_or_else(|| UNKNOWN.to_owned()),
         Err(_) if text.trim().is_empty() => Err("the schema is empty".to_owned()),
@@ -44,6 +45,29 @@ pub(crate) fn infer(text: &str) -> Result<SchemaType, String> {
         Err(_) if text.split([' ', '\t', '\n', '=']).any(is_keyword) => Ok(SchemaType::Protobuf),
         Err(_) => Err(UNKNOWN.to_owned()),
     }
+}
+
+/// Removes `//` and `/* */` comments, which all three languages allow. Line numbers stay the same.
+fn without_comments(mut text: &str) -> String {
+    let (mut kept, mut is_in_string, mut is_escaped) = (String::new(), false, false);
+    while let Some(next) = text.chars().next() {
+        let length = match text.get(..2).filter(|_| !is_in_string) {
+            Some("//") => text.find('\n').unwrap_or(text.len()),
+            Some("/*") => {
+                let length = text[2..].find("*/").map_or(text.len(), |end| end + 4);
+                kept.extend(text[..length].matches('\n').chain([" "]));
+                length
+            }
+            _ => {
+                is_in_string ^= next == '"' && !is_escaped;
+                is_escaped = next == '\\' && !is_escaped;
+                kept.push(next);
+                next.len_utf8()
+            }
+        };
+        text = &text[length..];
+    }
+    kept
 }
 
 /// Returns `None` for a text such as `{"type": "string"}`, which is valid in both languages.
@@ -93,6 +117,8 @@ mod tests {
             (r#"{"$schema":"x","type":"string"}"#, Some(SchemaType::Json)),
             (r#"{"type":"array","items":{"$ref":"a.json"}}"#, Some(SchemaType::Json)),
             ("// Orders\r\nsyntax=\"proto3\";", Some(SchemaType::Protobuf)),
+            ("// An enum.\n{\"type\": /* é */ \"record\"}", Some(SchemaType::Avro)),
+            (r#"{"title":"\"//","$id":"https://example.com/*"} // End"#, Some(SchemaType::Json)),
             (r#"{"type":"string"}"#, None),
             (r#"{"type": "record", message }"#, None),
             ("", None),

@@ -1,12 +1,14 @@
 //! Tests filters with examples, and against a model over `serde_json` values.
 
 use highwater_proto::v1;
+use highwater_schemas::SchemaType;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::service::{Decoded, SchemaSource};
 
 fn record(value: impl Into<bytes::Bytes>) -> DecodedRecord {
     let header = |key: &str, value: &'static str| v1::Header {
@@ -39,6 +41,23 @@ const ORDER: &str = r#" {"id":12345678901234567890123,"total":120.5,"zip":"01234
     "gift":null,"paid":true,"at":"2026-12-24T10:00","city":"M\u00fcnchen","a.b":1,"tags":[],
     "note":"[ERROR] a \"Refund\" of Äpfel, x=1",
     "items":[{"name":"Green tea","qty":1},{"name":"Cup","qty":2}]}"#;
+
+#[test]
+fn quoted_numbers_of_avro_and_protobuf_are_compared_as_numbers() {
+    for (schema_type, expected) in
+        [(SchemaType::Avro, true), (SchemaType::Protobuf, true), (SchemaType::Json, false)]
+    {
+        let schema = Some(SchemaSource { id: 1, schema_type, subject: "a".into() }.into());
+        let json = Ok(r#"{"cents":"1250","amount":"-12.30"}"#.to_owned());
+        let record =
+            DecodedRecord { value: Some(Box::new(Decoded { schema, json })), ..record("") };
+        let finds = |filter| Filter::parse(filter).unwrap().matches(&record);
+        for filter in ["json.cents>=200", "json.cents=1250", "json.amount<0"] {
+            assert_eq!(finds(filter), expected, "{schema_type}: {filter}");
+        }
+        assert!(finds(r#"json.cents="1250""#) && !finds("json.cents<200"));
+    }
+}
 
 #[test]
 fn text_is_found_in_keys_values_and_headers() {

@@ -26,7 +26,23 @@ use crate::{DecodeError, json};
 const GROUP_SCAN_BYTES_MAX: usize = 4 * DECODED_BYTES_MAX;
 
 pub(super) fn to_json(types: &Types, payload: &[u8]) -> Result<String, DecodeError> {
-    let (message, start) = indexes::read(types, payload).map_err(DecodeError)?;
+    match indexes::read(types, payload) {
+        Ok((message, start)) => decode(types, message, payload, start),
+        // Node's @kafkajs/confluent-schema-registry writes the first message without indexes.
+        Err(why) => {
+            let first = types.top_level.first().filter(|_| !payload.is_empty());
+            let json = first.and_then(|&it| decode(types, &types.messages[it], payload, 0).ok());
+            json.ok_or(DecodeError(why))
+        }
+    }
+}
+
+fn decode(
+    types: &Types,
+    message: &Message,
+    payload: &[u8],
+    start: usize,
+) -> Result<String, DecodeError> {
     let mut decoder = Decoder { types, payload, out: String::new(), depth: 0, group_scan_bytes: 0 };
     decoder
         .message(message, start..payload.len())

@@ -131,6 +131,7 @@ fn indexes_select_the_message() {
     assert_eq!(decode(&[2, 2]), r#"{"b":{}}"#);
     assert_eq!(decode(&[4, 2, 2]), r#"{"c":false}"#, "counting the map's entry type");
     assert_eq!(decode(&[4, 2, 0]), r#"{"c":false}"#, "not counting it");
+    assert_eq!(decode(&[8, 1]), r#"{"a":true}"#, "the first message, without indexes");
     assert_eq!(decode(&[2, 4]), "the schema has no message at [2]");
     for malformed in [&[][..], &[1], &[4, 0], &[2, 1], &[0xfe, 0xff, 0xff, 0xff, 0x0f]] {
         assert!(decode(malformed).contains("valid message indexes"), "{malformed:?}");

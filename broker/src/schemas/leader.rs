@@ -110,7 +110,10 @@ impl Schemas {
         call: CallSchemaRegistryRequest,
     ) -> Result<Response, BrokerError> {
         match call.request {
-            None => Err(BrokerError::Unimplemented { what: "this schema registry request" }),
+            None => Err(BrokerError::InvalidArgument {
+                field: "request".to_owned(),
+                why: "is missing, or unknown to this broker version".to_owned(),
+            }),
             Some(Request::Follow(follow)) => {
                 self.serve_follow(follow).await.map_err(|error| unavailable(&error))
             }

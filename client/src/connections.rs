@@ -428,6 +428,7 @@ mod tests {
             seed: Some(1),
             tls,
             authorization: None,
+            registers_schemas: true,
         }
     }
 

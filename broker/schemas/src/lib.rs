@@ -8,14 +8,14 @@ mod avro;
 mod error;
 #[cfg(feature = "formats")]
 mod formats;
+#[cfg(not(feature = "formats"))]
+#[path = "no_formats.rs"]
+mod formats;
 #[cfg(feature = "formats")]
 mod json;
 #[cfg(feature = "formats")]
 mod json_schema;
 pub mod limits;
-#[cfg(not(feature = "formats"))]
-#[path = "no_formats.rs"]
-mod formats;
 #[cfg(feature = "formats")]
 mod protobuf;
 

@@ -26,6 +26,8 @@ pub(super) struct Candidate {
     pub(super) is_normalized: bool,
     /// The IDs that the references named when the schema was parsed, in their stored order.
     pub(super) reference_ids: Vec<i32>,
+    /// See [`Imports::ambiguity`]. Only an import may register such a schema.
+    pub(super) ambiguity: Option<String>,
 }
 
 impl Candidate {
@@ -82,7 +84,7 @@ impl Candidate {
             definition: Some(definition),
             ..StoredSchema::default()
         };
-        Ok(Self { schema, stored, is_normalized, reference_ids })
+        Ok(Self { schema, stored, is_normalized, reference_ids, ambiguity: imports.ambiguity })
     }
 }
 

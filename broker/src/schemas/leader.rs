@@ -172,6 +172,7 @@ fn from_peer(error: PeerError) -> BrokerError {
         (Some(kind), _) => kind.error(message),
         (None, "NOT_COORDINATOR") => BrokerError::NotCoordinator { leader: None },
         (None, "DISK_FULL") => BrokerError::DiskFull,
-        (None, _) => BrokerError::NotReady { why: message },
+        (None, "NOT_READY") => unavailable(&"its leader is changing or not ready"),
+        (None, _) => unavailable(&message),
     }
 }

@@ -11,7 +11,7 @@ use parking_lot::RwLock;
 
 use super::candidate::Candidate;
 use super::compatibility::Comparison;
-use super::errors::{check_subject, unknown_subject};
+use super::errors::{check_subject, invalid_schema, unknown_subject};
 use super::parser::ParsedSchemas;
 use super::registration::{existing_version, next_version};
 use super::registry::{LogIdentity, Registry};
@@ -57,12 +57,13 @@ impl LocalCopy {
     ) -> Result<Prepared, BrokerError> {
         let subject = &request.subject;
         check_subject(subject)?;
-        let Candidate { schema, mut stored, is_normalized, reference_ids } = Candidate::parse(
-            &self.registry,
-            subject,
-            request.definition.as_ref(),
-            request.normalize,
-        )?;
+        let Candidate { schema, mut stored, is_normalized, reference_ids, ambiguity } =
+            Candidate::parse(
+                &self.registry,
+                subject,
+                request.definition.as_ref(),
+                request.normalize,
+            )?;
         if !request.guid.is_empty() {
             stored.guid = parse_guid(&request.guid)?.0.to_vec().into();
         }
@@ -80,6 +81,9 @@ impl LocalCopy {
             return Ok(Prepared::Existing(registry.describe(subject, version, true)));
         }
         next_version(&registry, &registration)?;
+        if let Some(why) = ambiguity.filter(|_| request.id.is_none()) {
+            return Err(invalid_schema(why));
+        }
         let comparison = Comparison::for_registration(&registry, subject);
         drop(registry);
 
@@ -142,8 +146,9 @@ impl LocalCopy {
         // A registration would return this version without any check.
         let existing = registry.find_version(subject, &candidate.stored, candidate.is_normalized);
         drop(registry);
-        let messages = match existing {
-            Some(version) if !version.is_deleted && request.version.is_none() => Vec::new(),
+        let messages = match (existing, candidate.ambiguity) {
+            (Some(version), _) if !version.is_deleted && request.version.is_none() => Vec::new(),
+            (_, Some(why)) => return Err(invalid_schema(why)),
             _ => comparison.run(&candidate.schema, &self.registry, &self.parsed)?,
         };
         Ok(v1::SchemaServiceCheckResponse {

@@ -1,6 +1,6 @@
 //! Parses schemas together with the schemas that they refer to, and caches the registered ones.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use highwater_proto::schema::{LATEST_VERSION, SchemaKey};
@@ -21,8 +21,14 @@ const GENERATION_BYTES_MAX: usize = 2 << 20;
 /// The least that a schema counts towards that limit.
 const SCHEMA_BYTES_MIN: usize = 2 << 10;
 
-/// The names and texts of the schemas that a schema depends on, each after its own dependencies.
-pub(super) struct Imports(Vec<(String, String)>);
+/// The schemas that a schema depends on.
+pub(super) struct Imports {
+    /// Their names and texts, each after its own dependencies.
+    schemas: Vec<(String, String)>,
+    /// Why a name is ambiguous, if indirect references give it to different schemas. The first one
+    /// counts here, but clients may use another.
+    pub(super) ambiguity: Option<String>,
+}
 
 impl Imports {
     /// Collects the imports of `definition`, whose references must have explicit versions.
@@ -39,37 +45,60 @@ impl Imports {
         // A name stands for one schema, which is the one that the root names if it names any.
         let direct: HashMap<&str, &SchemaReference> =
             definition.references.iter().map(|it| (it.name.as_str(), it)).collect();
-        let (mut imports, mut names, mut bytes) = (Vec::new(), HashSet::new(), 0);
+        let id_of =
+            |it: &SchemaReference| registry.version(&it.subject, it.version).map(|it| it.id);
+        let mut visited: HashMap<String, SchemaReference> = HashMap::new();
+        let (mut imports, mut bytes) = (Self { schemas: Vec::new(), ambiguity: None }, 0);
         while let Some(step) = steps.pop() {
-            match step {
-                Step::Emit(name, text) => imports.push((name, text)),
-                Step::Visit(reference) if names.insert(reference.name.clone()) => {
-                    let reference = direct.get(&*reference.name).copied().unwrap_or(&reference);
-                    let imported = referenced(registry, reference, definition.r#type())?;
-                    bytes += imported.text.len();
-                    if names.len() > IMPORTS_MAX || bytes > IMPORTED_BYTES_MAX {
-                        return Err(SchemaErrorKind::TooLarge.error(format!(
-                            "a schema may depend on at most {IMPORTS_MAX} schemas, of \
-                             {IMPORTED_BYTES_MAX} bytes together"
-                        )));
-                    }
-                    steps.push(Step::Emit(reference.name.clone(), imported.text));
-                    steps.extend(visit_all(imported.references));
+            let reference = match step {
+                Step::Visit(it) => {
+                    direct.get(&*it.name).map(|&direct| direct.clone()).unwrap_or(it)
                 }
-                Step::Visit(_) => {}
+                Step::Emit(name, text) => {
+                    imports.schemas.push((name, text));
+                    continue;
+                }
+            };
+            if let Some(first) = visited.get(&reference.name) {
+                if id_of(first) != id_of(&reference) {
+                    imports.ambiguity.get_or_insert_with(|| describe_ambiguity(first, &reference));
+                }
+                continue;
             }
+            let imported = referenced(registry, &reference, definition.r#type())?;
+            bytes += imported.text.len();
+            if visited.len() == IMPORTS_MAX || bytes > IMPORTED_BYTES_MAX {
+                return Err(SchemaErrorKind::TooLarge.error(format!(
+                    "a schema may depend on at most {IMPORTS_MAX} schemas, of \
+                     {IMPORTED_BYTES_MAX} bytes together"
+                )));
+            }
+            steps.push(Step::Emit(reference.name.clone(), imported.text));
+            steps.extend(visit_all(imported.references));
+            visited.insert(reference.name.clone(), reference);
         }
-        Ok(Self(imports))
+        Ok(imports)
     }
 
     pub(super) fn parse(&self, definition: &SchemaDefinition) -> Result<Schema, BrokerError> {
-        let imports: Vec<_> = self.0.iter().map(|(name, text)| Import { name, text }).collect();
+        let imports: Vec<_> =
+            self.schemas.iter().map(|(name, text)| Import { name, text }).collect();
         Ok(Schema::parse(schema_type(definition.r#type()), &definition.text, &imports)?)
     }
 
     fn bytes(&self) -> usize {
-        self.0.iter().map(|(_, text)| text.len()).sum()
+        self.schemas.iter().map(|(_, text)| text.len()).sum()
     }
+}
+
+fn describe_ambiguity(first: &SchemaReference, second: &SchemaReference) -> String {
+    let [first_version, second_version] = [first, second]
+        .map(|it| format!("version {} of subject '{}'", it.version, excerpt(&it.subject)));
+    format!(
+        "its references define '{}' as both {first_version} and {second_version}; make them agree, \
+         or choose one with a reference of that name",
+        excerpt(&first.name)
+    )
 }
 
 fn schema_type(wire: v1::SchemaType) -> SchemaType {

@@ -123,6 +123,28 @@ fn referenced_version_outlives_the_schemas_that_refer_to_it() {
 }
 
 #[test]
+fn references_that_give_one_name_to_two_schemas_are_rejected_unless_the_root_chooses() {
+    let mut fixture = Fixture::new();
+    (0..2).for_each(|it| _ = fixture.register(revision("order", it)).unwrap());
+    fixture.register(referring("refund", "order", 1)).unwrap();
+    let mut claim = referring("claim", "order", 2);
+    let definition = claim.definition.as_mut().unwrap();
+    definition.text = definition.text.replace("Refund", "Claim");
+    fixture.register(claim).unwrap();
+
+    let all =
+        [("Refund", "refund"), ("Claim", "claim"), ("Order", "order")].map(|(name, subject)| {
+            v1::SchemaReference { name: name.into(), subject: subject.into(), version: -1 }
+        });
+    let both = |references: &[v1::SchemaReference]| {
+        let references = references.to_vec();
+        request("both", v1::SchemaDefinition { references, ..avro(r#"["Refund","Claim"]"#) })
+    };
+    assert_eq!(fixture.register(both(&all[..2])), Err("INVALID_SCHEMA"));
+    assert_eq!(fixture.register(both(&all)), Ok((5, 1)));
+}
+
+#[test]
 fn deletion_errors_state_which_step_is_missing() {
     let mut fixture = Fixture::new();
     assert_eq!(fixture.delete("a", None, false), Err("UNKNOWN_SUBJECT"));

@@ -242,6 +242,11 @@ async fn import(session: &Session, arguments: &SchemaImport) -> Result<(), Failu
     let schemas = session.connect().await?.schemas();
     let planned = async {
         let (source, omitted) = source::read(&registry, arguments.drop_rules).await?;
+        if source.versions.is_empty() && omitted.is_empty() {
+            notice(
+                "warning: the source lists no schemas; its user may lack permission to read them",
+            );
+        }
         let mode = source.settings_of(REGISTRY).mode.filter(|mode| *mode != Mode::ReadWrite);
         let import = Import::plan(&schemas, source, ExistingSettings::Overwrite).await?;
         Ok::<_, Failure>((import, omitted, mode))

@@ -113,7 +113,10 @@ impl Snapshot {
                     let reference = direct.get(&*reference.name).copied().unwrap_or(reference);
                     let version = self.versions.get(&slot_of(reference)).ok_or_else(|| {
                         let Reference { subject, version, .. } = reference;
-                        format!("it refers to version {version} of '{subject}', which is missing")
+                        format!(
+                            "it refers to version {version} of '{subject}', which is missing, or \
+                             which the user has no permission to read"
+                        )
                     })?;
                     steps.push(Step::Emit(&reference.name, version));
                     steps.extend(visit_all(&version.definition));

@@ -9,22 +9,14 @@ use super::types::{Kind, Named, Primitive, Properties};
 use crate::json::Json;
 
 /// Java drops these attributes from a type on which they have no meaning.
-const TYPE_KEYS: [&str; 10] = [
-    "aliases",
-    "doc",
-    "fields",
-    "items",
-    "name",
-    "namespace",
-    "size",
-    "symbols",
-    "type",
-    "values",
-];
+const TYPE_KEYS: [&str; 10] =
+    ["aliases", "doc", "fields", "items", "name", "namespace", "size", "symbols", "type", "values"];
 const FIELD_KEYS: [&str; 6] = ["aliases", "default", "doc", "name", "order", "type"];
 
 pub(super) fn required<'a>(object: &'a Json, what: &str, key: &str) -> Result<&'a Json, String> {
-    object.get(key).ok_or_else(|| format!("the {what} has no \"{key}\": {}", excerpt::value(object)))
+    object
+        .get(key)
+        .ok_or_else(|| format!("the {what} has no \"{key}\": {}", excerpt::value(object)))
 }
 
 pub(super) fn required_text<'a>(

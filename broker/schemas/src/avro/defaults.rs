@@ -97,7 +97,7 @@ impl Validator<'_> {
                     members.iter().map(|(key, value)| (key.as_str(), value)).collect();
                 let values = fields.iter().map(|field| {
                     let value = given.get(&*field.name).copied();
-(field.type_id, value.or_else(|| own_default(types, field)))
+                    (field.type_id, value.or_else(|| own_default(types, field)))
                 });
                 self.all(values, depth)
             }

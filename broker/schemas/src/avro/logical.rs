@@ -15,7 +15,9 @@ const SECONDS_PER_DAY: i64 = 86_400;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Logical {
-    Decimal { scale: i32 },
+    Decimal {
+        scale: i32,
+    },
     /// A decimal whose scale is in each value.
     BigDecimal,
     /// A UUID in a fixed type. One in a string needs no conversion.

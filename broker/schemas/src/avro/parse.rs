@@ -30,7 +30,10 @@ pub(super) fn parse(text: &str, imports: &[Import<'_>]) -> Result<(Types, TypeId
 
 enum Slot {
     /// A name that was used before its definition.
-    Used { name: Name, scope: Scope },
+    Used {
+        name: Name,
+        scope: Scope,
+    },
     /// A named type whose definition is being parsed.
     Open,
     Defined(Type),
@@ -162,9 +165,8 @@ impl Parser {
     fn object(&mut self, json: &Json, scope: &Scope) -> Result<TypeId, String> {
         let locate = |why| scope.locate(why);
         let keyword = attributes::required_text(json, "type", "type").map_err(locate)?;
-        let mut inner = |key| {
-            self.any_type(attributes::required(json, keyword, key).map_err(locate)?, scope)
-        };
+        let mut inner =
+            |key| self.any_type(attributes::required(json, keyword, key).map_err(locate)?, scope);
         let kind = match keyword {
             "array" => Kind::Array(inner("items")?),
             "map" => Kind::Map(inner("values")?),

@@ -59,7 +59,9 @@ impl Printer<'_> {
             Kind::Primitive(_) if this.properties.is_empty() => return Ok(string(this.keyword())),
             Kind::Primitive(_) => {}
             Kind::Array(items) => object.put("items", self.any_type(*items, namespace, depth + 1)?),
-            Kind::Map(values) => object.put("values", self.any_type(*values, namespace, depth + 1)?),
+            Kind::Map(values) => {
+                object.put("values", self.any_type(*values, namespace, depth + 1)?)
+            }
             Kind::Union(branches) => {
                 let branches = branches.iter().map(|id| self.any_type(*id, namespace, depth + 1));
                 return branches.collect::<Result<_, _>>().map(Json::Array);

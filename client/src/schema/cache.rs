@@ -1,5 +1,6 @@
 //! A cache of the registry's responses, for each topic.
 
+use std::any::TypeId;
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::Arc;
@@ -7,10 +8,13 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
-use crate::client::Client;
+use crate::metadata::Metadata;
 
 /// The number of topics, and of entries for one topic, at which the cache starts over.
 const ENTRIES_MAX: usize = 10_000;
+
+/// The bytes that precede the values of each event type.
+pub(crate) type PrefixCache = TopicCache<TypeId, Vec<u8>>;
 
 /// Caches values that are derived from schema IDs.
 ///
@@ -34,8 +38,8 @@ impl<K, V> Default for TopicCache<K, V> {
 
 impl<K: Eq + Hash, V> TopicCache<K, V> {
     /// Returns the cell for `key`, through which concurrent callers share one request.
-    pub(super) fn cell(&self, client: &Client, topic: &str, key: K) -> Arc<OnceCell<V>> {
-        let view = client.shared.metadata.cached(topic);
+    pub(super) fn cell(&self, metadata: &Metadata, topic: &str, key: K) -> Arc<OnceCell<V>> {
+        let view = metadata.cached(topic);
         let mut topics = self.0.lock();
         let entries = match topics.get_mut(topic) {
             Some(entries) => entries,

@@ -1,6 +1,6 @@
 //! [`EventSchema`]: the schema that an event type is published with.
 
-use super::types::SchemaType;
+use super::enums::SchemaType;
 
 /// The schema of an event type: the value of `#[event(schema = ...)]`.
 ///

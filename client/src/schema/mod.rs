@@ -31,6 +31,7 @@
 //! [`Schemas`] manages the registry itself.
 
 mod cache;
+mod enums;
 mod event_schema;
 mod message_indexes;
 mod publish;
@@ -38,16 +39,18 @@ mod registry;
 mod routing;
 mod types;
 
+pub(crate) use cache::PrefixCache;
+pub use enums::{Compatibility, Mode, SchemaType};
 pub use event_schema::{EventSchema, SchemaImport};
 pub use highwater_proto::schema::{
     Framed, Guid, KEY_SCHEMA_HEADER, LATEST_VERSION, SchemaKey, VALUE_SCHEMA_HEADER,
 };
-pub(crate) use publish::{Framing, PrefixCache};
+pub(crate) use publish::Framing;
 pub use registry::{Schemas, SettingsChange, VersionFilter};
 pub(crate) use routing::SchemaRoutes;
 pub use types::{
-    Compatibility, CompatibilityCheck, Definition, Deleted, EffectiveSettings, Mode, Reference,
-    Registered, SchemaType, SchemaVersion, Settings, Subject,
+    CompatibilityCheck, Definition, Deleted, EffectiveSettings, Reference, Registered,
+    SchemaVersion, Settings, Subject,
 };
 
 use bytes::Bytes;

@@ -12,7 +12,6 @@ use highwater_proto::schema::SchemaKey;
 use prost::Message;
 use prost_types::FileDescriptorProto;
 
-use super::cache::TopicCache;
 use super::event_schema::{EventSchema, SchemaImport, Source};
 use super::message_indexes::{self, Messages};
 use super::registry::Schemas;
@@ -26,9 +25,6 @@ use crate::record::Record;
 const BUILT_IN_DIRECTORIES: [&str; 3] = ["google/protobuf/", "google/type/", "confluent/"];
 /// The longest chain of imports. It ends a cycle.
 const IMPORT_DEPTH_MAX: usize = 64;
-
-/// The bytes that precede the values of each event type.
-pub(crate) type PrefixCache = TopicCache<TypeId, Vec<u8>>;
 
 /// What is needed to put an event type's values into the registry's wire format.
 #[derive(Clone, Copy, Debug)]
@@ -57,7 +53,7 @@ impl Framing {
         topic: &str,
         record: &mut Record,
     ) -> Result<(), SendError> {
-        let cell = client.shared.schema_prefixes.cell(client, topic, self.type_id);
+        let cell = client.shared.schema_prefixes.cell(&client.shared.metadata, topic, self.type_id);
         let prefix = match cell.get() {
             Some(prefix) => prefix,
             // Boxed, so that it does not enlarge the future of every publish.

@@ -6,9 +6,10 @@ use highwater_proto::v1::schema_service_get_schema_request::Key;
 use highwater_proto::v1::schema_service_list_versions_request::Filter;
 use tonic::Code;
 
+use super::enums::{Compatibility, Mode};
 use super::types::{
-    Compatibility, CompatibilityCheck, Definition, Deleted, EffectiveSettings, Mode, Registered,
-    SchemaVersion, Settings, Subject,
+    CompatibilityCheck, Definition, Deleted, EffectiveSettings, Registered, SchemaVersion,
+    Settings, Subject,
 };
 use crate::admin::{Admin, RetryMode};
 use crate::client::Client;

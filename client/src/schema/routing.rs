@@ -4,10 +4,11 @@
 use highwater_proto::schema::SchemaKey;
 
 use super::cache::TopicCache;
+use super::enums::SchemaType;
 use super::event_schema::{EventSchema, Source};
 use super::message_indexes::{self, Messages};
 use super::registry::VersionFilter;
-use super::types::{Deleted, SchemaType};
+use super::types::Deleted;
 use crate::client::Client;
 use crate::error::{AdminError, reason};
 use crate::record::Event;
@@ -49,7 +50,7 @@ impl SchemaRoutes {
     ) -> Result<&str, Outcome> {
         let framed = event.framed_value().ok_or(Outcome::Skip)?;
         let key = framed.schema;
-        let cell = self.writers.cell(client, &event.topic, key);
+        let cell = self.writers.cell(&client.shared.metadata, &event.topic, key);
         let writer = cell.get_or_try_init(|| self.fetch(client, &event.topic, key)).await.map_err(
             |error| {
                 let why = format!("cannot read schema {key}: {error}");

@@ -30,6 +30,11 @@ const IDLE_TICK: Duration = Duration::from_millis(500);
 /// While this many settle requests await their commit, further settlements collect until a response
 /// or the next tick. A fast consumer would otherwise send one request for each message.
 const PIPELINED_REQUESTS_MAX: usize = 16;
+/// Up to this many acknowledgements that nothing waits for are sent with the next tick. Each request
+/// costs the leader a sync, which delays the partition's publishers.
+const DEFERRED_ACKS_MAX: usize = 64;
+/// With a lower `unacked_max`, deferred acknowledgements could hold deliveries back.
+const UNACKED_MAX_TO_DEFER: u32 = 1_000;
 /// How long pulls pause so that the consumer becomes idle for a message that must run alone.
 const DRAIN_MAX: Duration = Duration::from_secs(1);
 /// How long to wait for the brokers to end the streams, once everything is settled.
@@ -100,6 +105,10 @@ pub(super) struct Driver {
     unserved_since: Option<Instant>,
     last_error: Option<Refusal>,
     next_tick: Instant,
+    /// Whether no delivery depends on an acknowledgement, by the queue's settings at the start.
+    may_defer_acks: bool,
+    /// How many of the unsent actions can wait for the next tick.
+    deferred_acks: usize,
 }
 
 impl Driver {
@@ -113,7 +122,11 @@ impl Driver {
     ) -> Self {
         // Every response but a heartbeat follows a request, which bounds the channel.
         let (inbound_tx, inbound) = mpsc::unbounded_channel();
+        let unacked_max = queue.settings.get("unacked_max").and_then(|it| it.parse::<u32>().ok());
+        let is_unordered = queue.settings.get("order").is_some_and(|order| order == "none");
         Self {
+            may_defer_acks: is_unordered && unacked_max >= Some(UNACKED_MAX_TO_DEFER),
+            deferred_acks: 0,
             client: client.clone(),
             queue: queue.name.clone(),
             topic: queue.topic.as_str().into(),
@@ -142,7 +155,8 @@ impl Driver {
             if now >= self.next_tick {
                 self.tick(now);
                 self.send_actions(now);
-            } else if self.locks.requests_in_flight() < PIPELINED_REQUESTS_MAX {
+            } else if self.locks.requests_in_flight() < PIPELINED_REQUESTS_MAX && !self.can_defer()
+            {
                 self.send_actions(now);
             }
             self.pull(now);
@@ -179,7 +193,11 @@ impl Driver {
 
     fn on_command(&mut self, command: Command, now: Instant) {
         match command {
-            Command::Settle(lock, action, reply) => self.locks.settle(lock, action, reply, now),
+            Command::Settle(lock, action, reply) => {
+                let is_awaited = reply.as_ref().is_some_and(|reply| !reply.is_closed());
+                self.deferred_acks += usize::from(!is_awaited && action == Action::ACKNOWLEDGE);
+                self.locks.settle(lock, action, reply, now);
+            }
             Command::SetInFlightMax(messages) => self.settings.in_flight_max = messages,
             Command::Stop => self.end_stream(),
             Command::Close(reply) => {
@@ -319,7 +337,17 @@ impl Driver {
         self.drain.take_if(|drain| *drain <= Drain::Until(now) || self.locks.is_empty());
     }
 
+    /// Returns whether all unsent actions can wait for the next tick.
+    fn can_defer(&self) -> bool {
+        let is_running = self.items.is_some() && !self.settings.stops_when_empty;
+        self.may_defer_acks
+            && is_running
+            && self.drain.is_none()
+            && (self.locks.unsent()..DEFERRED_ACKS_MAX).contains(&self.deferred_acks)
+    }
+
     fn send_actions(&mut self, now: Instant) {
+        self.deferred_acks = 0;
         let nodes = &self.nodes;
         for (stream, settle) in self.locks.take_requests(now, |partition| nodes.route(partition)) {
             nodes.send(stream, Request::Settle(settle));

@@ -149,6 +149,11 @@ impl Locks {
         self.held
     }
 
+    /// Returns the number of actions that wait to be sent.
+    pub(super) fn unsent(&self) -> usize {
+        self.unsent.len()
+    }
+
     /// Returns whether every message is settled and confirmed.
     pub(super) fn is_empty(&self) -> bool {
         self.locks.is_empty()

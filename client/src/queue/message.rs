@@ -136,7 +136,8 @@ impl Drop for QueueMessage {
 
 /// Completes when a majority of the replicas has stored a settlement, or fails after a minute.
 ///
-/// The settlement is sent even if this is dropped. Awaiting each one in turn limits a consumer to
+/// The settlement is sent even if this is dropped; an acknowledgement in an unordered queue may then
+/// wait up to 25 ms for others. Awaiting each one in turn limits a consumer to
 /// one message for each disk sync.
 #[derive(Debug)]
 pub struct Settlement(oneshot::Receiver<Result<(), Refusal>>);

@@ -78,6 +78,24 @@ async fn consumers_hold_no_more_than_their_capacity_and_share_the_rest() {
 }
 
 #[tokio::test]
+async fn acknowledgements_that_nothing_awaits_are_stored_while_the_consumer_is_idle() {
+    let fixture = Fixture::start(1, 1, &[]).await;
+    let mut messages = subscribe(fixture.consumer()).await;
+    // Fewer than the client defers, and then more.
+    for numbers in [0..3, 3..200] {
+        fixture.publish(numbers.clone()).await;
+        for _ in numbers.clone() {
+            drop(next(&mut messages).await.ack());
+        }
+        until("the acknowledgements", async || {
+            let described = fixture.client.admin().describe_queue(QUEUE).await.unwrap();
+            described.counts().is_some_and(|counts| counts.acknowledged == u64::from(numbers.end))
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn each_settlement_has_its_effect() {
     let fixture = Fixture::start(1, 1, &[]).await;
     fixture.publish(0..1).await;

@@ -123,7 +123,7 @@ pub(crate) struct SchemaFile {
 
 #[derive(Debug, Args)]
 pub(crate) struct SchemaImport {
-    /// Address of the registry to copy, such as https://registry.example.com:8081.
+    /// Address of the registry to copy, such as `https://registry.example.com:8081`.
     pub(crate) url: String,
     /// User or API key for Basic authentication at that registry.
     #[arg(long, value_name = "NAME", requires = "source_password_file")]

@@ -86,6 +86,7 @@ const ALLOWED_METHODS: [(&str, &[&str]); 9] = [
             "GroupService/Delete",
             "GroupService/Describe",
             "GroupService/FetchOffsets",
+            "ShareGroupService/UpdateConfig",
         ],
     ),
     (

@@ -42,12 +42,12 @@ PAGES = [
     "/queues",
     "/queues/charges",
     "/schemas",
-    "/schemas/subject?name=refunds-value",
-    "/schemas/diff?name=refunds-value&from=1&to=2",
-    "/topics/refunds",
-    "/topics/refunds/schemas",
-    "/topics/refunds/0/0",
-    "/topics/refunds/0/1",
+    "/schemas/subject?name=vouchers-value",
+    "/schemas/diff?name=vouchers-value&from=1&to=2",
+    "/topics/vouchers",
+    "/topics/vouchers/schemas",
+    "/topics/vouchers/0/0",
+    "/topics/vouchers/0/1",
     "/transactions",
     "/transactions/billing-1",
     "/transactions/billing-1/abort",
@@ -73,11 +73,11 @@ class Pages(BrowserTest):
         cli("consume", "orders", "-g", "billing", "-n", "100")
         cli("queue", "create", "charges", "--topic", "orders")
         cli("consume", "--queue", "charges", "-n", "3", "--retry-after", "1h")
-        create_topic("refunds")
+        create_topic("vouchers")
         item = {"name": "item", "type": "string"}
-        schema_id = register_avro("refunds-value", [item, {"name": "cents", "type": "int"}])
-        register_avro("refunds-value", [item, {"name": "cents", "type": "long"}])
-        publish_avro("refunds", schema_id, [b"\x06tea\x64", b"\x7etruncated"])
+        schema_id = register_avro("vouchers-value", [item, {"name": "cents", "type": "int"}])
+        register_avro("vouchers-value", [item, {"name": "cents", "type": "long"}])
+        publish_avro("vouchers", schema_id, [b"\x06tea\x64", b"\x7etruncated"])
         add_user("anna", "consume topic orders")
         cli("quota", "set", "anna", "requests_per_s=100")
         for path in ("/groups/billing", "/queues/charges", "/users/anna"):

@@ -111,6 +111,11 @@ impl Node {
             .map_err(|_| BrokerError::NotReady {
                 why: "the metadata group has no leader; a majority of the nodes must be up".into(),
             })?;
+        if matches!(outcome.reason.as_str(), "TOPIC_EXISTS" | "QUEUE_EXISTS") {
+            // The loser of a race then uses what the winner created. Other rejections do not
+            // wait, because a removed node never applies them.
+            self.wait_applied(outcome.applied_index).await?;
+        }
         let outcome = outcome_to_result(outcome, &command)?;
         self.wait_applied(outcome.applied_index).await?;
         self.record_confirmation(requested_at);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures::future::join_all;
 use highwater_proto::v1;
 
 use super::nodes::*;
@@ -46,6 +47,23 @@ async fn replicas_and_leaders_of_new_topics_are_spread_evenly() {
     assert_eq!(reason(&refused), "INVALID_ARGUMENT");
     let refused = clients.topics().create(create("wide", 1, 1)).await.unwrap_err();
     assert_eq!(reason(&refused), "TOPIC_EXISTS");
+    nodes.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_loses_the_race_to_create_a_topic_knows_the_topic() {
+    let mut nodes = Nodes::start(|_| {}).await;
+    for name in (0..20).map(|round| format!("orders-{round}")) {
+        let create = async |index: usize| {
+            let node = nodes.broker(index).node();
+            let created = node.create_topic(&name, 1, 1, BTreeMap::new()).await;
+            assert!(node.topic(&name, "").is_ok(), "node {index} after {:?}", created.err());
+            created.map(drop).map_err(|error| error.reason())
+        };
+        let mut results = join_all((0..3).map(create)).await;
+        results.sort_unstable();
+        assert_eq!(results, [Ok(()), Err("TOPIC_EXISTS"), Err("TOPIC_EXISTS")]);
+    }
     nodes.stop_all().await;
 }
 

@@ -6,6 +6,7 @@
 mod driver;
 mod machine;
 mod queue;
+mod retries;
 mod set;
 #[cfg(test)]
 pub(crate) mod simulation;
@@ -13,5 +14,6 @@ mod write;
 
 pub(crate) use machine::{EncodedRecord, Now, Output, Startup, StateMachine, StoredRecord};
 pub(crate) use queue::{ResponseSender, WeakQueue, call};
-pub(crate) use set::{Coordinators, InternalTopic};
+pub(crate) use retries::Retries;
+pub(crate) use set::{Coordinators, InternalTopic, Location};
 pub(crate) use write::{Layout, QueuedWrite, TransactionalWrite, WriteOutcome};

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::driver::Driver;
-use super::{ResponseSender, Startup, StateMachine, WeakQueue, call};
+use super::{ResponseSender, Retries, Startup, StateMachine, WeakQueue, call};
 use crate::cluster::{Node, NodeId};
 use crate::env::{Clock, Tasks};
 use crate::error::BrokerError;
@@ -35,6 +35,13 @@ pub(crate) struct InternalTopic {
     pub(crate) partitions: u32,
     /// Capped at the number of nodes.
     pub(crate) replication_factor: u32,
+}
+
+/// Where the coordinator of a partition runs.
+pub(crate) enum Location {
+    Local,
+    /// The internal address of another node.
+    Remote(String),
 }
 
 /// A handle to a running coordinator.
@@ -151,6 +158,25 @@ impl<M: StateMachine> Coordinators<M> {
             Err(BrokerError::NotLeader { leader }) => Err(BrokerError::NotCoordinator { leader }),
             Err(error) => Err(error),
         }
+    }
+
+    /// Returns where a partition's coordinator runs. Fails if the partition has no known leader.
+    pub(crate) fn locate(&self, partition: u32) -> Result<Location, BrokerError> {
+        let leader = match self.leader_replica(partition) {
+            Ok(_) => return Ok(Location::Local),
+            Err(BrokerError::NotCoordinator { leader }) => leader,
+            Err(error) => return Err(error),
+        };
+        let view = self.node.shared_view();
+        match leader.and_then(|leader| view.nodes.get(&leader)) {
+            Some(leader) => Ok(Location::Remote(leader.internal_address.clone())),
+            None => Err(BrokerError::NotReady { why: "the partition has no leader".to_owned() }),
+        }
+    }
+
+    /// Starts the retries of a request, which end at the monotonic time `deadline`.
+    pub(crate) fn retries(&self, deadline: Duration) -> Retries {
+        Retries::new(self.node.clone(), Arc::clone(&self.clock), deadline)
     }
 
     /// Returns the command queue of one partition's coordinator, starting one if none runs in the

@@ -9,16 +9,13 @@ use super::shard::Command;
 use super::validation::invalid;
 use super::{SCHEDULES_TOPIC, Schedules};
 use crate::cluster::peer::PeerError;
-use crate::coordinator;
+use crate::coordinator::{self, Location};
 use crate::error::BrokerError;
 
 /// How long a request is retried before the client gets a retriable error.
 const RETRY_MAX: Duration = Duration::from_secs(10);
 /// How long to wait for one coordinator, which may have stalled and been replaced.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
-/// The first and the longest backoff between attempts.
-const BACKOFF_MIN: Duration = Duration::from_millis(2);
-const BACKOFF_MAX: Duration = Duration::from_millis(100);
 
 /// An error from this node, or from the coordinator's.
 #[derive(Debug, thiserror::Error)]
@@ -69,18 +66,17 @@ impl Schedules {
     ) -> Result<CallScheduleCoordinatorResponse, ScheduleError> {
         let is_write = matches!(request, Request::Create(_) | Request::Cancel(_));
         let call = CallScheduleCoordinatorRequest { partition, request: Some(request) };
-        let remaining = || deadline.saturating_sub(self.context.clock.monotonic());
-        let (mut backoff, mut may_be_stored) = (BACKOFF_MIN, false);
+        let (mut retries, mut may_be_stored) = (self.coordinators.retries(deadline), false);
         loop {
             let timed_out = || BrokerError::Timeout { what: "waiting for its response".to_owned() };
-            let attempt = self.attempt(call.clone());
-            let result = tokio::time::timeout(ATTEMPT_TIMEOUT.min(remaining()), attempt).await;
+            let timeout = ATTEMPT_TIMEOUT.min(retries.remaining());
+            let result = tokio::time::timeout(timeout, self.attempt(call.clone())).await;
             let error = match result.unwrap_or_else(|_| Err(timed_out().into())) {
                 Err(error) if error.is_interruption() || error.is_not_ready() => error,
                 done => return done,
             };
             may_be_stored |= is_write && error.is_interruption();
-            if remaining() <= backoff || self.context.node.is_stopping() {
+            if !retries.back_off().await {
                 let why = "the schedule coordinator did not confirm the request in time";
                 return Err(match error.is_interruption() {
                     _ if may_be_stored => BrokerError::OutcomeUnknown { why }.into(),
@@ -88,8 +84,6 @@ impl Schedules {
                     false => error,
                 });
             }
-            tokio::time::sleep(backoff).await;
-            backoff = BACKOFF_MAX.min(backoff * 2);
         }
     }
 
@@ -98,16 +92,12 @@ impl Schedules {
         call: CallScheduleCoordinatorRequest,
     ) -> Result<CallScheduleCoordinatorResponse, ScheduleError> {
         let partition = call.partition;
-        let leader = match self.coordinators.queue(partition) {
-            Ok(_) => return Ok(self.serve(call).await?),
-            Err(BrokerError::NotCoordinator { leader }) => leader,
-            Err(error) => return Err(unavailable(partition, &error).into()),
-        };
-        let view = self.context.node.shared_view();
-        let leader = leader.and_then(|leader| view.nodes.get(&leader));
-        let leader =
-            leader.ok_or_else(|| unavailable(partition, &"the partition has no leader"))?;
-        Ok(self.context.calls.call_schedule_coordinator(&leader.internal_address, call).await?)
+        match self.coordinators.locate(partition).map_err(|error| unavailable(partition, &error))? {
+            Location::Local => Ok(self.serve(call).await?),
+            Location::Remote(address) => {
+                Ok(self.context.calls.call_schedule_coordinator(&address, call).await?)
+            }
+        }
     }
 
     /// Serves an authorized request whose coordinator runs on this node.

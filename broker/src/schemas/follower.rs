@@ -97,7 +97,7 @@ impl Schemas {
         let mut retries = self.retries();
         let attempts = async {
             while let Err(error) = self.try_catch_up().await {
-                self.back_off(&mut retries, error).await?;
+                retries.back_off(error).await?;
             }
             Ok(())
         };

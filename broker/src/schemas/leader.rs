@@ -10,7 +10,7 @@ use highwater_proto::internal::{
 
 use super::{SCHEMAS_TOPIC, Schemas};
 use crate::cluster::peer::PeerError;
-use crate::coordinator::{self, StoredRecord};
+use crate::coordinator::{self, Location, StoredRecord};
 use crate::error::{BrokerError, SchemaErrorKind};
 use crate::replica::{PartitionHandle, Source};
 
@@ -18,47 +18,35 @@ use crate::replica::{PartitionHandle, Source};
 pub(super) const RETRY_MAX: Duration = Duration::from_secs(10);
 /// How long to wait for one leader, which may have stalled and been replaced.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
-/// The first and the longest backoff between attempts.
-const BACKOFF_MIN: Duration = Duration::from_millis(2);
-const BACKOFF_MAX: Duration = Duration::from_millis(100);
 /// The size of one response to `follow`.
 const FOLLOW_BYTES: u64 = 1 << 20;
 
 /// The retries of one request.
 pub(super) struct Retries {
-    /// The monotonic time after which there is no further attempt.
-    deadline: Duration,
-    backoff: Duration,
+    pacing: coordinator::Retries,
     /// Whether the leader went away during an attempt, which it may have stored.
     pub(super) was_interrupted: bool,
 }
 
-impl Schemas {
-    pub(super) fn retries(&self) -> Retries {
-        let deadline = self.clock.monotonic() + RETRY_MAX;
-        Retries { deadline, backoff: BACKOFF_MIN, was_interrupted: false }
-    }
-
+impl Retries {
     /// Waits before the next attempt. Returns `error` if it is final, or if time has run out.
-    pub(super) async fn back_off(
-        &self,
-        retries: &mut Retries,
-        error: BrokerError,
-    ) -> Result<(), BrokerError> {
+    pub(super) async fn back_off(&mut self, error: BrokerError) -> Result<(), BrokerError> {
         let error = match error {
             BrokerError::NotCoordinator { .. } => {
-                retries.was_interrupted = true;
+                self.was_interrupted = true;
                 unavailable(&"its leader did not respond")
             }
             BrokerError::NotReady { .. } => error,
             _ => return Err(error),
         };
-        if self.clock.monotonic() + retries.backoff >= retries.deadline || self.node.is_stopping() {
-            return Err(error);
-        }
-        tokio::time::sleep(retries.backoff).await;
-        retries.backoff = BACKOFF_MAX.min(retries.backoff * 2);
-        Ok(())
+        if self.pacing.back_off().await { Ok(()) } else { Err(error) }
+    }
+}
+
+impl Schemas {
+    pub(super) fn retries(&self) -> Retries {
+        let pacing = self.coordinators.retries(self.clock.monotonic() + RETRY_MAX);
+        Retries { pacing, was_interrupted: false }
     }
 
     /// Sends a write to the leader, and retries while the leader changes.
@@ -74,7 +62,7 @@ impl Schemas {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };
-            match self.back_off(retries, error).await {
+            match retries.back_off(error).await {
                 Ok(()) => {}
                 Err(BrokerError::NotReady { .. }) if retries.was_interrupted => {
                     let why = "the schema registry's leader did not confirm the request in time";
@@ -90,15 +78,12 @@ impl Schemas {
     pub(super) async fn call_leader(&self, request: Request) -> Result<Response, BrokerError> {
         let call = CallSchemaRegistryRequest { request: Some(request) };
         let attempt = async {
-            let leader = match self.coordinators.leader_replica(0) {
-                Ok(_) => return self.serve(call).await,
-                Err(BrokerError::NotCoordinator { leader }) => leader,
-                Err(error) => return Err(unavailable(&error)),
-            };
-            let view = self.node.shared_view();
-            let leader = leader.and_then(|leader| view.nodes.get(&leader));
-            let leader = leader.ok_or_else(|| unavailable(&"it has no leader"))?;
-            self.calls.call_schema_registry(&leader.internal_address, call).await.map_err(from_peer)
+            match self.coordinators.locate(0).map_err(|error| unavailable(&error))? {
+                Location::Local => self.serve(call).await,
+                Location::Remote(address) => {
+                    self.calls.call_schema_registry(&address, call).await.map_err(from_peer)
+                }
+            }
         };
         let timed_out = Err(BrokerError::NotCoordinator { leader: None });
         tokio::time::timeout(ATTEMPT_TIMEOUT, attempt).await.unwrap_or(timed_out)

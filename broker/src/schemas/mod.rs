@@ -53,6 +53,8 @@ const SCHEMAS_TOPIC: &str = "__schemas";
 const SCHEMAS_LEVEL: u32 = 6;
 /// The number of schemas that a node parses at a time, which bounds the memory for parsing.
 const PARSERS_MAX: usize = 4;
+/// The number of locks over which contended subjects are spread.
+const CONTENDED_STRIPES: u32 = 64;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SchemaOptions {
@@ -72,8 +74,9 @@ pub(crate) struct Schemas {
     coordinators: Arc<Coordinators<Shard>>,
     rounds: CatchUpRounds,
     parsers: Arc<Semaphore>,
-    /// Serializes the registrations that have lost a race, so that they do not race again here.
-    contended: tokio::sync::Mutex<()>,
+    /// Serializes a subject's registrations that have lost a race, so that they do not race again
+    /// on this node.
+    contended: [tokio::sync::Mutex<()>; CONTENDED_STRIPES as usize],
 }
 
 impl Schemas {
@@ -104,7 +107,7 @@ impl Schemas {
             coordinators,
             rounds: CatchUpRounds::default(),
             parsers: Arc::new(Semaphore::new(PARSERS_MAX)),
-            contended: tokio::sync::Mutex::default(),
+            contended: std::array::from_fn(|_| tokio::sync::Mutex::default()),
         });
         schemas.tasks.spawn(follower::follow(schemas.node.clone(), Arc::downgrade(&schemas)));
         schemas

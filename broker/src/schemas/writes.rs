@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use highwater_proto::internal::call_schema_registry_request::Request;
+use highwater_proto::partitioner::partition_for_key;
 use highwater_proto::v1;
 
 use super::deletion::versions_to_delete;
 use super::errors::check_subject;
 use super::leader::Retries;
 use super::local::Prepared;
-use super::{Schemas, settings};
+use super::{CONTENDED_STRIPES, Schemas, settings};
 use crate::error::{BrokerError, SchemaErrorKind};
 
 impl Schemas {
@@ -22,13 +23,14 @@ impl Schemas {
         if let Some(registered) = self.try_register(&request, &mut retries).await? {
             return Ok(registered);
         }
-        let _turn = self.contended.lock().await;
+        let stripe = partition_for_key(request.subject.as_bytes(), CONTENDED_STRIPES);
+        let _turn = self.contended[stripe as usize].lock().await;
         loop {
             if let Some(registered) = self.try_register(&request, &mut retries).await? {
                 return Ok(registered);
             }
             let why = "the subject keeps changing while the schema is checked; try again";
-            self.back_off(&mut retries, BrokerError::NotReady { why: why.to_owned() }).await?;
+            retries.back_off(BrokerError::NotReady { why: why.to_owned() }).await?;
         }
     }
 
@@ -49,12 +51,14 @@ impl Schemas {
                 return Ok(Some(v1::SchemaServiceRegisterResponse { version, is_new: false }));
             }
         };
-        let mut registered = self.write(Request::Register(registration), retries).await?.registered;
-        if let Some(registered) = &mut registered {
-            // The interrupted attempt has probably added the version.
-            registered.is_new |= retries.was_interrupted;
+        let response = self.write(Request::Register(registration), retries).await?;
+        if response.is_stale {
+            return Ok(None);
         }
-        Ok(registered)
+        let mut registered = response.registered.ok_or_else(incomplete_response)?;
+        // The interrupted attempt has probably added the version.
+        registered.is_new |= retries.was_interrupted;
+        Ok(Some(registered))
     }
 
     /// Returns the numbers of the deleted versions.
@@ -91,6 +95,12 @@ impl Schemas {
     ) -> Result<v1::SchemaServiceUpdateSettingsResponse, BrokerError> {
         settings::check_request(&request)?;
         let response = self.write(Request::UpdateSettings(request), &mut self.retries()).await?;
-        Ok(response.updated.unwrap_or_default())
+        response.updated.ok_or_else(incomplete_response)
     }
+}
+
+fn incomplete_response() -> BrokerError {
+    BrokerError::Internal(
+        "the schema registry's leader sent a response without a result".to_owned(),
+    )
 }

@@ -10,6 +10,7 @@ use highwater_proto::transaction::TIMEOUT_MS_DEFAULT;
 use super::machine::{MARKER_WAIT_MAX, Request};
 use super::wire::{self, required_producer};
 use super::{Enlist, Protocol, TRANSACTIONS_TOPIC, Transactions};
+use crate::coordinator::Location;
 use crate::error::{BrokerError, TransactionErrorKind};
 use crate::replica::Outcome;
 
@@ -20,9 +21,6 @@ pub(super) const RETRY_MAX: Duration = Duration::from_secs(5);
 const RETRY_SHARE_DIVISOR: u32 = 4;
 /// How long to wait for another node, which may have stalled and been replaced.
 const FORWARD_TIMEOUT: Duration = MARKER_WAIT_MAX.saturating_mul(3);
-/// The first and the longest backoff between attempts.
-const BACKOFF_MIN: Duration = Duration::from_millis(2);
-const BACKOFF_MAX: Duration = Duration::from_millis(100);
 
 impl Transactions {
     /// Returns a handle that stops retrying early enough for a caller with this timeout to receive
@@ -52,8 +50,8 @@ impl Transactions {
         let is_commit = matches!(&request, PeerRequest::End(end) if end.commit);
         let (name, request) = (name.to_owned(), Some(request));
         let call = internal::CallTransactionCoordinatorRequest { partition, name, request };
-        let give_up_at = self.deps.clock.monotonic() + self.retry_for;
-        let (mut backoff, mut may_have_committed) = (BACKOFF_MIN, false);
+        let mut retries = self.coordinators.retries(self.deps.clock.monotonic() + self.retry_for);
+        let mut may_have_committed = false;
         loop {
             let error = match self.attempt(&call).await {
                 Err(error) if error.is_retriable() => error,
@@ -68,14 +66,12 @@ impl Transactions {
                 done => return done,
             };
             may_have_committed = is_commit;
-            if self.deps.clock.monotonic() >= give_up_at || self.deps.node.is_stopping() {
+            if !retries.back_off().await {
                 return Err(match error {
                     BrokerError::Transaction { .. } => error,
                     _ => unavailable(partition, &error),
                 });
             }
-            tokio::time::sleep(backoff).await;
-            backoff = BACKOFF_MAX.min(backoff * 2);
         }
     }
 
@@ -83,15 +79,12 @@ impl Transactions {
         &self,
         call: &internal::CallTransactionCoordinatorRequest,
     ) -> Result<PeerResponse, BrokerError> {
-        let leader = match self.coordinators.queue(call.partition) {
-            Ok(_) => return self.serve(call.clone()).await,
-            Err(BrokerError::NotCoordinator { leader: Some(leader) }) => leader,
+        let address = match self.coordinators.locate(call.partition) {
+            Ok(Location::Local) => return self.serve(call.clone()).await,
+            Ok(Location::Remote(address)) => address,
             Err(error) => return Err(unavailable(call.partition, &error)),
         };
-        let view = self.deps.node.shared_view();
-        let leader = view.nodes.get(&leader).ok_or(BrokerError::NotCoordinator { leader: None })?;
-        let address = &leader.internal_address;
-        let forwarded = self.deps.calls.call_transaction_coordinator(address, call.clone());
+        let forwarded = self.deps.calls.call_transaction_coordinator(&address, call.clone());
         let response = tokio::time::timeout(FORWARD_TIMEOUT, forwarded).await;
         let response =
             response.map_err(|_| unavailable(call.partition, &"it did not respond in time"))?;

@@ -7,6 +7,8 @@
 mod avro;
 mod error;
 #[cfg(feature = "formats")]
+mod excerpt;
+#[cfg(feature = "formats")]
 mod formats;
 #[cfg(not(feature = "formats"))]
 #[path = "no_formats.rs"]

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use super::excerpt;
 use super::name::{self, Name};
 use super::types::{Kind, Named, Primitive, Properties};
+use crate::excerpt;
 use crate::json::Json;
 
 /// Java drops these attributes from a type on which they have no meaning.
@@ -104,7 +104,7 @@ pub(super) fn enumeration(object: &Json, named: Box<Named>) -> Result<Kind, Stri
     }
     let default = object.get("default").and_then(Json::as_str).map(|default| {
         symbols.iter().position(|symbol| *symbol == default).ok_or_else(|| {
-            format!("the default {} is not one of the enum's symbols", excerpt::text(default))
+            format!("the default {} is not one of the enum's symbols", excerpt::quoted(default))
         })
     });
     let default = default.transpose()?;

@@ -9,11 +9,10 @@ use std::fmt::{self, Write};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
-use super::excerpt;
 use super::logical::{self, Logical};
 use super::types::{Field, Kind, Primitive, TypeId, Types};
 use crate::limits::{DECODED_BYTES_MAX, DEPTH_MAX};
-use crate::{DecodeError, json};
+use crate::{DecodeError, excerpt, json};
 
 pub(super) fn decode(types: &Types, root: TypeId, payload: &[u8]) -> Result<String, DecodeError> {
     let mut decoder = Decoder { types, input: Input(payload), out: String::new() };
@@ -134,7 +133,7 @@ impl<'a> Decoder<'a> {
             Kind::Map(values) => self.blocks(["{", "}"], |this, _| {
                 let key = this.input.string()?;
                 this.member(key, *values, depth)
-                    .map_err(|f| f.within(format!("[{}]", excerpt::text(key))))
+                    .map_err(|f| f.within(format!("[{}]", excerpt::quoted(key))))
             }),
             Kind::Union(branches) => {
                 let branch = self.input.choose(branches, "union branch")?;

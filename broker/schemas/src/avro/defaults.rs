@@ -5,11 +5,10 @@
 
 use std::collections::HashMap;
 
-use super::excerpt;
 use super::types::{Field, Kind, Primitive, TypeId, Types};
-use crate::SchemaError;
 use crate::json::Json;
 use crate::limits::DEPTH_MAX;
+use crate::{SchemaError, excerpt};
 
 /// Bounds the work for one schema: nested unions of records need exponentially many attempts.
 const STEPS_MAX: usize = 2_000_000;

@@ -6,7 +6,6 @@ mod attributes;
 mod compatibility;
 mod decode;
 mod defaults;
-mod excerpt;
 mod logical;
 mod name;
 mod parse;

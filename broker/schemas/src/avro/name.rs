@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::excerpt;
+use crate::excerpt;
 
 /// The maximum size of a name or a namespace. Every use of a type repeats the work on its
 /// namespace, and every decoded record repeats its field names.
@@ -39,7 +39,7 @@ impl Name {
         }
         Err(format!(
             "{} is not a valid namespace: each part between dots must {IDENTIFIER_RULE}",
-            excerpt::text(&self.namespace)
+            excerpt::quoted(&self.namespace)
         ))
     }
 }
@@ -59,7 +59,7 @@ pub(super) fn validate(what: &str, name: &str) -> Result<(), String> {
     if is_identifier(name) {
         return Ok(());
     }
-    Err(format!("{} is not a valid {what}: it must {IDENTIFIER_RULE}", excerpt::text(name)))
+    Err(format!("{} is not a valid {what}: it must {IDENTIFIER_RULE}", excerpt::quoted(name)))
 }
 
 /// The specification allows only ASCII, but Java accepts the letters of every script.
@@ -72,5 +72,5 @@ pub(super) fn check_length(what: &str, name: &str) -> Result<(), String> {
     if name.len() <= NAME_BYTES_MAX {
         return Ok(());
     }
-    Err(format!("the {what} {} is longer than {NAME_BYTES_MAX} bytes", excerpt::text(name)))
+    Err(format!("the {what} {} is longer than {NAME_BYTES_MAX} bytes", excerpt::quoted(name)))
 }

@@ -5,18 +5,21 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use super::attributes;
 use super::name::{self, Name};
 use super::types::{Field, Kind, Primitive, Properties, Type, TypeId, Types};
-use super::{attributes, excerpt};
 use crate::json::{Comments, Json};
-use crate::{Import, SchemaError};
+use crate::{Import, SchemaError, excerpt};
 
 /// Returns all types, and the schema's own. Defaults are not validated yet.
 pub(super) fn parse(text: &str, imports: &[Import<'_>]) -> Result<(Types, TypeId), SchemaError> {
     let mut parser = Parser::new();
     for import in imports {
         parser.document(import.text).map_err(|why| {
-            SchemaError::Invalid(format!("in the reference {}: {why}", excerpt::text(import.name)))
+            SchemaError::Invalid(format!(
+                "in the reference {}: {why}",
+                excerpt::quoted(import.name)
+            ))
         })?;
     }
     let imported = parser.slots.len();
@@ -299,7 +302,7 @@ fn undefined(name: &Name) -> String {
         _ => format!(
             "the type {} is not defined; define it, add a reference to the schema that does, or \
              use null, boolean, int, long, float, double, bytes or string",
-            excerpt::text(&name.to_string())
+            excerpt::quoted(&name.to_string())
         ),
     }
 }

@@ -4,9 +4,9 @@ use std::collections::{HashMap, HashSet};
 use std::mem::discriminant;
 
 use super::name::Name;
+use super::print;
 use super::types::{Field, Kind, Named, Primitive, TypeId, Types};
-use super::{excerpt, print};
-use crate::Incompatibility;
+use crate::{Incompatibility, excerpt};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Pair {

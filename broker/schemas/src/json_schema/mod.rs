@@ -94,17 +94,3 @@ fn sort_required(schema: &mut Json) {
         _ => {}
     }
 }
-
-/// Shortens a user's text for an error message.
-fn excerpt(text: &str) -> String {
-    const CHARACTERS_MAX: usize = 120;
-    match text.char_indices().nth(CHARACTERS_MAX) {
-        Some((end, _)) => format!("{}...", &text[..end]),
-        None => text.to_owned(),
-    }
-}
-
-/// Shortens, escapes and quotes a user's text for an error message.
-fn quoted(text: &str) -> String {
-    format!("{:?}", excerpt(text))
-}

@@ -5,7 +5,7 @@ use std::fmt;
 use std::ops::{BitAnd, BitOr, Sub};
 
 use super::decimal::Decimal;
-use super::quoted;
+use crate::excerpt::quoted;
 use crate::json::Json;
 
 /// A value of `enum` or `const`. Unlike in [`Json`], `1` equals `1.0` and keys have no order.

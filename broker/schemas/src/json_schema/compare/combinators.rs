@@ -6,8 +6,8 @@ use super::case::Case;
 use super::problem::{self, Problems};
 use super::validate::{Truth, enumeration};
 use super::{Bounded, Comparison, Defaults};
+use crate::excerpt::quoted;
 use crate::json_schema::graph::{ANY, Conditional, Node, NodeId, Subschema};
-use crate::json_schema::quoted;
 use crate::json_schema::value::{Kind, Kinds, Value};
 
 /// A required property with an `enum` or `const`, such as the discriminator of a union.

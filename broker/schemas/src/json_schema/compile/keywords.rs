@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Compiled, Compiler, Draft, Error, Source, string};
+use crate::excerpt::quoted;
 use crate::json::Json;
 use crate::json_schema::decimal::{DIGITS_MAX, Decimal};
 use crate::json_schema::graph::{
     ANY, Bound, Conditional, Contains, Items, Node, NodeId, Properties, Side,
 };
+use crate::json_schema::pattern;
 use crate::json_schema::value::{Kind, Kinds, Value};
-use crate::json_schema::{pattern, quoted};
 
 const SIZES: [(&str, Kind, Side); 6] = [
     ("minLength", Kind::String, Side::Min),

@@ -13,8 +13,8 @@ use std::ptr;
 use self::references::{References, ResourceId};
 use super::graph::{self, ANY, Graph, NEVER, Node, NodeId};
 use super::value::Kinds;
-use super::{excerpt, quoted};
 use crate::SchemaError;
+use crate::excerpt::{self, quoted};
 use crate::json::Json;
 
 /// Compiles `document`. Each of the named `imports` follows the ones that it refers to.
@@ -46,7 +46,7 @@ struct Error<'a> {
 
 impl<'a> Error<'a> {
     fn expected(what: &str, at: &'a Json) -> Self {
-        Self { at, message: format!("expected {what}, found {}", excerpt(&at.to_string())) }
+        Self { at, message: format!("expected {what}, found {}", excerpt::value(at)) }
     }
 }
 
@@ -62,7 +62,7 @@ fn pointer_to(target: &Json, json: &Json) -> Option<String> {
             .find_map(|(index, item)| Some(format!("/{index}{}", pointer_to(target, item)?))),
         Json::Object(members) => members.iter().find_map(|(key, value)| {
             let rest = pointer_to(target, value)?;
-            let key = excerpt(key).replace('~', "~0").replace('/', "~1");
+            let key = excerpt::shorten(key).replace('~', "~0").replace('/', "~1");
             Some(format!("/{}{rest}", key.escape_debug()))
         }),
         _ => None,

@@ -6,9 +6,9 @@ use std::ptr;
 use percent_encoding::percent_decode_str;
 
 use super::{Compiled, Compiler, Draft, Error, Source, string, uri};
+use crate::excerpt::quoted;
 use crate::json::Json;
 use crate::json_schema::graph::{Node, NodeId};
-use crate::json_schema::quoted;
 
 /// Each resource stores its absolute URI, so these two limits bound the memory for URIs.
 const RESOURCES_MAX: usize = 10_000;

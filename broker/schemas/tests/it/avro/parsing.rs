@@ -102,6 +102,7 @@ fn errors_name_the_place_and_the_problem() {
         (r#"{"name":"a","type":{"type":["int"]}}"#, r#"R.a: "type" must be a string"#),
         (r#"{"name":"a","type":[null,"int"]}"#, "R.a: null is not a type"),
         (r#"{"name":"a"}"#, r#"R.a: the field has no "type""#),
+        (r#"{"name":"é\u009b\u202e"}"#, r#"R: "é\u009b\u202e" is not a valid field name"#),
         (r#"{"name":"a\u001b","type":"int"}"#, r#"R: "a\u001b" is not a valid field name"#),
         (
             r#"{"name":"a","type":"int"},{"name":"a","type":"int"}"#,

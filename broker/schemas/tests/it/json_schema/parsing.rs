@@ -60,6 +60,7 @@ fn malformed_keyword_is_reported_with_its_location_and_value() {
     assert_invalid(json!({"minLength": -1}), "an integer that is not negative, found -1");
     assert_invalid(json!({"maxItems": 1.5}), "an integer that is not negative");
     assert_invalid(json!({"minimum": "1"}), "expected a number");
+    assert_invalid(json!({"minimum": "é\u{7f}\u{9b}"}), r#"found "é\u007f\u009b""#);
     assert_invalid(json!({"multipleOf": 0}), "a number above 0");
     assert_invalid(json!({"anyOf": []}), "at least one schema");
     assert_invalid(json!({"enum": "a"}), "expected an array");

@@ -299,7 +299,7 @@ fn count(json: &Json) -> Compiled<'_, u64> {
 }
 
 fn check_pattern<'a>(pattern: &str, at: &'a Json) -> Compiled<'a, ()> {
-    pattern::check(pattern).map(drop).map_err(|why| Error {
+    pattern::translate(pattern).map(drop).map_err(|why| Error {
         at,
         message: format!("{} is not a valid regular expression: {why}", quoted(pattern)),
     })

@@ -91,7 +91,8 @@ impl Validator<'_> {
                 self.all(members.iter().map(|(_, value)| (*inner, Some(value))), depth)
             }
             (Kind::Record { fields, .. }, Json::Object(members)) => {
-                self.steps += members.len();
+                // Every attempt hashes the keys again, and a key can be as long as the schema.
+                self.steps += members.iter().map(|(key, _)| 1 + key.len() / 64).sum::<usize>();
                 let given: HashMap<_, _> =
                     members.iter().map(|(key, value)| (key.as_str(), value)).collect();
                 let values = fields.iter().map(|field| {

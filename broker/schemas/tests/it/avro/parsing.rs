@@ -153,6 +153,16 @@ fn default_that_needs_exponential_time_is_rejected() {
 }
 
 #[test]
+fn long_keys_of_a_default_count_toward_the_limit_on_work() {
+    let next = field("next", r#"["A","B"]"#);
+    let innermost = format!(r#"{{"{}":0}}"#, "k".repeat(100_000));
+    let default = format!("{}{innermost}{}", r#"{"next":"#.repeat(12), "}".repeat(12));
+    let root = record("R", &format!(r#"{{"name":"a","type":"A","default":{default}}}"#));
+    let text = format!("[{},{},{root}]", record("A", &next), record("B", &next));
+    assert!(error(&text).contains("too complex"));
+}
+
+#[test]
 fn nesting_is_limited_as_written_and_as_printed() {
     let arrays = |depth| {
         format!(r#"{}"int"{}"#, r#"{"type":"array","items":"#.repeat(depth), "}".repeat(depth))

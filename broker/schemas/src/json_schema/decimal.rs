@@ -6,6 +6,9 @@ use std::{fmt, iter};
 
 /// The maximum number of significant digits. The largest double, written out, has 309.
 pub(super) const DIGITS_MAX: usize = 400;
+/// The most zeros that a division appends. They only add factors of 2 and 5, and a 64-bit divisor
+/// has fewer than 64 of each.
+const ZEROS_MAX: usize = 64;
 
 /// `digits` × 10^`exponent`. The digits have no leading or trailing zeros, and zero has no digits,
 /// no sign and the exponent 0, so equal numbers have equal fields.
@@ -71,9 +74,13 @@ impl Decimal {
             return Some(false);
         };
         let divisor = u128::from(divisor.digits.parse::<u64>().ok()?);
-        // Zeros only add factors of 2 and 5, and the divisor has fewer than 64 of each.
-        let digits = self.digit_values().chain(iter::repeat_n(0, shift.min(64)));
+        let digits = self.digit_values().chain(iter::repeat_n(0, shift.min(ZEROS_MAX)));
         Some(digits.fold(0, |rest, digit| (rest * 10 + u128::from(digit)) % divisor) == 0)
+    }
+
+    /// The number of steps that [`is_multiple_of`](Self::is_multiple_of) costs a comparison.
+    pub(super) fn division_weight(&self) -> usize {
+        (self.digit_count() + ZEROS_MAX) / 8
     }
 
     fn digit_values(&self) -> impl Iterator<Item = u8> {

@@ -280,7 +280,7 @@ impl<'a> Comparison<'a> {
                 Ok(scalars::check_bound(case, kind, bound))
             }
             (Node::MultipleOf(divisor), Kind::Integer | Kind::Fraction) => {
-                Ok(scalars::check_multiple(case, kind, divisor))
+                self.check_multiple(case, kind, divisor)
             }
             (Node::Size(sized, side, limit), _) if *sized == kind => {
                 self.check_size(case, kind, *side, *limit)

@@ -91,15 +91,21 @@ pub(super) fn check_bound(case: &Case<'_>, kind: Kind, reader: &Bound) -> Proble
     }
 }
 
-pub(super) fn check_multiple(case: &Case<'_>, kind: Kind, reader: &Decimal) -> Problems {
-    let implies = |writer: &Decimal| writer.is_multiple_of(reader) == Some(true);
-    if divisors(case).any(implies) || (kind == Kind::Integer && implies(&Decimal::one())) {
-        return Problems::NONE;
-    }
-    problem::multiple_changed(reader, divisors(case).next())
-}
-
 impl<'a> Comparison<'a> {
+    pub(super) fn check_multiple(
+        &mut self,
+        case: &Case<'a>,
+        kind: Kind,
+        reader: &Decimal,
+    ) -> Bounded<Problems> {
+        self.spend(divisors(case).map(Decimal::division_weight).sum())?;
+        let implies = |writer: &Decimal| writer.is_multiple_of(reader) == Some(true);
+        if divisors(case).any(implies) || (kind == Kind::Integer && implies(&Decimal::one())) {
+            return Ok(Problems::NONE);
+        }
+        Ok(problem::multiple_changed(reader, divisors(case).next()))
+    }
+
     /// Checks an `enum` against a writer that has none.
     pub(super) fn check_enum(
         &mut self,

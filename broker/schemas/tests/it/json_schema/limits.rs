@@ -87,6 +87,18 @@ fn exponential_search_is_cut_off() {
 }
 
 #[test]
+fn divisions_count_toward_the_limit_on_work() {
+    let all = |divisors: Vec<String>| {
+        let parts = Vec::from_iter(divisors.iter().map(|it| format!(r#"{{"multipleOf":{it}}}"#)));
+        let text = format!(r#"{{"type":"integer","allOf":[{}]}}"#, parts.join(","));
+        Schema::parse(SchemaType::Json, &text, &[]).unwrap()
+    };
+    let writer = all(vec!["1".repeat(400); 300]);
+    let reader = all(vec!["7".to_owned(); 600]);
+    assert_eq!(reader.incompatibilities(&writer)[0].rule, "COMPARISON_TOO_COMPLEX");
+}
+
+#[test]
 fn large_unions_and_lists_of_conditions_are_decided() {
     let tag = |index| json!({"required": ["kind"], "properties": {"kind": {"const": index}}});
     let amount = |kind| json!({"type": "object", "properties": {"amount": {"type": kind}}});

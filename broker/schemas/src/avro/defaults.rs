@@ -5,11 +5,10 @@
 
 use std::collections::HashMap;
 
-use super::excerpt;
 use super::types::{Field, Kind, Primitive, TypeId, Types};
-use crate::SchemaError;
 use crate::json::Json;
 use crate::limits::DEPTH_MAX;
+use crate::{SchemaError, excerpt};
 
 /// Bounds the work for one schema: nested unions of records need exponentially many attempts.
 const STEPS_MAX: usize = 2_000_000;
@@ -92,7 +91,8 @@ impl Validator<'_> {
                 self.all(members.iter().map(|(_, value)| (*inner, Some(value))), depth)
             }
             (Kind::Record { fields, .. }, Json::Object(members)) => {
-                self.steps += members.len();
+                // Every attempt hashes the keys again, and a key can be as long as the schema.
+                self.steps += members.iter().map(|(key, _)| 1 + key.len() / 64).sum::<usize>();
                 let given: HashMap<_, _> =
                     members.iter().map(|(key, value)| (key.as_str(), value)).collect();
                 let values = fields.iter().map(|field| {

@@ -102,6 +102,7 @@ fn errors_name_the_place_and_the_problem() {
         (r#"{"name":"a","type":{"type":["int"]}}"#, r#"R.a: "type" must be a string"#),
         (r#"{"name":"a","type":[null,"int"]}"#, "R.a: null is not a type"),
         (r#"{"name":"a"}"#, r#"R.a: the field has no "type""#),
+        (r#"{"name":"é\u009b\u202e"}"#, r#"R: "é\u009b\u202e" is not a valid field name"#),
         (r#"{"name":"a\u001b","type":"int"}"#, r#"R: "a\u001b" is not a valid field name"#),
         (
             r#"{"name":"a","type":"int"},{"name":"a","type":"int"}"#,
@@ -146,6 +147,16 @@ fn default_may_match_any_branch_and_omit_fields_that_have_defaults() {
 fn default_that_needs_exponential_time_is_rejected() {
     let next = field("next", r#"["A","B"]"#);
     let default = format!("{}0{}", r#"{"next":"#.repeat(60), "}".repeat(60));
+    let root = record("R", &format!(r#"{{"name":"a","type":"A","default":{default}}}"#));
+    let text = format!("[{},{},{root}]", record("A", &next), record("B", &next));
+    assert!(error(&text).contains("too complex"));
+}
+
+#[test]
+fn long_keys_of_a_default_count_toward_the_limit_on_work() {
+    let next = field("next", r#"["A","B"]"#);
+    let innermost = format!(r#"{{"{}":0}}"#, "k".repeat(100_000));
+    let default = format!("{}{innermost}{}", r#"{"next":"#.repeat(12), "}".repeat(12));
     let root = record("R", &format!(r#"{{"name":"a","type":"A","default":{default}}}"#));
     let text = format!("[{},{},{root}]", record("A", &next), record("B", &next));
     assert!(error(&text).contains("too complex"));

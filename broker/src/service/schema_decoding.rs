@@ -202,7 +202,8 @@ impl Service {
     ) -> Result<(DecodedRecord, Reservation), BrokerError> {
         let (decoder, mut records) = (SchemaDecoder::new(), VecDeque::from([record]));
         let mut chunk = self.decode_chunk(principal, &decoder, topic, &mut records, 0).await?;
-        Ok((chunk.records.pop_front().unwrap_or_default(), chunk.memory))
+        let missing = || BrokerError::Internal("decoding returned no record".to_owned());
+        Ok((chunk.records.pop_front().ok_or_else(missing)?, chunk.memory))
     }
 }
 

@@ -211,6 +211,12 @@ impl IntoResponse for HttpError {
     }
 }
 
+/// Unwraps a message field that the service always sets, although Protobuf makes it optional. A
+/// default would reach the client as a successful response, such as a schema with ID 0.
+pub(super) fn required<T>(field: Option<T>, name: &str) -> Result<T, BrokerError> {
+    field.ok_or_else(|| BrokerError::Internal(format!("the response has no '{name}'")))
+}
+
 pub(super) async fn unknown_path(uri: Uri) -> HttpError {
     let detail = format!("there is nothing at {}", uri.path());
     HttpError::new(StatusCode::NOT_FOUND, "UNKNOWN_PATH", detail)

@@ -17,7 +17,7 @@ use super::{PageResult, paths, table};
 use crate::web::Web;
 use crate::web::api::query;
 use crate::web::caller::Caller;
-use crate::web::http_error::HttpError;
+use crate::web::http_error::{HttpError, required};
 use crate::web::parameters::Parameters;
 
 /// After this long the comparison settles for a difference that is correct, but not the shortest.
@@ -36,8 +36,8 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, uri: Uri) 
     let to = parameters.number("to")?.unwrap_or(LATEST_VERSION);
     let mut old = fetch_version(&web, &caller, name, from).await?;
     let mut new = fetch_version(&web, &caller, name, to).await?;
-    let [old_text, new_text] =
-        [&mut old, &mut new].map(|it| it.definition.take().unwrap_or_default());
+    let old_text = required(old.definition.take(), "definition")?;
+    let new_text = required(new.definition.take(), "definition")?;
     let compare = move || render(&old_text, &new_text);
     let service = &web.service;
     let difference = service.read_limits.threads.run(&service.tasks, THREAD_SHARE, compare).await?;

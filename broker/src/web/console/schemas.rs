@@ -19,6 +19,7 @@ use crate::service::CallError;
 use crate::web::Web;
 use crate::web::api::query;
 use crate::web::caller::Caller;
+use crate::web::http_error::required;
 use crate::web::parameters::Parameters;
 
 const SUBJECTS_PER_PAGE: usize = 100;
@@ -122,7 +123,7 @@ impl SubjectList {
         subjects.truncate(SUBJECTS_PER_PAGE);
         let registry = v1::SchemaServiceGetSettingsRequest::default();
         let settings = web.service.get_schema_settings(&caller.principal, registry).await?;
-        let default_level = settings.effective.unwrap_or_default().compatibility();
+        let default_level = required(settings.effective, "effective")?.compatibility();
         Ok(Self { subjects, next, default_level })
     }
 

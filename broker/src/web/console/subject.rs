@@ -18,7 +18,7 @@ use crate::service::CallError;
 use crate::web::Web;
 use crate::web::api::query;
 use crate::web::caller::Caller;
-use crate::web::http_error::HttpError;
+use crate::web::http_error::{HttpError, required};
 use crate::web::parameters::Parameters;
 
 const VERSIONS_PER_PAGE: usize = 50;
@@ -44,7 +44,7 @@ pub(super) async fn fetch_version(
         serialized: false,
     };
     let response = web.service.get_schema_version(&caller.principal, request).await?;
-    Ok(response.version.unwrap_or_default())
+    Ok(required(response.version, "version")?)
 }
 
 /// Lists versions without their texts, also soft-deleted ones, until there are more than
@@ -107,7 +107,7 @@ pub(super) async fn show(State(web): State<Arc<Web>>, caller: Caller, uri: Uri) 
         list_versions(&web, &caller, Filter::ReferringTo(target), REFERRERS_MAX).await?;
     let request = v1::SchemaServiceGetSettingsRequest { subject: name.to_owned() };
     let settings = web.service.get_schema_settings(&caller.principal, request).await?;
-    let settings = settings.effective.unwrap_or_default();
+    let settings = required(settings.effective, "effective")?;
     let (page, page_count) = select_page(&parameters, versions.len(), VERSIONS_PER_PAGE)?;
     let previous = versions.iter().find(|it| it.version < shown.version);
     let main = html! {

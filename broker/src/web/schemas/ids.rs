@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::request::{Call, DEFAULT_CONTEXT};
 use super::views::{SchemaView, VersionView};
-use crate::web::http_error::HttpError;
+use crate::web::http_error::{HttpError, required};
 
 /// Ignores the parameter `subject`, which clients send to select a context.
 async fn find(call: &Call) -> Result<SchemaView, HttpError> {
@@ -18,7 +18,7 @@ async fn find(call: &Call) -> Result<SchemaView, HttpError> {
     let request =
         v1::SchemaServiceGetSchemaRequest { key: Some(key), serialized: call.is_serialized() };
     let found = call.web.service.get_schema(&call.principal, request).await?;
-    Ok(VersionView::from(found.version.unwrap_or_default()).schema)
+    Ok(VersionView::new(required(found.version, "version")?)?.schema)
 }
 
 pub(super) async fn schema(call: Call) -> Result<Json<SchemaView>, HttpError> {

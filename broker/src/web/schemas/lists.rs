@@ -50,7 +50,7 @@ pub(super) async fn schemas(call: Call) -> Result<Body, HttpError> {
         include_text: true,
         ..request(&call, Filter::Prefix(call.subject_prefix()?))?
     };
-    respond(&call, versions(&call, request).map_ok(VersionView::from)).await
+    respond(&call, versions(&call, request).map(|found| found.and_then(VersionView::new))).await
 }
 
 pub(super) async fn version_numbers(call: Call) -> Result<Body, HttpError> {

@@ -14,7 +14,7 @@ use super::request::{Call, Unsupported};
 use crate::config::COMPATIBILITY_VALUES;
 use crate::error::SchemaErrorKind;
 use crate::web::body::parse_object;
-use crate::web::http_error::HttpError;
+use crate::web::http_error::{HttpError, required};
 
 /// The fields of `PUT /config` that the registry applies.
 const CONFIG_FIELDS: [&str; 3] = ["compatibility", "compatibilityLevel", "normalize"];
@@ -62,7 +62,8 @@ impl Settings {
         let may_inherit = call.flag("defaultToGlobal")? || subject.is_empty();
         let request = v1::SchemaServiceGetSettingsRequest { subject: subject.clone() };
         let found = call.web.service.get_schema_settings(&call.principal, request).await?;
-        let (own, effective) = (found.own.unwrap_or_default(), found.effective.unwrap_or_default());
+        let (own, effective) =
+            (required(found.own, "own")?, required(found.effective, "effective")?);
         Ok(Self { subject, own, effective, may_inherit })
     }
 
@@ -76,8 +77,8 @@ impl Settings {
         Ok(Self {
             may_inherit: subject.is_empty(),
             subject,
-            own: updated.previous.unwrap_or_default(),
-            effective: updated.effective.unwrap_or_default(),
+            own: required(updated.previous, "previous")?,
+            effective: required(updated.effective, "effective")?,
         })
     }
 

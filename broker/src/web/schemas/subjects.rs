@@ -13,7 +13,7 @@ use super::lists;
 use super::request::{Call, SchemaBody};
 use super::views::VersionView;
 use crate::error::SchemaErrorKind;
-use crate::web::http_error::HttpError;
+use crate::web::http_error::{HttpError, required};
 
 pub(super) async fn register(call: Call, request: Request) -> Result<Json<Value>, HttpError> {
     let mut body: SchemaBody = call.json(request).await?;
@@ -28,7 +28,7 @@ pub(super) async fn register(call: Call, request: Request) -> Result<Json<Value>
         guid: id.and(body.guid).unwrap_or_default(),
     };
     let registered = call.web.service.register_schema(&call.principal, request).await?;
-    let v1::SchemaVersion { id, guid, version, .. } = registered.version.unwrap_or_default();
+    let v1::SchemaVersion { id, guid, version, .. } = required(registered.version, "version")?;
     // Without the text: Python's client would cache it in place of the serialized descriptor that
     // it has sent, and that its Protobuf deserializer needs.
     Ok(Json(json!({"id": id, "guid": guid, "version": version})))
@@ -44,7 +44,7 @@ pub(super) async fn lookup(call: Call, request: Request) -> Result<Json<VersionV
         serialized: call.is_serialized(),
     };
     let found = call.web.service.lookup_schema(&call.principal, request).await?;
-    Ok(Json(found.version.unwrap_or_default().into()))
+    VersionView::new(required(found.version, "version")?).map(Json)
 }
 
 pub(super) async fn check(call: Call, request: Request) -> Result<Json<Value>, HttpError> {
@@ -83,7 +83,7 @@ pub(super) async fn find(call: &Call, version: i32) -> Result<VersionView, HttpE
         serialized: call.is_serialized(),
     };
     let found = call.web.service.get_schema_version(&call.principal, request).await?;
-    Ok(found.version.unwrap_or_default().into())
+    VersionView::new(required(found.version, "version")?)
 }
 
 pub(super) async fn version(call: Call) -> Result<Json<VersionView>, HttpError> {
@@ -107,7 +107,8 @@ pub(super) async fn latest_with_metadata(call: Call) -> Result<Json<VersionView>
     let request = v1::SchemaServiceListVersionsRequest { include_text: true, ..request };
     let (mut versions, mut latest) = (lists::versions(&call, request), None);
     while let Some(found) = versions.try_next().await? {
-        let metadata = found.definition.unwrap_or_default().metadata;
+        let metadata = required(found.definition, "definition")?.metadata;
+        // A version without metadata has an empty text, and so no properties.
         let metadata: Value = serde_json::from_str(&metadata).unwrap_or_default();
         if keys.iter().zip(&values).all(|(key, value)| metadata["properties"][*key] == *value) {
             latest = Some(found.version);
@@ -131,6 +132,7 @@ pub(super) async fn delete(call: Call) -> Result<Json<Vec<i32>>, HttpError> {
     delete_versions(&call, None).await.map(Json)
 }
 
-pub(super) async fn delete_version(call: Call) -> Result<Json<Option<i32>>, HttpError> {
-    Ok(Json(delete_versions(&call, Some(call.version()?)).await?.pop()))
+pub(super) async fn delete_version(call: Call) -> Result<Json<i32>, HttpError> {
+    let deleted = delete_versions(&call, Some(call.version()?)).await?.pop();
+    Ok(Json(required(deleted, "versions")?))
 }

@@ -4,6 +4,8 @@ use highwater_proto::v1;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use crate::web::http_error::{HttpError, required};
+
 /// A schema that another schema uses.
 #[derive(Deserialize, Serialize)]
 pub(super) struct Reference {
@@ -37,10 +39,10 @@ pub(super) struct VersionView {
     deleted: bool,
 }
 
-impl From<v1::SchemaVersion> for VersionView {
-    fn from(found: v1::SchemaVersion) -> Self {
+impl VersionView {
+    pub(super) fn new(found: v1::SchemaVersion) -> Result<Self, HttpError> {
         let v1::SchemaVersion { subject, version, id, guid, definition, is_deleted } = found;
-        let definition = definition.unwrap_or_default();
+        let definition = required(definition, "definition")?;
         let schema_type = definition.r#type().name();
         let to_view =
             |v1::SchemaReference { name, subject, version }| Reference { name, subject, version };
@@ -52,6 +54,21 @@ impl From<v1::SchemaVersion> for VersionView {
             metadata: RawValue::from_string(definition.metadata).ok(),
             schema: definition.text,
         };
-        Self { subject, version, schema, deleted: is_deleted }
+        Ok(Self { subject, version, schema, deleted: is_deleted })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::StatusCode;
+
+    use super::*;
+    use crate::web::schemas::render_error;
+
+    #[test]
+    fn version_without_a_definition_is_a_server_error() {
+        let error = VersionView::new(v1::SchemaVersion::default()).err().unwrap();
+        assert_eq!(render_error(&error).status(), StatusCode::INTERNAL_SERVER_ERROR);
+        assert!(error.detail.contains("'definition'"), "{}", error.detail);
     }
 }

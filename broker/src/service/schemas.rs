@@ -174,10 +174,33 @@ impl Service {
 
 /// Describes a change of settings for an audit record.
 fn describe_update(request: &v1::SchemaServiceUpdateSettingsRequest) -> String {
+    let level = match request.compatibility() {
+        v1::CompatibilityLevel::Unspecified => "default",
+        level => level.name(),
+    };
+    let mode = match request.mode() {
+        v1::SchemaMode::Unspecified => "default",
+        mode => mode.name(),
+    };
     let changes = [
-        request.compatibility.map(|_| format!("compatibility={}", request.compatibility().name())),
-        request.mode.map(|_| format!("mode={}", request.mode().name())),
+        request.compatibility.map(|_| format!("compatibility={level}")),
+        request.mode.map(|_| format!("mode={mode}")),
         request.normalize.map(|normalize| format!("normalize={normalize}")),
     ];
     format!("set {}", changes.into_iter().flatten().collect::<Vec<_>>().join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn removed_setting_is_audited_as_the_default() {
+        let request = v1::SchemaServiceUpdateSettingsRequest {
+            compatibility: Some(v1::CompatibilityLevel::Unspecified.into()),
+            mode: Some(v1::SchemaMode::Readonly.into()),
+            ..Default::default()
+        };
+        assert_eq!(describe_update(&request), "set compatibility=default, mode=READONLY");
+    }
 }

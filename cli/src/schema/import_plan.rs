@@ -7,8 +7,8 @@ use highwater_client::schema::{Definition, Mode, SchemaVersion, Settings};
 
 use super::snapshot::{REGISTRY, Slot, Snapshot, is_same_metadata, slot_of};
 
-/// The maximum size of a subject's name.
-const SUBJECT_BYTES_MAX: usize = 255;
+/// The broker's limit on the size of a subject's name.
+const SUBJECT_BYTES_MAX: usize = 1_024;
 
 /// What happens to the settings of a subject, or of a registry, that the target already has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -184,7 +184,9 @@ fn is_same(a: &Definition, b: &Definition) -> bool {
 fn subject_problem(subject: &str) -> Option<&'static str> {
     let is_valid = !matches!(subject, "" | "." | "..")
         && subject.len() <= SUBJECT_BYTES_MAX
-        && !subject.contains(char::is_control);
+        && !subject.contains(char::is_control)
+        && !subject.starts_with(":.")
+        && !subject.starts_with(":*:");
     (!is_valid).then_some("its subject's name is not valid in Highwater")
 }
 

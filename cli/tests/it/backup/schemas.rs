@@ -101,3 +101,14 @@ fn schema_file_is_shared_verified_replaced_and_pruned() {
     cluster.run_ok(&["backup", "verify", path]);
     assert!(saved().len() == 1 && !file.exists());
 }
+
+#[test]
+fn subject_with_the_longest_name_is_restored() {
+    let cluster = start();
+    let (path, subject) = (&backup_path(&cluster), &"s".repeat(1_024));
+    register(&cluster, subject, ORDER_BROKEN, &[]);
+    cluster.run_ok(&["backup", "create", path]);
+    let target = Cluster::start();
+    target.run_ok(&["backup", "restore", path]);
+    assert_eq!(versions(&target, subject), versions(&cluster, subject));
+}

@@ -92,7 +92,8 @@ impl Snapshot {
     /// Returns the versions that a definition uses, directly or indirectly, each with the name by
     /// which it is imported and after those that it uses itself.
     ///
-    /// As in the broker, a name stands for one schema, and the definition's own references decide.
+    /// A name stands for one schema, and the definition's own references decide. This must match
+    /// the broker's `Imports::collect`, which also enforces limits and reports ambiguous names.
     pub(crate) fn imports<'a>(
         &'a self,
         definition: &'a Definition,
@@ -191,12 +192,17 @@ pub(crate) fn change_to(settings: Settings) -> SettingsChange {
     settings.normalize.into_iter().fold(change, SettingsChange::normalize)
 }
 
-/// Whether the registry would store two definitions' metadata alike. It drops null members.
+/// Whether the registry would store two definitions' metadata alike. It drops the members that are
+/// null, `[]` or `{}`.
 pub(crate) fn is_same_metadata(a: &Definition, b: &Definition) -> bool {
     let members = |definition: &Definition| {
         let text = definition.metadata.as_deref().unwrap_or("{}");
         let mut members: Map<String, Value> = serde_json::from_str(text).ok()?;
-        members.retain(|_, value| !value.is_null());
+        members.retain(|_, value| match value {
+            Value::Array(items) => !items.is_empty(),
+            Value::Object(fields) => !fields.is_empty(),
+            value => !value.is_null(),
+        });
         Some(members)
     };
     a.metadata == b.metadata || members(a).is_some_and(|it| Some(it) == members(b))

@@ -98,7 +98,9 @@ impl Source {
 fn shop() -> Source {
     let mut source = Source::default();
     source.add("orders", 2, false, json!({"id": 11, "schema": ORDER_V1, "guid": GUID}));
-    source.add("orders", 5, true, json!({"id": 12, "schema": ORDER_BROKEN, "metadata": {"properties": {"a": "b"}, "tags": null}}));
+    // The broker drops the members without a value, which a repeated import must allow for.
+    let metadata = json!({"properties": {"a": "b"}, "tags": {}, "sensitive": [], "other": null});
+    source.add("orders", 5, true, json!({"id": 12, "schema": ORDER_BROKEN, "metadata": metadata}));
     // Another ID for what Highwater considers the same schema.
     source.add("old", 1, false, json!({"id": 13, "schema": ORDER_V1.replace(',', ", ")}));
     source.add("shop/money", 3, true, json!({"id": 21, "schemaType": "PROTOBUF", "schema": MONEY}));

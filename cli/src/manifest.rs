@@ -268,6 +268,10 @@ impl Manifest {
             if registry.is_some_and(|entry| !entry.versions.is_empty()) {
                 return Err(invalid("'versions' belongs to an entry of 'subjects'".to_owned()));
             }
+            // The registry would take an empty name for its own settings.
+            if read.subjects.contains_key("") {
+                return Err(invalid("an entry of 'subjects' has an empty name".to_owned()));
+            }
             // Password and schema files are relative to the manifest.
             let dir = path.parent().unwrap_or(Path::new(""));
             for (name, mut subject) in read.subjects {

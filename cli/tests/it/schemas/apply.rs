@@ -75,6 +75,7 @@ fn mistakes_fail_in_the_plan() {
         (format!("b: {}", using("nothing")), "which has no versions"),
         ("b: {versions: [{file: missing.avsc}]}".to_owned(), "missing.avsc"),
         ("b: {versions: [{}]}".to_owned(), "either 'file' or 'schema'"),
+        ("'': {compatibility: none}".to_owned(), "has an empty name"),
         ("b: {compatibility: strict}".to_owned(), "not a valid compatibility level"),
     ] {
         let file = write(&cluster, "shop.yaml", format!("subjects: {{{subjects}}}"));

@@ -1,8 +1,9 @@
 //! Enforces `schema.validation=id`: each published value must identify a schema of the subject
 //! `TOPIC-value`. The value itself is not decoded.
 //!
-//! Only clients' requests are checked. What the broker has acknowledged earlier (dead letters,
-//! redrives, due schedules, restores) enters a topic by other paths.
+//! Only clients' requests are checked. What the broker has acknowledged earlier (a queue's dead
+//! letters, redrives, due schedules, restores) enters a topic by other paths. A consumer group's
+//! dead letters are checked: a client publishes them, and any client could set their headers.
 
 use std::future::ready;
 use std::sync::Arc;

@@ -288,6 +288,25 @@ async fn worker_fails_if_a_dead_letter_can_never_be_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn dead_letter_that_schema_validation_rejects_is_not_lost() {
+    let (broker, client) = one_broker(1).await;
+    broker.create(NewTopic::new(DEAD_LETTERS).config("schema.validation", "id")).await;
+    publish(&client, &placed("bad")).await;
+    let worker = start(builder(&client, &Shop::new()).on(handle_order)).await;
+    let never = std::future::pending();
+    let error = soon("failing", worker.run_until(never, DRAIN_TIMEOUT)).await.unwrap_err();
+    assert!(matches!(error, WorkerError::NotBuried { .. }), "{error}");
+    assert!(error.to_string().contains("schema.validation=none"), "{error}");
+    assert_eq!(committed(&client).await, 0, "the event must not be committed");
+
+    let off = [("schema.validation".to_owned(), "none".to_owned())];
+    client.admin().update_topic(DEAD_LETTERS, off, []).await.unwrap();
+    let _worker = start(builder(&client, &Shop::new()).on(handle_order)).await;
+    until("the commit", async || committed(&client).await == 1).await;
+    assert_eq!(broker.records(DEAD_LETTERS).await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn large_event_raises_the_default_limit_of_the_dead_letter_topic() {
     let broker = Broker::start().await;
     broker.create(NewTopic::new(TOPIC).config("max.message.bytes", "11MiB")).await;

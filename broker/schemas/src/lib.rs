@@ -20,10 +20,12 @@ mod json_schema;
 pub mod limits;
 #[cfg(feature = "formats")]
 mod protobuf;
+mod subject;
 
 use std::fmt;
 
 pub use error::{DecodeError, Incompatibility, SchemaError};
+pub use subject::subject_problem;
 
 use crate::formats::Parsed;
 

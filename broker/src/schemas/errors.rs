@@ -2,24 +2,12 @@
 
 use highwater_proto::schema::{LATEST_VERSION, SchemaKey};
 use highwater_proto::typed::excerpt;
-use highwater_schemas::SchemaError;
+use highwater_schemas::{SchemaError, subject_problem};
 
 use crate::error::{BrokerError, SchemaErrorKind};
 
-const SUBJECT_BYTES_MAX: usize = 1_024;
-
 pub(super) fn check_subject(subject: &str) -> Result<(), BrokerError> {
-    let problem = if subject.is_empty() || subject.len() > SUBJECT_BYTES_MAX {
-        format!("it must have 1 to {SUBJECT_BYTES_MAX} bytes")
-    } else if subject.contains(char::is_control) {
-        "it contains a control character".to_owned()
-    } else if subject.starts_with(":.") || subject.starts_with(":*:") {
-        "schema contexts are not supported".to_owned()
-    } else if subject == "." || subject == ".." {
-        "HTTP clients cannot put it into a URL".to_owned()
-    } else {
-        return Ok(());
-    };
+    let Some(problem) = subject_problem(subject) else { return Ok(()) };
     let why = format!("'{}' is not a valid subject: {problem}", excerpt(subject));
     Err(SchemaErrorKind::InvalidSubject.error(why))
 }

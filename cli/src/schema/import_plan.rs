@@ -4,11 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use highwater_client::schema::{Definition, Mode, SchemaVersion, Settings};
+use highwater_schemas::subject_problem;
 
 use super::snapshot::{REGISTRY, Slot, Snapshot, is_same_metadata, slot_of};
-
-/// The broker's limit on the size of a subject's name.
-const SUBJECT_BYTES_MAX: usize = 1_024;
 
 /// What happens to the settings of a subject, or of a registry, that the target already has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,7 +121,7 @@ impl ImportPlan {
                 .iter()
                 .all(|it| source.versions.contains_key(&slot_of(it)));
             let text = if let Some(problem) = subject_problem(&slot.0) {
-                Err(problem.to_owned())
+                Err(format!("its subject's name is not valid in Highwater: {problem}"))
             } else if version.id <= 0 || version.version <= 0 {
                 Err("IDs and versions begin at 1".to_owned())
             } else if !is_complete || !depths.contains_key(&slot) {
@@ -178,16 +176,6 @@ pub(crate) fn describe(version: &SchemaVersion) -> String {
 fn is_same(a: &Definition, b: &Definition) -> bool {
     (a.schema_type, &a.text, &a.references) == (b.schema_type, &b.text, &b.references)
         && is_same_metadata(a, b)
-}
-
-/// Returns why the broker would reject a subject's name.
-fn subject_problem(subject: &str) -> Option<&'static str> {
-    let is_valid = !matches!(subject, "" | "." | "..")
-        && subject.len() <= SUBJECT_BYTES_MAX
-        && !subject.contains(char::is_control)
-        && !subject.starts_with(":.")
-        && !subject.starts_with(":*:");
-    (!is_valid).then_some("its subject's name is not valid in Highwater")
 }
 
 /// Returns `current` with the values that `source` has, and without an IMPORT mode of its own.

@@ -68,6 +68,15 @@ impl Json {
         }
     }
 
+    /// Returns the number of values in this one, including itself.
+    pub(crate) fn count(&self) -> usize {
+        1 + match self {
+            Self::Array(items) => items.iter().map(Self::count).sum(),
+            Self::Object(members) => members.iter().map(|(_, value)| value.count()).sum(),
+            _ => 0,
+        }
+    }
+
     /// Returns a copy in which the keys of every object are sorted.
     pub(crate) fn sorted(&self) -> Self {
         let mut copy = self.clone();

@@ -15,7 +15,6 @@ mod types;
 
 use self::print::Order;
 use self::types::{TypeId, Types};
-use crate::limits::SCHEMA_BYTES_MAX;
 use crate::{DecodeError, Import, Incompatibility, SchemaError};
 
 /// A valid Avro schema. Its printed form is within the limits, so it can be parsed again.
@@ -31,13 +30,6 @@ impl AvroSchema {
         let (types, root) = parse::parse(text, imports)?;
         defaults::validate(&types)?;
         let text = print::print(&types, root, Order::AsWritten)?;
-        if text.len() > SCHEMA_BYTES_MAX {
-            return Err(SchemaError::TooLarge(format!(
-                "the schema has {} bytes in its standard form, and at most {SCHEMA_BYTES_MAX} are \
-                 allowed",
-                text.len()
-            )));
-        }
         Ok(Self { types, root, text })
     }
 

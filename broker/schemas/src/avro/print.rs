@@ -8,7 +8,7 @@ use super::name::Name;
 use super::types::{Field, Kind, Named, Primitive, Properties, Type, TypeId, Types};
 use crate::SchemaError;
 use crate::json::Json;
-use crate::limits::DEPTH_MAX;
+use crate::limits::{DEPTH_MAX, SCHEMA_BYTES_MAX};
 
 /// The order of properties, aliases and the keys of defaults.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -17,16 +17,17 @@ pub(super) enum Order {
     Sorted,
 }
 
-/// Prints a schema, or fails if the text could not be parsed to the same schema. That needs a type
-/// that is used before its definition, which therefore moves.
+/// Prints a schema, or fails if the text is too large or could not be parsed to the same schema. The
+/// latter needs a type that is used before its definition, which therefore moves.
 pub(super) fn print(types: &Types, root: TypeId, order: Order) -> Result<String, SchemaError> {
     let imported = types.all[..types.imported].iter().filter_map(Type::named);
     let known = imported.map(|named| &named.name).collect();
-    let json = Printer { types, order, known }.any_type(root, "", 0)?;
+    let json = Printer { types, order, known, name_bytes: 0 }.any_type(root, "", 0)?;
     if nesting(&json) > DEPTH_MAX {
         return Err(too_deep());
     }
-    Ok(json.to_string())
+    let text = json.to_string();
+    if text.len() > SCHEMA_BYTES_MAX { Err(too_large()) } else { Ok(text) }
 }
 
 struct Printer<'a> {
@@ -34,6 +35,8 @@ struct Printer<'a> {
     order: Order,
     /// The types that are imported, or whose definitions have been printed.
     known: HashSet<&'a Name>,
+    /// The size of the names and namespaces so far. Only they can be much longer than in the source.
+    name_bytes: usize,
 }
 
 impl Printer<'_> {
@@ -51,6 +54,7 @@ impl Printer<'_> {
             }
             object.text("name", &name.simple);
             if *name.namespace != *namespace {
+                self.count_name(&name.namespace)?;
                 object.text("namespace", &name.namespace);
             }
             object.optional_text("doc", doc.as_deref());
@@ -99,7 +103,7 @@ impl Printer<'_> {
         Ok(Json::Object(object.0))
     }
 
-    fn reference(&self, name: &Name, namespace: &str) -> Result<Json, SchemaError> {
+    fn reference(&mut self, name: &Name, namespace: &str) -> Result<Json, SchemaError> {
         if name.namespace.is_empty() && !namespace.is_empty() {
             let local = Name { namespace: namespace.into(), simple: name.simple.clone() };
             if self.known.contains(&local) {
@@ -109,7 +113,14 @@ impl Printer<'_> {
                 )));
             }
         }
-        Ok(Json::String(relative(name, namespace)))
+        let reference = relative(name, namespace);
+        self.count_name(&reference)?;
+        Ok(Json::String(reference))
+    }
+
+    fn count_name(&mut self, name: &str) -> Result<(), SchemaError> {
+        self.name_bytes += name.len();
+        if self.name_bytes > SCHEMA_BYTES_MAX { Err(too_large()) } else { Ok(()) }
     }
 
     fn properties(&self, object: &mut Object, properties: &Properties) {
@@ -180,6 +191,12 @@ fn nesting(json: &Json) -> usize {
         Json::Object(members) => 1 + members.iter().map(|(_, v)| nesting(v)).max().unwrap_or(0),
         _ => 0,
     }
+}
+
+fn too_large() -> SchemaError {
+    SchemaError::TooLarge(format!(
+        "the schema has more than {SCHEMA_BYTES_MAX} bytes in its standard form"
+    ))
 }
 
 fn too_deep() -> SchemaError {

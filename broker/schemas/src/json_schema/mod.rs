@@ -16,6 +16,10 @@ use crate::json::{Comments, Json};
 use crate::limits::DECODED_BYTES_MAX;
 use crate::{DecodeError, Import, Incompatibility, SchemaError};
 
+/// The most values in a schema and its references. A value can take 3 bytes of text and 200 bytes of
+/// memory. One schema of the maximum size has fewer.
+const VALUES_MAX: usize = 600_000;
+
 #[derive(Debug)]
 pub(crate) struct JsonSchema {
     document: Json,
@@ -24,11 +28,19 @@ pub(crate) struct JsonSchema {
 
 impl JsonSchema {
     pub(crate) fn parse(text: &str, imports: &[Import<'_>]) -> Result<Self, SchemaError> {
-        let parse = |name: Option<&str>, text| {
-            Json::parse(text, Comments::Allowed).map_err(|error| {
+        let mut values = 0;
+        let mut parse = |name: Option<&str>, text| {
+            let json = Json::parse(text, Comments::Allowed).map_err(|error| {
                 let document = compile::describe_document(name);
                 SchemaError::Invalid(format!("{document} is not valid JSON: {error}"))
-            })
+            })?;
+            values += json.count();
+            if values > VALUES_MAX {
+                return Err(SchemaError::TooLarge(format!(
+                    "the schema and its references have more than {VALUES_MAX} JSON values together"
+                )));
+            }
+            Ok(json)
         };
         let document = parse(None, text)?;
         let imports = imports

@@ -102,7 +102,7 @@ fn list<'a>(values: impl ExactSizeIterator<Item = &'a Value>) -> String {
 
 pub(super) fn too_complex() -> Problems {
     Problems::new(
-        "COMPARISON_TOO_COMPLEX",
+        "TOO_COMPLEX",
         "cannot prove compatibility within the limits on time and nesting; change fewer unions and \
          conditionals at once, or set the subject's compatibility to NONE for this version",
     )

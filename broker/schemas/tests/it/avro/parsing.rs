@@ -181,3 +181,13 @@ fn schema_that_outgrows_the_limit_when_printed_is_rejected() {
     let text = format!(r#"{{"type":"int","x":[{}1]}}"#, "1e6,".repeat(SCHEMA_BYTES_MAX / 5));
     assert!(error(&text).contains("in its standard form"));
 }
+
+#[test]
+fn namespace_that_is_printed_for_every_reference_counts_toward_the_limit() {
+    // A type that is named like a keyword is always printed with its namespace.
+    let first = field("first", r#"{"type":"fixed","name":"union","size":1}"#);
+    let others = (0..2_000).map(|n| field(&format!("f{n}"), r#""union""#));
+    let fields: Vec<_> = [first].into_iter().chain(others).collect();
+    let text = record(&format!("{}.R", "n".repeat(1_000)), &fields.join(","));
+    assert!(error(&text).contains("in its standard form"));
+}

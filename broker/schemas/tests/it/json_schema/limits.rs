@@ -1,12 +1,12 @@
 //! Large, deep and explosive schemas.
 
 use highwater_schemas::limits::{DEPTH_MAX, INCOMPATIBILITIES_MAX};
-use highwater_schemas::{Schema, SchemaType};
+use highwater_schemas::{Import, Schema, SchemaError, SchemaType};
 use serde_json::{Map, Value, json};
 
 use super::{compare, reasons};
 
-const TOO_COMPLEX: [&str; 1] = ["$ COMPARISON_TOO_COMPLEX"];
+const TOO_COMPLEX: [&str; 1] = ["$ TOO_COMPLEX"];
 
 /// Returns `length` definitions, each of which `link` builds from a reference to the next.
 fn chain(length: usize, link: impl Fn(Value) -> Value, last: Value) -> Value {
@@ -19,6 +19,14 @@ fn chain(length: usize, link: impl Fn(Value) -> Value, last: Value) -> Value {
 /// Runs a test with 1.25 of a thread's usual 2 MiB, to leave the caller some stack.
 fn on_small_stack(test: fn()) {
     std::thread::Builder::new().stack_size(1_280 << 10).spawn(test).unwrap().join().unwrap();
+}
+
+#[test]
+fn references_with_too_many_values_are_rejected() {
+    let text = json!({"allOf": vec![json!({}); 310_000]}).to_string();
+    let imports = ["a.json", "b.json"].map(|name| Import { name, text: &text });
+    let error = Schema::parse(SchemaType::Json, "{}", &imports).unwrap_err();
+    assert!(matches!(&error, SchemaError::TooLarge(why) if why.contains("JSON values")), "{error}");
 }
 
 #[test]
@@ -39,7 +47,7 @@ fn deepest_text_is_parsed_and_compared() {
             (nested(r#"{"const":"#, "{}", "}"), nested(r#"{"items":"#, "{}", "}"));
         assert_eq!(arrays.incompatibilities(&constant), []);
         let objects = nested(r#"{"additionalProperties":"#, "{}", "}");
-        assert_eq!(objects.incompatibilities(&constant)[0].rule, "COMPARISON_TOO_COMPLEX");
+        assert_eq!(objects.incompatibilities(&constant)[0].rule, "TOO_COMPLEX");
     });
 }
 
@@ -95,7 +103,7 @@ fn divisions_count_toward_the_limit_on_work() {
     };
     let writer = all(vec!["1".repeat(400); 300]);
     let reader = all(vec!["7".to_owned(); 600]);
-    assert_eq!(reader.incompatibilities(&writer)[0].rule, "COMPARISON_TOO_COMPLEX");
+    assert_eq!(reader.incompatibilities(&writer)[0].rule, "TOO_COMPLEX");
 }
 
 #[test]

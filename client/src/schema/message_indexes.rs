@@ -39,9 +39,19 @@ pub(super) fn write(indexes: &[usize], out: &mut Vec<u8>) {
     }
 }
 
-/// The full name and the indexes of every message in a file.
+/// The messages of a file that an event can be: all but the entry types of maps.
 #[derive(Debug)]
-pub(super) struct Messages(Vec<(String, Vec<usize>)>);
+pub(super) struct Messages(Vec<Declaration>);
+
+/// A message's full name and its position in the file.
+#[derive(Clone, Debug, Default)]
+struct Declaration {
+    name: String,
+    indexes: Vec<usize>,
+    /// The indexes if the entry types of maps are not counted. Java's serializer writes these when
+    /// it normalizes a schema or works from source text.
+    indexes_without_maps: Vec<usize>,
+}
 
 impl Messages {
     /// Reads the base64 descriptor that the registry returns.
@@ -54,35 +64,49 @@ impl Messages {
 
     pub(super) fn of(file: &FileDescriptorProto) -> Self {
         let mut messages = Self(Vec::new());
-        messages.add(file.package(), &[], &file.message_type);
+        let package = Declaration { name: file.package().to_owned(), ..Declaration::default() };
+        messages.add(&package, &file.message_type);
         messages
     }
 
-    fn add(&mut self, scope: &str, parent: &[usize], messages: &[DescriptorProto]) {
-        for (index, message) in messages.iter().enumerate() {
-            let separator = if scope.is_empty() { "" } else { "." };
-            let name = format!("{scope}{separator}{}", message.name());
-            let indexes = [parent, &[index]].concat();
-            self.0.push((name.clone(), indexes.clone()));
-            self.add(&name, &indexes, &message.nested_type);
+    fn add(&mut self, parent: &Declaration, messages: &[DescriptorProto]) {
+        let separator = if parent.name.is_empty() { "" } else { "." };
+        let declared = messages.iter().enumerate().filter(|(_, message)| !is_map_entry(message));
+        for (without_maps, (index, message)) in declared.enumerate() {
+            let declaration = Declaration {
+                name: format!("{}{separator}{}", parent.name, message.name()),
+                indexes: [&parent.indexes[..], &[index]].concat(),
+                indexes_without_maps: [&parent.indexes_without_maps[..], &[without_maps]].concat(),
+            };
+            self.0.push(declaration.clone());
+            self.add(&declaration, &message.nested_type);
         }
     }
 
     pub(super) fn indexes_of(&self, name: &str) -> Option<&[usize]> {
-        self.0.iter().find(|message| message.0 == name).map(|message| &*message.1)
+        self.0.iter().find(|message| message.name == name).map(|message| &*message.indexes)
     }
 
+    /// Returns the message that an event's indexes identify, by the same rule as the broker.
     pub(super) fn name_at(&self, indexes: &[usize]) -> Option<&str> {
-        self.0.iter().find(|message| message.1 == indexes).map(|message| &*message.0)
+        let exact = self.0.iter().find(|message| message.indexes == indexes);
+        let found = exact.or_else(|| self.0.iter().find(|it| it.indexes_without_maps == indexes));
+        found.map(|message| &*message.name)
     }
 
     pub(super) fn names(&self) -> Vec<&str> {
-        self.0.iter().map(|message| &*message.0).collect()
+        self.0.iter().map(|message| &*message.name).collect()
     }
+}
+
+fn is_map_entry(message: &DescriptorProto) -> bool {
+    message.options.as_ref().is_some_and(|options| options.map_entry())
 }
 
 #[cfg(test)]
 mod tests {
+    use prost_types::MessageOptions;
+
     use super::*;
 
     #[test]
@@ -103,5 +127,26 @@ mod tests {
         for payload in [&[][..], &[4, 0], &[1], &[2, 3], &[0xfe, 0xff, 0xff, 0xff, 0x0f], &[0x80]] {
             assert!(split(payload).is_err(), "{payload:?}");
         }
+    }
+
+    #[test]
+    fn nested_message_is_found_whether_or_not_map_entries_are_counted() {
+        let message = |name: &str, nested_type| DescriptorProto {
+            name: Some(name.to_owned()),
+            nested_type,
+            ..DescriptorProto::default()
+        };
+        let options = MessageOptions { map_entry: Some(true), ..MessageOptions::default() };
+        let entry = DescriptorProto { options: Some(options), ..message("TagsEntry", vec![]) };
+        let messages = Messages::of(&FileDescriptorProto {
+            package: Some("shop".to_owned()),
+            message_type: vec![message("Order", vec![entry, message("Line", vec![])])],
+            ..FileDescriptorProto::default()
+        });
+        assert_eq!(messages.names(), ["shop.Order", "shop.Order.Line"]);
+        assert_eq!(messages.indexes_of("shop.Order.Line").unwrap(), [0, 1]);
+        assert_eq!(messages.name_at(&[0, 1]), Some("shop.Order.Line"));
+        assert_eq!(messages.name_at(&[0, 0]), Some("shop.Order.Line"));
+        assert_eq!(messages.name_at(&[0, 2]), None);
     }
 }

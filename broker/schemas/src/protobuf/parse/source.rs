@@ -1,11 +1,16 @@
 //! Reads a file from `.proto` source text.
 
+use std::collections::HashSet;
+
 use prost::Message as _;
-use prost_types::{FileDescriptorProto, UninterpretedOption};
+use prost_types::{
+    DescriptorProto, FieldDescriptorProto, FileDescriptorProto, UninterpretedOption,
+};
 
 use super::bounds::Budget;
 use super::file::{self, File};
 use super::{Problem, scan};
+use crate::protobuf::camel_case;
 
 /// The maximum number of parts in an option's name. Each part nests the value one level deeper.
 const OPTION_NAME_PARTS_MAX: usize = 16;
@@ -20,6 +25,10 @@ pub(super) fn read(text: &str, budget: &mut Budget) -> Result<File, Problem> {
     let header = file::take_header(&mut proto)?;
     interpret_structural_options(&mut proto);
     restore_reserved_names(&mut proto);
+    file::each_message(&mut proto.message_type, &mut |message| {
+        name_synthetic_oneofs(message);
+        set_json_names(message);
+    });
 
     let mut parts_max = 0;
     file::each_option_list(&mut proto, |options| {
@@ -51,6 +60,38 @@ fn restore_reserved_names(proto: &mut FileDescriptorProto) {
     };
     file::each_message(&mut proto.message_type, &mut |it| restore(&mut it.reserved_name));
     file::each_enum(proto, |it| restore(&mut it.reserved_name));
+}
+
+/// Names the oneofs that stand for proto3's `optional` as protoc does. The parser always calls the
+/// oneof of `id` `_id`, even if the message has a field of that name.
+fn name_synthetic_oneofs(message: &mut DescriptorProto) {
+    let fields = || message.field.iter();
+    let oneof_of = |field: &FieldDescriptorProto| usize::try_from(field.oneof_index?).ok();
+    let declared_oneofs = fields().filter(|it| !it.proto3_optional()).filter_map(oneof_of);
+    let mut taken: HashSet<String> = declared_oneofs
+        .map(|index| message.oneof_decl[index].name())
+        .chain(fields().map(|it| it.name()))
+        .map(str::to_owned)
+        .collect();
+    // The linker rejects duplicate fields. Naming each copy would take cubic time.
+    let mut seen = HashSet::new();
+    for field in message.field.iter().filter(|it| it.proto3_optional() && seen.insert(it.name())) {
+        let Some(index) = oneof_of(field) else { continue };
+        let mut name = format!("_{}", field.name().strip_prefix('_').unwrap_or(field.name()));
+        while taken.contains(&name) {
+            name.insert(0, 'X');
+        }
+        message.oneof_decl[index].name = Some(name.clone());
+        taken.insert(name);
+    }
+}
+
+/// Sets the default JSON names. The linker derives them too, but its error for two equal ones
+/// quotes only a name that is set.
+fn set_json_names(message: &mut DescriptorProto) {
+    for field in message.field.iter_mut().filter(|it| it.json_name.is_none()) {
+        field.json_name = Some(camel_case(field.name()));
+    }
 }
 
 /// Sets the two options that a file cannot be linked without. The Java client writes a map as a

@@ -27,7 +27,22 @@ fn proto3_fields_may_differ_only_in_underscores() {
     assert_eq!(descriptor(&schema).syntax(), "proto3");
     assert_eq!(schema.decode(&[0]).unwrap(), r#"{"user_name":"","username":""}"#);
     assert_rejected(&proto3(&format!("{message} enum E {{ B = 1; }}")), &[], "must be 0");
-    assert_rejected(&proto3("message A { bool a_b = 1; bool aB = 2; }"), &[], "JSON name");
+    assert_rejected(&proto3("message A { bool a_b = 1; bool aB = 2; }"), &[], "JSON name 'aB'");
+}
+
+#[test]
+fn oneof_of_an_optional_field_gets_a_free_name() {
+    let schema = parse(&proto3(
+        "message A {
+           oneof _b { bool c = 1; } optional bool b = 2; optional bool id = 3; optional bool _id = 4;
+         }",
+    ));
+    let file = descriptor(&schema);
+    let names: Vec<_> = file.message_type[0].oneof_decl.iter().map(|it| it.name()).collect();
+    assert_eq!(names, ["_b", "X_b", "X_id", "XX_id"]);
+    assert_eq!(parse(&base64(&file)).text(), schema.text());
+    let duplicates = format!("message A {{ {} }}", "optional bool a = 1;".repeat(1_000));
+    assert_rejected(&proto3(&duplicates), &[], "is defined twice");
 }
 
 #[test]

@@ -11,6 +11,7 @@ use rand::seq::IndexedRandom;
 
 use super::oracle::Promise;
 use super::{Context, Message, RETRY_MAX, TOPIC};
+use crate::coordinator::simulation::Actor;
 use crate::replica::simulation::{Address, Cluster, Phase};
 
 /// The time after which a request is sent again, in milliseconds.
@@ -56,27 +57,6 @@ impl Client {
         self.is_served_after_healing && (phase != Phase::Draining || self.in_flight.is_none())
     }
 
-    pub(super) fn step(&mut self, cluster: &mut Cluster<'_>, context: &mut Context) {
-        if cluster.now() < self.next_at {
-            return;
-        }
-        if let Some(InFlight { own, .. }) =
-            self.in_flight.take_if(|it| it.expires_at < cluster.now())
-        {
-            context.oracle.weaken(own.event);
-            cluster.count("requests abandoned");
-        }
-        if self.in_flight.is_none() && cluster.phase() != Phase::Draining {
-            self.in_flight = Some(self.new_request(cluster, context));
-        }
-        if let Some(InFlight { id, own, request, expires_at }) = &self.in_flight {
-            let (id, source, expires_at) = (*id, own.source, *expires_at);
-            let call = Message::Call { id, source, request: request.clone(), expires_at };
-            context.send_to_leader(cluster, Address::Client(self.index), source, call);
-            self.next_at = cluster.after(RETRY_MS);
-        }
-    }
-
     fn new_request(&mut self, cluster: &mut Cluster<'_>, context: &mut Context) -> InFlight {
         let (id, expires_at) = (context.next_id(), cluster.now() + RETRY_MAX);
         let random = cluster.random();
@@ -114,11 +94,14 @@ impl Client {
         };
         InFlight { id, own, request, expires_at }
     }
+}
 
-    pub(super) fn receive(
+impl Actor<Context, Message> for Client {
+    fn receive(
         &mut self,
         cluster: &mut Cluster<'_>,
         context: &mut Context,
+        _from: Address,
         message: Message,
     ) {
         let Message::Response { id, result } = message else { panic!("received {message:?}") };
@@ -147,6 +130,27 @@ impl Client {
         if own.requests < REQUESTS_PER_ID_MAX {
             self.recent.push(own);
             self.recent.drain(..self.recent.len().saturating_sub(RECENT_MAX));
+        }
+    }
+
+    fn step(&mut self, cluster: &mut Cluster<'_>, context: &mut Context) {
+        if cluster.now() < self.next_at {
+            return;
+        }
+        if let Some(InFlight { own, .. }) =
+            self.in_flight.take_if(|it| it.expires_at < cluster.now())
+        {
+            context.oracle.weaken(own.event);
+            cluster.count("requests abandoned");
+        }
+        if self.in_flight.is_none() && cluster.phase() != Phase::Draining {
+            self.in_flight = Some(self.new_request(cluster, context));
+        }
+        if let Some(InFlight { id, own, request, expires_at }) = &self.in_flight {
+            let (id, source, expires_at) = (*id, own.source, *expires_at);
+            let call = Message::Call { id, source, request: request.clone(), expires_at };
+            context.send_to_leader(cluster, Address::Client(self.index), source, call);
+            self.next_at = cluster.after(RETRY_MS);
         }
     }
 }

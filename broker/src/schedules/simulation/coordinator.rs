@@ -10,7 +10,7 @@ use highwater_proto::v1::ScheduleState;
 use prost::Message as _;
 
 use super::{Bug, Context, LIMITS, Message};
-use crate::coordinator::simulation::{SimulatedDriver, decode_records};
+use crate::coordinator::simulation::{CommitBoundaries, SimulatedDriver, decode_records};
 use crate::coordinator::{Layout, Now, StoredRecord};
 use crate::error::BrokerError;
 use crate::relay::Outcome;
@@ -79,12 +79,8 @@ impl Coordinator {
         cluster: &mut Cluster<'_>,
         context: &mut Context,
     ) -> Result<(), BrokerError> {
-        let is_committed = self.driver.is_committed()?;
-        let boundary = match is_committed {
-            true => "faults: after a coordinator stored a change",
-            false => "faults: while a coordinator stores a change",
-        };
-        if (self.is_writing && !cluster.boundary(self.node, boundary)) || !is_committed {
+        let boundaries = self.is_writing.then_some(CommitBoundaries::CHANGE);
+        if !self.driver.may_continue(cluster, boundaries)? {
             return Ok(());
         }
         for (to, response) in self.responses.drain(..) {

@@ -10,7 +10,6 @@ mod node;
 mod oracle;
 mod tests;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,9 +24,10 @@ use self::oracle::{Invariant, Oracle};
 use super::SCHEDULES_LEVEL;
 use super::machine::Limits;
 use crate::cluster::{PartitionView, SharedView, TopicView};
+use crate::coordinator::simulation::Actors;
 use crate::relay::Outcome;
 use crate::replica::PartitionSettings;
-use crate::replica::simulation::{Address, Cluster, Delivery, Feature, Phase, Rpcs};
+use crate::replica::simulation::{Address, Cluster, Feature, Phase, Rpcs};
 
 const TOPIC: &str = "reminders";
 const CLIENTS: usize = 3;
@@ -143,9 +143,7 @@ pub(super) fn view_with_topic(name: &str, groups: &[u64], config: &[(&str, &str)
 #[derive(Default)]
 struct Simulation {
     context: Context,
-    clients: Vec<Client>,
-    nodes: BTreeMap<u64, Node>,
-    last_delivery: Duration,
+    actors: Actors<Client, Node>,
 }
 
 impl Simulation {
@@ -180,36 +178,13 @@ impl Feature for Simulation {
         context.sources = (0..random.random_range(1..=2)).map(|_| add_partition(source)).collect();
         context.targets = (0..2).map(|_| add_partition(target)).collect();
         context.view = Arc::new(view_with_topic(TOPIC, &context.targets, &[]));
-        self.clients = (0..CLIENTS).map(Client::new).collect();
+        self.actors.clients = (0..CLIENTS).map(Client::new).collect();
     }
 
     fn step(&mut self, cluster: &mut Cluster<'_>) {
         self.follow_commits(cluster);
-        // The memory of a process ends with it.
-        self.nodes.retain(|id, node| cluster.process(*id) == Some(node.process));
-        for id in cluster.nodes() {
-            if let Some(process) = cluster.process(id) {
-                self.nodes.entry(id).or_insert_with(|| Node::new(id, process));
-            }
-        }
-        while let Some(Delivery { from, to, message }) = self.context.rpcs.receive(cluster) {
-            self.last_delivery = cluster.now();
-            match to {
-                Address::Client(index) => {
-                    self.clients[index].receive(cluster, &mut self.context, message);
-                }
-                Address::Node(id) => {
-                    let node = self.nodes.get_mut(&id).expect("the node is running");
-                    node.receive(cluster, &mut self.context, from, message);
-                }
-            }
-        }
-        for client in &mut self.clients {
-            client.step(cluster, &mut self.context);
-        }
-        for node in self.nodes.values_mut() {
-            node.step(cluster, &mut self.context);
-        }
+        self.actors.follow_processes(cluster, Node::new);
+        self.actors.step(cluster, &mut self.context, |context| &mut context.rpcs);
     }
 
     fn check_node(&mut self, cluster: &mut Cluster<'_>, _node: u64) {
@@ -217,12 +192,13 @@ impl Feature for Simulation {
     }
 
     fn unfinished(&self, cluster: &Cluster<'_>) -> Option<String> {
-        if let Some(client) = self.clients.iter().find(|it| !it.is_finished(cluster.phase())) {
+        if let Some(client) = self.actors.clients.iter().find(|it| !it.is_finished(cluster.phase()))
+        {
             return Some(format!("a client is not served: {client:?}"));
         }
         let is_busy = self.context.oracle.has_pending()
             || !self.context.rpcs.is_empty()
-            || cluster.now() < self.last_delivery + QUIET;
+            || self.actors.quiet_for(cluster) < QUIET;
         (cluster.phase() == Phase::Draining && is_busy).then(|| "schedules are pending".to_owned())
     }
 

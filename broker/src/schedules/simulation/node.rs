@@ -9,6 +9,7 @@ use highwater_proto::v1::Acks;
 
 use super::coordinator::Coordinator;
 use super::{Context, Message};
+use crate::coordinator::simulation::Actor;
 use crate::error::BrokerError;
 use crate::relay::{Outcome, expected_sequence};
 use crate::replica::simulation::{Address, Cluster, Pending, poll_now};
@@ -53,17 +54,35 @@ impl Append {
 /// The memory of one process.
 pub(super) struct Node {
     id: u64,
-    pub(super) process: u64,
     coordinators: BTreeMap<u64, Coordinator>,
     appends: Vec<Append>,
 }
 
 impl Node {
-    pub(super) fn new(id: u64, process: u64) -> Self {
-        Self { id, process, coordinators: BTreeMap::new(), appends: Vec::new() }
+    pub(super) fn new(id: u64) -> Self {
+        Self { id, coordinators: BTreeMap::new(), appends: Vec::new() }
     }
 
-    pub(super) fn receive(
+    fn append(
+        &mut self,
+        cluster: &Cluster<'_>,
+        from: Address,
+        id: u64,
+        target: u64,
+        batch: Bytes,
+    ) -> Result<(), BrokerError> {
+        let partition = cluster.partition(self.id, target).expect("the node is running");
+        let (header, leader_epoch) = (BatchHeader::read(&batch)?, partition.leader_epoch());
+        let conditions = Conditions { leader_epoch: Some(leader_epoch), ..Conditions::default() };
+        let ticket =
+            partition.append_with(batch, &header, Acks::QuorumFsync, conditions, MaySync::No)?;
+        self.appends.push(Append { id, from, partition, leader_epoch, ticket, confirming: None });
+        Ok(())
+    }
+}
+
+impl Actor<Context, Message> for Node {
+    fn receive(
         &mut self,
         cluster: &mut Cluster<'_>,
         context: &mut Context,
@@ -89,24 +108,7 @@ impl Node {
         }
     }
 
-    fn append(
-        &mut self,
-        cluster: &Cluster<'_>,
-        from: Address,
-        id: u64,
-        target: u64,
-        batch: Bytes,
-    ) -> Result<(), BrokerError> {
-        let partition = cluster.partition(self.id, target).expect("the node is running");
-        let (header, leader_epoch) = (BatchHeader::read(&batch)?, partition.leader_epoch());
-        let conditions = Conditions { leader_epoch: Some(leader_epoch), ..Conditions::default() };
-        let ticket =
-            partition.append_with(batch, &header, Acks::QuorumFsync, conditions, MaySync::No)?;
-        self.appends.push(Append { id, from, partition, leader_epoch, ticket, confirming: None });
-        Ok(())
-    }
-
-    pub(super) fn step(&mut self, cluster: &mut Cluster<'_>, context: &mut Context) {
+    fn step(&mut self, cluster: &mut Cluster<'_>, context: &mut Context) {
         let node = self.id;
         self.appends.retain_mut(|append| {
             let outcome = cluster.is_running(node).then(|| append.poll(cluster, node)).flatten();

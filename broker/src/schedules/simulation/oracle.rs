@@ -1,12 +1,10 @@
 //! Checks the invariants of schedules against the committed logs and the clients' responses.
 
 use std::collections::BTreeMap;
-use std::fmt::Arguments;
 
 use bytes::Bytes;
 
-use crate::coordinator::StoredRecord;
-use crate::coordinator::simulation::decode_records;
+use crate::coordinator::simulation::{Checks, decode_records, take_records};
 use crate::replica::simulation::Cluster;
 use crate::schedules::index::Index;
 use crate::schedules::store::Decoded;
@@ -41,8 +39,7 @@ struct Event {
 
 #[derive(Default)]
 pub(super) struct Oracle {
-    /// If set, violations of other invariants are ignored.
-    only: Option<Invariant>,
+    checks: Checks<Invariant>,
     /// By the value of their records.
     events: BTreeMap<u64, Event>,
     /// The index of each source's committed log, and the offset at which that ends.
@@ -51,13 +48,7 @@ pub(super) struct Oracle {
 
 impl Oracle {
     pub(super) fn reporting_only(invariant: Invariant) -> Self {
-        Self { only: Some(invariant), ..Self::default() }
-    }
-
-    #[track_caller]
-    fn require(&self, invariant: Invariant, holds: bool, violation: Arguments<'_>) {
-        let is_checked = self.only.is_none_or(|only| only == invariant);
-        assert!(holds || !is_checked, "{invariant:?} is violated: {violation}");
+        Self { checks: Checks::only(invariant), ..Self::default() }
     }
 
     pub(super) fn promise(&mut self, event: u64, promise: Promise) {
@@ -73,7 +64,11 @@ impl Oracle {
     fn check_not_cancelled(&self, event: u64) {
         let Event { promise, is_published, .. } = self.events[&event];
         let holds = !(is_published && promise == Promise::Never);
-        self.require(Invariant::S2, holds, format_args!("{event} is cancelled and published"));
+        self.checks.require(
+            Invariant::S2,
+            holds,
+            format_args!("{event} is cancelled and published"),
+        );
     }
 
     pub(super) fn follow_commits(
@@ -89,7 +84,11 @@ impl Oracle {
                 let event = event_of(record.value);
                 let state = self.events.entry(event).or_default();
                 let is_new = !std::mem::replace(&mut state.is_published, true);
-                self.require(Invariant::S1, is_new, format_args!("{event} is published twice"));
+                self.checks.require(
+                    Invariant::S1,
+                    is_new,
+                    format_args!("{event} is published twice"),
+                );
                 self.check_not_cancelled(event);
             }
         }
@@ -124,7 +123,11 @@ impl Oracle {
             let event = event_of(record.value);
             let at_ms = self.events.get(&event).and_then(|it| it.at_ms);
             let violation = format_args!("{event}, stored for {at_ms:?}, is sent at {now_ms}");
-            self.require(Invariant::S1, at_ms.is_some_and(|at_ms| at_ms <= now_ms), violation);
+            self.checks.require(
+                Invariant::S1,
+                at_ms.is_some_and(|at_ms| at_ms <= now_ms),
+                violation,
+            );
         }
     }
 
@@ -139,7 +142,7 @@ impl Oracle {
         if let Some((rebuilt, _)) = self.indexes.get(&source).filter(|it| it.1 == end_offset) {
             cluster.count("indexes compared");
             let violation = format_args!("group {source} at offset {end_offset}");
-            self.require(Invariant::S3, index == rebuilt, violation);
+            self.checks.require(Invariant::S3, index == rebuilt, violation);
         }
     }
 
@@ -150,19 +153,9 @@ impl Oracle {
     pub(super) fn check_final_state(&self) {
         for (event, Event { promise, is_published, .. }) in &self.events {
             let holds = *is_published || *promise != Promise::Once;
-            self.require(Invariant::S1, holds, format_args!("{event} is never published"));
+            self.checks.require(Invariant::S1, holds, format_args!("{event} is never published"));
         }
     }
-}
-
-/// Returns the records that `group` has committed since the last call.
-fn take_records(cluster: &mut Cluster<'_>, group: u64) -> Vec<StoredRecord> {
-    let batches = cluster.take_committed(group).into_iter().filter(|it| it.meta.offset_span > 0);
-    let records = batches.flat_map(|batch| {
-        let records = decode_records(batch.payload).into_iter().zip(batch.base_offset..);
-        records.map(|(record, offset)| StoredRecord { offset, ..record })
-    });
-    records.collect()
 }
 
 fn event_of(value: Option<Bytes>) -> u64 {

@@ -7,6 +7,7 @@ use rand::Rng;
 use rand::seq::IndexedRandom;
 
 use super::{Context, Message, Operation, TIMEOUT};
+use crate::coordinator::simulation::Actor;
 use crate::replica::simulation::{Address, Cluster, Phase};
 use crate::schemas::testing::{Shape, register_request};
 
@@ -28,18 +29,6 @@ impl Client {
         Self { index, ..Self::default() }
     }
 
-    pub(super) fn step(&mut self, cluster: &mut Cluster<'_>, context: &mut Context) {
-        if cluster.now() < self.next_at || cluster.phase() == Phase::Draining {
-            return;
-        }
-        let (id, operation) = (context.next_id(), self.next_operation(cluster));
-        self.in_flight = Some((id, operation.clone()));
-        self.next_at = cluster.now() + TIMEOUT;
-        let node = *cluster.nodes().choose(cluster.random()).expect("there are nodes");
-        let message = Message::Operation { id, operation };
-        context.rpcs.send(cluster, Address::Client(self.index), Address::Node(node), message);
-    }
-
     fn next_operation(&mut self, cluster: &mut Cluster<'_>) -> Operation {
         if let Some(id) = self.registered.take() {
             return Operation::Resolve(id);
@@ -55,11 +44,14 @@ impl Client {
             permanent: random.random(),
         })
     }
+}
 
-    pub(super) fn receive(
+impl Actor<Context, Message> for Client {
+    fn receive(
         &mut self,
         cluster: &mut Cluster<'_>,
         context: &mut Context,
+        _from: Address,
         message: Message,
     ) {
         let Message::Outcome { id, outcome } = message else {
@@ -72,5 +64,17 @@ impl Client {
         }
         self.is_served_after_healing |= cluster.phase() != Phase::Faulty && outcome.is_ok();
         self.next_at = cluster.after(0..40);
+    }
+
+    fn step(&mut self, cluster: &mut Cluster<'_>, context: &mut Context) {
+        if cluster.now() < self.next_at || cluster.phase() == Phase::Draining {
+            return;
+        }
+        let (id, operation) = (context.next_id(), self.next_operation(cluster));
+        self.in_flight = Some((id, operation.clone()));
+        self.next_at = cluster.now() + TIMEOUT;
+        let node = *cluster.nodes().choose(cluster.random()).expect("there are nodes");
+        let message = Message::Operation { id, operation };
+        context.rpcs.send(cluster, Address::Client(self.index), Address::Node(node), message);
     }
 }

@@ -7,7 +7,9 @@ use highwater_proto::internal::{CallSchemaRegistryResponse, SchemaRecord};
 use tokio::sync::oneshot;
 
 use super::{Bug, Context, Message};
-use crate::coordinator::simulation::{SimulatedDriver, decode_records, run_actions};
+use crate::coordinator::simulation::{
+    CommitBoundaries, SimulatedDriver, decode_records, run_actions,
+};
 use crate::coordinator::{Layout, Output, StateMachine, StoredRecord};
 use crate::error::BrokerError;
 use crate::replica::simulation::{Address, Cluster};
@@ -57,13 +59,8 @@ impl Leader {
         cluster: &mut Cluster<'_>,
         context: &mut Context,
     ) -> Result<(), BrokerError> {
-        let is_committed = self.driver.is_committed()?;
-        let boundary = match is_committed {
-            true => "faults: after a coordinator stored a change",
-            false => "faults: while a coordinator stores a change",
-        };
         let is_writing = self.committing.as_ref().is_some_and(|it| !it.records.is_empty());
-        if (is_writing && !cluster.boundary(self.node, boundary)) || !is_committed {
+        if !self.driver.may_continue(cluster, is_writing.then_some(CommitBoundaries::CHANGE))? {
             return Ok(());
         }
         let mut shard = self.shard.take().map_or_else(|| self.load(cluster, context), Ok)?;

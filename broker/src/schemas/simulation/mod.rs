@@ -10,7 +10,6 @@ mod node;
 mod oracle;
 mod tests;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use highwater_proto::internal::CallSchemaRegistryResponse;
@@ -23,8 +22,9 @@ use self::client::Client;
 use self::node::Node;
 use self::oracle::{Invariant, Oracle};
 use super::SCHEMAS_LEVEL;
+use crate::coordinator::simulation::Actors;
 use crate::replica::PartitionSettings;
-use crate::replica::simulation::{Address, Cluster, Delivery, Feature, Phase, Rpcs};
+use crate::replica::simulation::{Cluster, Feature, Phase, Rpcs};
 
 const CLIENTS: usize = 8;
 /// How long a client waits for a response, and a node works on a request.
@@ -97,9 +97,7 @@ impl Context {
 #[derive(Default)]
 struct Simulation {
     context: Context,
-    clients: Vec<Client>,
-    nodes: BTreeMap<u64, Node>,
-    last_delivery: Duration,
+    actors: Actors<Client, Node>,
 }
 
 impl Simulation {
@@ -126,37 +124,14 @@ impl Feature for Simulation {
         self.context.group = add_partition(settings);
         let levels = [CompatibilityLevel::Backward, CompatibilityLevel::FullTransitive];
         self.context.oracle.level = levels[random.random_range(0..levels.len())];
-        self.clients = (0..CLIENTS).map(Client::new).collect();
+        self.actors.clients = (0..CLIENTS).map(Client::new).collect();
     }
 
     fn step(&mut self, cluster: &mut Cluster<'_>) {
         let context = &mut self.context;
         context.oracle.follow_commits(cluster, context.group);
-        // The memory of a process ends with it.
-        self.nodes.retain(|id, node| cluster.process(*id) == Some(node.process));
-        for id in cluster.nodes() {
-            if let Some(process) = cluster.process(id) {
-                self.nodes
-                    .entry(id)
-                    .or_insert_with(|| Node::new(id, process, context.oracle.level));
-            }
-        }
-        while let Some(Delivery { from, to, message }) = context.rpcs.receive(cluster) {
-            self.last_delivery = cluster.now();
-            match to {
-                Address::Client(index) => self.clients[index].receive(cluster, context, message),
-                Address::Node(id) => {
-                    let node = self.nodes.get_mut(&id).expect("the node is running");
-                    node.receive(cluster, context, from, message);
-                }
-            }
-        }
-        for client in &mut self.clients {
-            client.step(cluster, context);
-        }
-        for node in self.nodes.values_mut() {
-            node.step(cluster, context);
-        }
+        self.actors.follow_processes(cluster, |id| Node::new(id, context.oracle.level));
+        self.actors.step(cluster, context, |context| &mut context.rpcs);
     }
 
     fn check_node(&mut self, cluster: &mut Cluster<'_>, _node: u64) {
@@ -164,10 +139,10 @@ impl Feature for Simulation {
     }
 
     fn unfinished(&self, cluster: &Cluster<'_>) -> Option<String> {
-        if let Some(client) = self.clients.iter().find(|it| !it.is_served_after_healing) {
+        if let Some(client) = self.actors.clients.iter().find(|it| !it.is_served_after_healing) {
             return Some(format!("a client is not served: {client:?}"));
         }
-        let is_busy = !self.context.rpcs.is_empty() || cluster.now() < self.last_delivery + QUIET;
+        let is_busy = !self.context.rpcs.is_empty() || self.actors.quiet_for(cluster) < QUIET;
         (cluster.phase() == Phase::Draining && is_busy).then(|| "requests are pending".to_owned())
     }
 

@@ -11,6 +11,7 @@ use highwater_proto::v1::CompatibilityLevel;
 
 use super::leader::{Leader, corrupt};
 use super::{Bug, Context, Message, Operation, Outcome, TIMEOUT};
+use crate::coordinator::simulation::Actor;
 use crate::replica::simulation::{Address, Cluster};
 use crate::schemas::local::{LocalCopy, Prepared};
 use crate::schemas::registry::LogIdentity;
@@ -28,7 +29,6 @@ struct Pending {
 /// The memory of one process.
 pub(super) struct Node {
     id: u64,
-    pub(super) process: u64,
     local: Arc<LocalCopy>,
     leader: Option<Leader>,
     /// By the ID of the call to the leader.
@@ -36,44 +36,9 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn new(id: u64, process: u64, level: CompatibilityLevel) -> Self {
+    pub(super) fn new(id: u64, level: CompatibilityLevel) -> Self {
         let local = Arc::new(LocalCopy::new(level));
-        Self { id, process, local, leader: None, pending: BTreeMap::new() }
-    }
-
-    pub(super) fn receive(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        context: &mut Context,
-        from: Address,
-        message: Message,
-    ) {
-        match message {
-            Message::Operation { id, operation } => {
-                let expires_at = cluster.now() + TIMEOUT;
-                let may_skip = matches!(operation, Operation::Resolve(schema)
-                    if context.bug == Some(Bug::NoCatchUp) || self.resolve(schema).is_ok());
-                let pending =
-                    Pending { client: from, id, operation, expires_at, following_from: None };
-                match may_skip {
-                    true => self.run(cluster, context, pending),
-                    false => self.catch_up(cluster, context, pending),
-                }
-            }
-            Message::Call { id, request } => {
-                if let Some(leader) = &mut self.leader {
-                    leader.enqueue(from, id, request);
-                }
-            }
-            Message::Response { id, result } => {
-                let Some(pending) = self.pending.remove(&id) else { return };
-                match result {
-                    Ok(response) => self.resume(cluster, context, pending, *response),
-                    Err(reason) => self.finish(cluster, context, &pending, Err(reason)),
-                }
-            }
-            Message::Outcome { .. } => panic!("a node received {message:?}"),
-        }
+        Self { id, local, leader: None, pending: BTreeMap::new() }
     }
 
     fn resume(
@@ -154,8 +119,45 @@ impl Node {
         let message = Message::Outcome { id: pending.id, outcome };
         context.rpcs.send(cluster, Address::Node(self.id), pending.client, message);
     }
+}
 
-    pub(super) fn step(&mut self, cluster: &mut Cluster<'_>, context: &mut Context) {
+impl Actor<Context, Message> for Node {
+    fn receive(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        context: &mut Context,
+        from: Address,
+        message: Message,
+    ) {
+        match message {
+            Message::Operation { id, operation } => {
+                let expires_at = cluster.now() + TIMEOUT;
+                let may_skip = matches!(operation, Operation::Resolve(schema)
+                    if context.bug == Some(Bug::NoCatchUp) || self.resolve(schema).is_ok());
+                let pending =
+                    Pending { client: from, id, operation, expires_at, following_from: None };
+                match may_skip {
+                    true => self.run(cluster, context, pending),
+                    false => self.catch_up(cluster, context, pending),
+                }
+            }
+            Message::Call { id, request } => {
+                if let Some(leader) = &mut self.leader {
+                    leader.enqueue(from, id, request);
+                }
+            }
+            Message::Response { id, result } => {
+                let Some(pending) = self.pending.remove(&id) else { return };
+                match result {
+                    Ok(response) => self.resume(cluster, context, pending, *response),
+                    Err(reason) => self.finish(cluster, context, &pending, Err(reason)),
+                }
+            }
+            Message::Outcome { .. } => panic!("a node received {message:?}"),
+        }
+    }
+
+    fn step(&mut self, cluster: &mut Cluster<'_>, context: &mut Context) {
         if !cluster.is_running(self.id) {
             return;
         }

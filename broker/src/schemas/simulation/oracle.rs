@@ -1,13 +1,12 @@
 //! Checks the registry's invariants against the committed log and the clients' responses.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Arguments;
 
 use highwater_proto::internal::{SchemaRecord, StoredSchemaVersion};
 use highwater_proto::v1::{CompatibilityLevel, SchemaDefinition};
 
 use super::{Operation, Outcome};
-use crate::coordinator::simulation::decode_records;
+use crate::coordinator::simulation::{Checks, take_records};
 use crate::replica::simulation::Cluster;
 use crate::schemas::records::Change;
 use crate::schemas::testing::Shape;
@@ -26,8 +25,7 @@ pub(super) enum Invariant {
 
 #[derive(Default)]
 pub(super) struct Oracle {
-    /// If set, violations of other invariants are ignored.
-    only: Option<Invariant>,
+    checks: Checks<Invariant>,
     pub(super) level: CompatibilityLevel,
     schemas: BTreeMap<i32, Shape>,
     /// The IDs of each subject's versions that are not deleted.
@@ -40,28 +38,19 @@ pub(super) struct Oracle {
 
 impl Oracle {
     pub(super) fn reporting_only(invariant: Invariant) -> Self {
-        Self { only: Some(invariant), ..Self::default() }
-    }
-
-    #[track_caller]
-    fn require(&self, invariant: Invariant, holds: bool, violation: Arguments<'_>) {
-        let is_checked = self.only.is_none_or(|only| only == invariant);
-        assert!(holds || !is_checked, "{invariant:?} is violated: {violation}");
+        Self { checks: Checks::only(invariant), ..Self::default() }
     }
 
     pub(super) fn follow_commits(&mut self, cluster: &mut Cluster<'_>, group: u64) {
-        for entry in cluster.take_committed(group).into_iter().filter(|it| it.meta.offset_span > 0)
-        {
-            for record in decode_records(entry.payload).into_iter().map(SchemaRecord::from) {
-                match Change::decode(&record.key, &record.value).expect("the record is valid") {
-                    Some(Change::Schema { id, stored }) if !stored.is_removed => {
-                        self.bind(id, stored.definition.as_ref());
-                    }
-                    Some(Change::Version { subject, version, stored }) => {
-                        self.apply_version(cluster, subject, version, stored);
-                    }
-                    _ => {}
+        for record in take_records(cluster, group).into_iter().map(SchemaRecord::from) {
+            match Change::decode(&record.key, &record.value).expect("the record is valid") {
+                Some(Change::Schema { id, stored }) if !stored.is_removed => {
+                    self.bind(id, stored.definition.as_ref());
                 }
+                Some(Change::Version { subject, version, stored }) => {
+                    self.apply_version(cluster, subject, version, stored);
+                }
+                _ => {}
             }
         }
     }
@@ -70,7 +59,7 @@ impl Oracle {
     fn bind(&mut self, id: i32, definition: Option<&SchemaDefinition>) {
         let shape = Shape::of(&definition.expect("the schema is included").text);
         let first = *self.schemas.entry(id).or_insert(shape);
-        self.require(
+        self.checks.require(
             Invariant::R1,
             first == shape,
             format_args!("{id} is {first:?} and {shape:?}"),
@@ -92,7 +81,7 @@ impl Oracle {
         let earlier = self.subjects.get(&subject).into_iter().flat_map(BTreeMap::values);
         let earlier: Vec<Shape> = earlier.map(|id| self.schemas[id]).collect();
         let new = self.schemas[&id];
-        self.require(
+        self.checks.require(
             Invariant::R2,
             new.may_follow(&earlier, self.level),
             format_args!("{new:?} follows {earlier:?} in {subject}"),
@@ -113,10 +102,17 @@ impl Oracle {
                 self.bind(version.id, request.definition.as_ref());
                 let key = (request.subject.clone(), version.version, version.id);
                 let is_committed = self.committed.contains(&key);
-                self.require(Invariant::R3, is_committed, format_args!("{key:?} is not committed"));
+                self.checks.require(
+                    Invariant::R3,
+                    is_committed,
+                    format_args!("{key:?} is not committed"),
+                );
             }
             (Operation::Register(_), Err(reason)) => {
-                assert!(*reason == "INCOMPATIBLE_SCHEMA" || self.only.is_some(), "{reason}");
+                assert!(
+                    *reason == "INCOMPATIBLE_SCHEMA" || self.checks.is_restricted(),
+                    "{reason}"
+                );
                 cluster.count("registrations rejected");
             }
             (Operation::Resolve(id), Ok(Some(version))) => {
@@ -125,7 +121,7 @@ impl Oracle {
             }
             (Operation::Resolve(id), _) => {
                 let was_removed = self.removed.contains(id);
-                self.require(Invariant::R3, was_removed, format_args!("{id} was not found"));
+                self.checks.require(Invariant::R3, was_removed, format_args!("{id} was not found"));
             }
             _ => {}
         }

@@ -9,7 +9,7 @@ use prost::Message as _;
 
 use super::messages::{Body, Reply, ReplyTo};
 use super::{Bug, Context, RETRY_MS};
-use crate::coordinator::simulation::{SimulatedDriver, decode_records};
+use crate::coordinator::simulation::{CommitBoundaries, SimulatedDriver, decode_records};
 use crate::coordinator::{Now, StoredRecord};
 use crate::error::BrokerError;
 use crate::replica::ProducerEpoch;
@@ -20,6 +20,10 @@ use crate::transactions::machine::{
 
 /// The first byte of the key of a transactional ID's record.
 pub(super) const NAME_KEY: u8 = 1;
+const OUTCOME_BOUNDARIES: CommitBoundaries = CommitBoundaries {
+    during: "faults: while a coordinator stores an outcome",
+    after: "faults: after a coordinator stored an outcome",
+};
 
 /// A request with its sender, which the machine returns with the response.
 type Token = (ReplyTo, Call);
@@ -73,19 +77,12 @@ impl Coordinator {
         if !self.send_markers(cluster, context) {
             return Ok(());
         }
-        let is_committed = self.driver.is_committed()?;
-        if let Some(output) = self.output.as_ref().filter(|output| !output.records.is_empty()) {
-            let boundary = match (is_committed, output.endings.is_empty()) {
-                (false, true) => "faults: while a coordinator stores a change",
-                (false, false) => "faults: while a coordinator stores an outcome",
-                (true, true) => "faults: after a coordinator stored a change",
-                (true, false) => "faults: after a coordinator stored an outcome",
-            };
-            if !cluster.boundary(self.node, boundary) {
-                return Ok(());
-            }
-        }
-        if !is_committed {
+        let writing = self.output.as_ref().filter(|output| !output.records.is_empty());
+        let boundaries = writing.map(|output| match output.endings.is_empty() {
+            true => CommitBoundaries::CHANGE,
+            false => OUTCOME_BOUNDARIES,
+        });
+        if !self.driver.may_continue(cluster, boundaries)? {
             return Ok(());
         }
         if let Some(output) = self.output.take() {

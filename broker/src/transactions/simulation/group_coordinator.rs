@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use super::messages::{Reply, ReplyTo, Write};
 use super::{Bug, Context};
-use crate::coordinator::simulation::SimulatedDriver;
+use crate::coordinator::simulation::{CommitBoundaries, SimulatedDriver};
 use crate::coordinator::{TransactionalWrite, WriteOutcome};
 use crate::error::{BrokerError, TransactionErrorKind};
 use crate::groups::TransactionId;
@@ -16,6 +16,11 @@ use crate::groups::simulation::SimulatedOffsets;
 use crate::replica::simulation::Cluster;
 use crate::replica::{Marker, Verification};
 use crate::transactions::machine::Enlist;
+
+const BOUNDARIES: CommitBoundaries = CommitBoundaries {
+    during: "faults: while a group coordinator writes",
+    after: "faults: after a group coordinator wrote",
+};
 
 pub(super) enum Command {
     Commit(Write, Verification),
@@ -70,13 +75,8 @@ impl GroupCoordinator {
         cluster: &mut Cluster<'_>,
         context: &mut Context,
     ) -> Result<(), BrokerError> {
-        let is_committed = self.driver.is_committed()?;
-        let boundary = match is_committed {
-            false => "faults: while a group coordinator writes",
-            true => "faults: after a group coordinator wrote",
-        };
-        let may_continue = self.in_flight.is_empty() || cluster.boundary(self.node, boundary);
-        if !may_continue || !is_committed {
+        let is_writing = !self.in_flight.is_empty();
+        if !self.driver.may_continue(cluster, is_writing.then_some(BOUNDARIES))? {
             return Ok(());
         }
         if self.offsets.is_none() {

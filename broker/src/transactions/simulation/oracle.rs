@@ -2,7 +2,6 @@
 //! requested and received. It never influences a run.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Arguments;
 use std::time::Duration;
 
 use highwater_proto::internal::TransactionRecord;
@@ -14,7 +13,7 @@ use super::Topology;
 use super::coordinator::NAME_KEY;
 use super::log_model::{LogModel, Payload, decode_marker, header};
 use crate::coordinator::StoredRecord;
-use crate::coordinator::simulation::decode_records;
+use crate::coordinator::simulation::{Checks, decode_records, take_batches};
 use crate::replica::simulation::Cluster;
 use crate::replica::{Marker, Outcome, ProducerEpoch};
 
@@ -68,8 +67,7 @@ struct Unfinished {
 
 #[derive(Debug, Default)]
 pub(super) struct Oracle {
-    /// Restricts the checks to one invariant, to show that it detects a bug by itself.
-    only: Option<Invariant>,
+    pub(super) checks: Checks<Invariant>,
     /// By ID.
     transactions: Vec<Transaction>,
     /// The participants' logs, by Raft group.
@@ -87,13 +85,7 @@ pub(super) struct Oracle {
 
 impl Oracle {
     pub(super) fn reporting_only(invariant: Invariant) -> Self {
-        Self { only: Some(invariant), ..Self::default() }
-    }
-
-    #[track_caller]
-    pub(super) fn require(&self, invariant: Invariant, holds: bool, violation: Arguments<'_>) {
-        let is_checked = self.only.is_none_or(|only| only == invariant);
-        assert!(holds || !is_checked, "{invariant:?} is violated: {violation}");
+        Self { checks: Checks::only(invariant), ..Self::default() }
     }
 
     pub(super) fn log(&self, group: u64) -> &LogModel {
@@ -135,7 +127,7 @@ impl Oracle {
         else {
             return;
         };
-        self.require(
+        self.checks.require(
             Invariant::Responses,
             outcome == reported,
             format_args!(
@@ -147,7 +139,7 @@ impl Oracle {
     /// Checks that every batch of a transaction is followed by a committed marker.
     pub(super) fn check_marked(&self, id: usize) {
         let unmarked = &self.transactions[id].unmarked;
-        self.require(
+        self.checks.require(
             Invariant::Responses,
             unmarked.is_empty(),
             format_args!("transaction {id} is reported complete, but not in {unmarked:?}"),
@@ -157,7 +149,7 @@ impl Oracle {
     /// Checks that an acknowledged batch is committed, and at `offset` if that was reported.
     pub(super) fn check_acknowledgement(&self, id: usize, group: u64, offset: Option<u64>) {
         let stored = self.transactions[id].stored.get(&group).copied();
-        self.require(
+        self.checks.require(
             Invariant::Responses,
             stored.is_some() && offset.is_none_or(|_| offset == stored),
             format_args!("{group} acknowledged {id} at {offset:?}, but has it at {stored:?}"),
@@ -167,7 +159,11 @@ impl Oracle {
     /// Checks that no client has received this producer ID and epoch before.
     pub(super) fn check_unique(&mut self, producer: ProducerEpoch) {
         let is_new = self.producers.insert(producer);
-        self.require(Invariant::Responses, is_new, format_args!("{producer:?} was issued twice"));
+        self.checks.require(
+            Invariant::Responses,
+            is_new,
+            format_args!("{producer:?} was issued twice"),
+        );
     }
 
     /// Checks and records the entries that were committed since the last call.
@@ -206,7 +202,7 @@ impl Oracle {
         let outcome = unfinished.marker_producer.and(record.last_committed);
         let outcome = outcome.map(Outcome::from_is_commit);
         let stored = self.decisions.get(&key).copied();
-        self.require(
+        self.checks.require(
             Invariant::T3,
             stored.is_none() || stored == outcome,
             format_args!("the outcome of {key:?} of {name} changes from {stored:?} to {outcome:?}"),
@@ -235,7 +231,7 @@ impl Oracle {
             let verified = self.transactions[*id].verified.get(&group).copied();
             let is_verified = log.open.contains_key(&header.producer_id)
                 || verified > Some(marker.transaction_number);
-            self.require(
+            self.checks.require(
                 Invariant::T5,
                 is_verified && header.producer_epoch >= marker.producer.epoch,
                 format_args!(
@@ -258,7 +254,7 @@ impl Oracle {
     ) {
         cluster.log(format_args!("{group} commits at {}: {marker:?}", entry.base_offset));
         let stored = self.decisions.get(&(marker.producer.id, marker.transaction_number));
-        self.require(
+        self.checks.require(
             Invariant::T3,
             stored == Some(&marker.outcome),
             format_args!("{group} has {marker:?}, but the stored outcome is {stored:?}"),
@@ -272,7 +268,7 @@ impl Oracle {
             transaction.unmarked.remove(&group);
             let first = *transaction.outcome.get_or_insert(marker.outcome);
             let is_allowed = marker.outcome == Outcome::Abort || transaction.is_commit_requested;
-            self.require(
+            self.checks.require(
                 Invariant::T1,
                 first == marker.outcome && is_allowed,
                 format_args!("{marker:?} in {group} ends {id}: {:?}", self.transactions[id]),
@@ -284,7 +280,7 @@ impl Oracle {
                 let is_new = self.outputs.entry(consumer_group).or_default().insert(input);
                 let violation =
                     format_args!("input {input} of group {consumer_group} has a second output");
-                self.require(Invariant::T4, is_new, violation);
+                self.checks.require(Invariant::T4, is_new, violation);
             }
         }
     }
@@ -304,7 +300,7 @@ impl Oracle {
             && cluster.are_clocks_right()
         {
             let age = cluster.now() - *since;
-            self.require(
+            self.checks.require(
                 Invariant::T2,
                 age <= Duration::from_millis((*timeout_ms).into()),
                 format_args!("{name} is ongoing after {age:?}, with a timeout of {timeout_ms} ms"),
@@ -321,7 +317,7 @@ impl Oracle {
             for open in log.open.values() {
                 let id = open.records[0].transaction;
                 let age = cluster.undisturbed_for().min(cluster.now() - open.since);
-                self.require(
+                self.checks.require(
                     Invariant::T2,
                     age <= self.transactions[id].timeout + FAILOVER_MAX,
                     format_args!("transaction {id} holds the stable offset of {group} for {age:?}"),
@@ -344,7 +340,7 @@ impl Oracle {
         for (id, transaction) in self.transactions.iter().enumerate() {
             let is_committed =
                 transaction.outcome.or(transaction.reported) == Some(Outcome::Commit);
-            self.require(
+            self.checks.require(
                 Invariant::T1,
                 !is_committed || transaction.unmarked.is_empty(),
                 format_args!("transaction {id} is committed only in part: {transaction:?}"),
@@ -352,18 +348,11 @@ impl Oracle {
         }
         for (group, outputs) in &self.outputs {
             let offset = self.offsets.get(group).copied().unwrap_or(0);
-            self.require(
+            self.checks.require(
                 Invariant::T4,
                 outputs.iter().copied().eq(0..offset),
                 format_args!("group {group} is at input {offset}, with outputs for {outputs:?}"),
             );
         }
     }
-}
-
-/// Returns the batches and markers that a partition has committed since the last call.
-fn take_batches(cluster: &mut Cluster<'_>, group: u64) -> Vec<StoredEntry> {
-    let mut entries = cluster.take_committed(group);
-    entries.retain(|entry| entry.meta.offset_span > 0);
-    entries
 }

@@ -43,7 +43,7 @@ impl Reader {
         }
         let (group, id) = (replica.group(), replica.replica_id());
         let expected = oracle.log(group).stable_offset(end).max(start);
-        oracle.require(
+        oracle.checks.require(
             Invariant::T2,
             stable == expected && stable >= before.1,
             format_args!(
@@ -76,7 +76,7 @@ pub(super) fn check_whole_replica(
 ) {
     let (stable, end, open) =
         (replica.stable_offset(), replica.high_watermark(), replica.open_transactions());
-    oracle.require(
+    oracle.checks.require(
         Invariant::T2,
         stable == end && open.is_empty(),
         format_args!(
@@ -123,7 +123,7 @@ fn check_read(
     let compare = |entries: &[&StoredEntry], visibility| {
         let found: Vec<_> = entries.iter().map(|it| (it.base_offset, header(it).crc)).collect();
         let expected = batches().filter(|batch| is_visible(batch, visibility));
-        oracle.require(
+        oracle.checks.require(
             Invariant::T1,
             expected.map(|batch| (batch.base_offset, batch.crc)).eq(found.iter().copied()),
             format_args!("{what} returns {found:?} of {:?}", batches().collect::<Vec<_>>()),

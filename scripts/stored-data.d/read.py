@@ -3,6 +3,7 @@
 Usage: read.py BINARY_DIRECTORY UNPACKED_ARCHIVE FIRST_PORT
 
 Only fields that every release has are printed, so that the output of all versions is comparable.
+The hashes that the archive's file `expected` lists are computed too, and written to `hashes` beside it.
 """
 
 import hashlib
@@ -10,6 +11,7 @@ import json
 import os
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +19,8 @@ NOT_ALLOWED = 4
 # The longest retention allowed. With the default, the stored offsets would expire after a week.
 OFFSETS_RETENTION_MS = 3_153_600_000_000
 RECORD_FIELDS = ("offset", "timestamp_ms", "key", "value", "headers")
+
+Record = dict[str, Any]
 
 
 def pick(item: dict[str, Any], *fields: str) -> dict[str, Any]:
@@ -36,6 +40,10 @@ class Cli:
     def json(self, *arguments: str) -> Any:
         return json.loads(self.run(*arguments, "-o", "json"))
 
+    def consume(self, *arguments: str) -> list[Record]:
+        lines = self.run("consume", *arguments, "-o", "json").splitlines()
+        return [json.loads(line) for line in lines]
+
     def is_allowed(self, *arguments: str) -> bool:
         result = subprocess.run([*self.command, *arguments], capture_output=True, check=False)
         if result.returncode not in (0, NOT_ALLOWED):
@@ -43,15 +51,21 @@ class Cli:
         return result.returncode == 0
 
 
+def sha256(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()
+
+
+def latest_by_key(records: list[Record]) -> list[Record]:
+    """Returns the records that are certain to remain, because compaction may run at any time."""
+    latest = {json.dumps(record["key"]): record for record in records}
+    return [latest[key] for key in sorted(latest) if latest[key]["value"] is not None]
+
+
 def read_records(cli: Cli, topic: str, partition: int, is_compacted: bool) -> str:
-    lines = cli.run("consume", topic, "-p", str(partition), "-o", "json").splitlines()
-    records = [pick(json.loads(line), *RECORD_FIELDS) for line in lines]
+    records = [pick(it, *RECORD_FIELDS) for it in cli.consume(topic, "-p", str(partition))]
     if is_compacted:
-        # Compaction may run at any time, so only the last value of each key is certain to remain.
-        latest = {json.dumps(record["key"]): record for record in records}
-        records = [latest[key] for key in sorted(latest) if latest[key]["value"] is not None]
-    digest = hashlib.sha256(json.dumps(records, sort_keys=True).encode()).hexdigest()
-    return f"{len(records)} records, sha256 {digest}"
+        records = latest_by_key(records)
+    return f"{len(records)} records, sha256 {sha256(json.dumps(records, sort_keys=True))}"
 
 
 def read_topic(cli: Cli, listed: dict[str, Any]) -> dict[str, Any]:
@@ -98,6 +112,37 @@ def read_backup(cli: Cli, backup: Path) -> dict[str, Any]:
     return {it["name"]: pick(read_topic(cli, it), "config", "partitions") for it in restored}
 
 
+def as_array(record: Record, *fields: str) -> str:
+    return json.dumps([record[field] for field in fields])
+
+
+def hashes_of_6109f82(cli: Cli) -> Iterator[str]:
+    for topic in (listed["name"] for listed in cli.json("topic", "list")):
+        for partition in cli.json("topic", "describe", topic)["partitions"]:
+            records = cli.consume(topic, "-p", str(partition["partition"]))
+            if topic == "compacted":
+                keys = [(it["key"], [it["offset"], it["value"]]) for it in latest_by_key(records)]
+                yield f"keys {len(keys)} {sha256(json.dumps(sorted(keys)))}"
+            else:
+                text = "".join(as_array(it, *RECORD_FIELDS) for it in records)
+                yield f"partition records {len(records)} {sha256(text)}"
+
+
+def hashes_of_6229031(cli: Cli) -> Iterator[str]:
+    for topic in ("from-kafka", "from-http"):
+        for label, name in ((topic, topic), (f"restored {topic}", f"restored-{topic}")):
+            lines = sorted(as_array(it, "partition", *RECORD_FIELDS) for it in cli.consume(name))
+            digest = sha256("\n".join(lines))
+            yield f"{label} {len(lines)} {digest}"
+    table = sorted(f"{it['key']} {it['value']}\n" for it in latest_by_key(cli.consume("table")))
+    # This line was written by sha256sum.
+    yield f"{sha256(''.join(table))}  -"
+
+
+# Each release's `expected` hashes its records in another form.
+HASHES = {"6109f82": hashes_of_6109f82, "6229031": hashes_of_6229031}
+
+
 def read(binaries: Path, stored: Path, port: int) -> dict[str, Any]:
     has_users = (stored / "key").exists()
     cli = Cli(binaries, port, *([f"--api-key-file={stored / 'key'}"] if has_users else []))
@@ -111,6 +156,7 @@ def read(binaries: Path, stored: Path, port: int) -> dict[str, Any]:
         found["access"] = read_access(cli, billing, Cli(binaries, port))
     if (stored / "backup").exists():
         found["backup"] = read_backup(cli, stored / "backup")
+    (stored / "hashes").write_text("".join(f"{line}\n" for line in HASHES[stored.name](cli)))
     return found
 
 
@@ -123,9 +169,9 @@ def main() -> None:
         f"--data-dir={stored / 'data'}",
         f"--set=groups.offsets_retention_ms={OFFSETS_RETENTION_MS}",
     ]
-    # The first release has no Kafka or web listener.
+    # Earlier releases have fewer listeners.
     supported = subprocess.check_output([command[0], "--help"], text=True)
-    flags = ("--listen", "--internal-listen", "--http-listen", "--kafka-listen", "--web-listen")
+    flags = [f"--{it}listen" for it in ("", "internal-", "http-", "kafka-", "web-", "schema-")]
     command += [f"{it}=127.0.0.1:{port + n}" for n, it in enumerate(flags) if it in supported]
     with (stored / "broker.log").open("w") as log:
         broker = subprocess.Popen(command, stdout=log, stderr=log)

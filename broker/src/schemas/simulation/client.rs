@@ -20,6 +20,7 @@ pub(super) struct Client {
     in_flight: Option<(u64, Operation)>,
     /// The ID that the last operation registered, which the next one resolves.
     registered: Option<i32>,
+    registration_sent_at: Duration,
     next_at: Duration,
     pub(super) is_served_after_healing: bool,
 }
@@ -58,7 +59,7 @@ impl Actor<Context, Message> for Client {
             panic!("a client received {message:?}")
         };
         let Some((_, operation)) = self.in_flight.take_if(|(sent, _)| *sent == id) else { return };
-        context.oracle.check_outcome(cluster, &operation, &outcome);
+        context.oracle.check_outcome(cluster, &operation, &outcome, self.registration_sent_at);
         if let (Operation::Register(_), Ok(Some(version))) = (&operation, &outcome) {
             self.registered = Some(version.id);
         }
@@ -71,6 +72,9 @@ impl Actor<Context, Message> for Client {
             return;
         }
         let (id, operation) = (context.next_id(), self.next_operation(cluster));
+        if matches!(operation, Operation::Register(_)) {
+            self.registration_sent_at = cluster.now();
+        }
         self.in_flight = Some((id, operation.clone()));
         self.next_at = cluster.now() + TIMEOUT;
         let node = *cluster.nodes().choose(cluster.random()).expect("there are nodes");

@@ -12,6 +12,7 @@ use highwater_proto::v1::CompatibilityLevel;
 use super::leader::{Leader, corrupt};
 use super::{Bug, Context, Message, Operation, Outcome, TIMEOUT};
 use crate::coordinator::simulation::Actor;
+use crate::error::BrokerError;
 use crate::replica::simulation::{Address, Cluster};
 use crate::schemas::local::{LocalCopy, Prepared};
 use crate::schemas::registry::LogIdentity;
@@ -163,8 +164,11 @@ impl Actor<Context, Message> for Node {
         }
         self.pending.retain(|_, pending| cluster.now() < pending.expires_at);
         let existing = self.leader.take();
-        self.leader = existing
-            .or_else(|| Leader::start(cluster, self.id, context.group, Arc::clone(&self.local)))
-            .and_then(|mut leader| leader.step(cluster, context).is_ok().then_some(leader));
+        let start = || Leader::start(cluster, self.id, context.group, Arc::clone(&self.local));
+        let Some(mut leader) = existing.or_else(start) else { return };
+        match leader.step(cluster, context) {
+            Ok(()) => self.leader = Some(leader),
+            Err(error) => assert!(!matches!(error, BrokerError::Internal(_)), "{error}"),
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! Checks the registry's invariants against the committed log and the clients' responses.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use highwater_proto::internal::{SchemaRecord, StoredSchemaVersion};
 use highwater_proto::v1::{CompatibilityLevel, SchemaDefinition};
@@ -32,8 +33,8 @@ pub(super) struct Oracle {
     subjects: BTreeMap<String, BTreeMap<i32, i32>>,
     /// Every subject, version and ID that was ever committed.
     committed: BTreeSet<(String, i32, i32)>,
-    /// The IDs of which a version was ever deleted permanently.
-    removed: BTreeSet<i32>,
+    /// When a version of each ID was last deleted permanently.
+    removed_at: BTreeMap<i32, Duration>,
 }
 
 impl Oracle {
@@ -75,7 +76,7 @@ impl Oracle {
     ) {
         if is_deleted {
             self.subjects.entry(subject).or_default().remove(&version);
-            self.removed.extend(is_removed.then_some(id));
+            self.removed_at.extend(is_removed.then_some((id, cluster.now())));
             return cluster.count(if is_removed { "versions removed" } else { "versions deleted" });
         }
         let earlier = self.subjects.get(&subject).into_iter().flat_map(BTreeMap::values);
@@ -91,11 +92,14 @@ impl Oracle {
         cluster.count("versions registered");
     }
 
+    /// Checks the outcome of an operation by a client that sent its last registration at
+    /// `registration_sent_at`.
     pub(super) fn check_outcome(
         &mut self,
         cluster: &mut Cluster<'_>,
         operation: &Operation,
         outcome: &Outcome,
+        registration_sent_at: Duration,
     ) {
         match (operation, outcome) {
             (Operation::Register(request), Ok(Some(version))) => {
@@ -120,7 +124,9 @@ impl Oracle {
                 cluster.count("IDs resolved");
             }
             (Operation::Resolve(id), _) => {
-                let was_removed = self.removed.contains(id);
+                // An earlier removal does not count, because the registration restored the ID.
+                let was_removed =
+                    self.removed_at.get(id).is_some_and(|at| *at >= registration_sent_at);
                 self.checks.require(Invariant::R3, was_removed, format_args!("{id} was not found"));
             }
             _ => {}

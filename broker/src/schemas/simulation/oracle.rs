@@ -1,13 +1,13 @@
 //! Checks the registry's invariants against the committed log and the clients' responses.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Arguments;
+use std::time::Duration;
 
 use highwater_proto::internal::{SchemaRecord, StoredSchemaVersion};
 use highwater_proto::v1::{CompatibilityLevel, SchemaDefinition};
 
 use super::{Operation, Outcome};
-use crate::coordinator::simulation::decode_records;
+use crate::coordinator::simulation::{Checks, take_records};
 use crate::replica::simulation::Cluster;
 use crate::schemas::records::Change;
 use crate::schemas::testing::Shape;
@@ -26,42 +26,32 @@ pub(super) enum Invariant {
 
 #[derive(Default)]
 pub(super) struct Oracle {
-    /// If set, violations of other invariants are ignored.
-    only: Option<Invariant>,
+    checks: Checks<Invariant>,
     pub(super) level: CompatibilityLevel,
     schemas: BTreeMap<i32, Shape>,
     /// The IDs of each subject's versions that are not deleted.
     subjects: BTreeMap<String, BTreeMap<i32, i32>>,
     /// Every subject, version and ID that was ever committed.
     committed: BTreeSet<(String, i32, i32)>,
-    /// The IDs of which a version was ever deleted permanently.
-    removed: BTreeSet<i32>,
+    /// When a version of each ID was last deleted permanently.
+    removed_at: BTreeMap<i32, Duration>,
 }
 
 impl Oracle {
     pub(super) fn reporting_only(invariant: Invariant) -> Self {
-        Self { only: Some(invariant), ..Self::default() }
-    }
-
-    #[track_caller]
-    fn require(&self, invariant: Invariant, holds: bool, violation: Arguments<'_>) {
-        let is_checked = self.only.is_none_or(|only| only == invariant);
-        assert!(holds || !is_checked, "{invariant:?} is violated: {violation}");
+        Self { checks: Checks::only(invariant), ..Self::default() }
     }
 
     pub(super) fn follow_commits(&mut self, cluster: &mut Cluster<'_>, group: u64) {
-        for entry in cluster.take_committed(group).into_iter().filter(|it| it.meta.offset_span > 0)
-        {
-            for record in decode_records(entry.payload).into_iter().map(SchemaRecord::from) {
-                match Change::decode(&record.key, &record.value).expect("the record is valid") {
-                    Some(Change::Schema { id, stored }) if !stored.is_removed => {
-                        self.bind(id, stored.definition.as_ref());
-                    }
-                    Some(Change::Version { subject, version, stored }) => {
-                        self.apply_version(cluster, subject, version, stored);
-                    }
-                    _ => {}
+        for record in take_records(cluster, group).into_iter().map(SchemaRecord::from) {
+            match Change::decode(&record.key, &record.value).expect("the record is valid") {
+                Some(Change::Schema { id, stored }) if !stored.is_removed => {
+                    self.bind(id, stored.definition.as_ref());
                 }
+                Some(Change::Version { subject, version, stored }) => {
+                    self.apply_version(cluster, subject, version, stored);
+                }
+                _ => {}
             }
         }
     }
@@ -70,7 +60,7 @@ impl Oracle {
     fn bind(&mut self, id: i32, definition: Option<&SchemaDefinition>) {
         let shape = Shape::of(&definition.expect("the schema is included").text);
         let first = *self.schemas.entry(id).or_insert(shape);
-        self.require(
+        self.checks.require(
             Invariant::R1,
             first == shape,
             format_args!("{id} is {first:?} and {shape:?}"),
@@ -86,13 +76,13 @@ impl Oracle {
     ) {
         if is_deleted {
             self.subjects.entry(subject).or_default().remove(&version);
-            self.removed.extend(is_removed.then_some(id));
+            self.removed_at.extend(is_removed.then_some((id, cluster.now())));
             return cluster.count(if is_removed { "versions removed" } else { "versions deleted" });
         }
         let earlier = self.subjects.get(&subject).into_iter().flat_map(BTreeMap::values);
         let earlier: Vec<Shape> = earlier.map(|id| self.schemas[id]).collect();
         let new = self.schemas[&id];
-        self.require(
+        self.checks.require(
             Invariant::R2,
             new.may_follow(&earlier, self.level),
             format_args!("{new:?} follows {earlier:?} in {subject}"),
@@ -102,21 +92,31 @@ impl Oracle {
         cluster.count("versions registered");
     }
 
+    /// Checks the outcome of an operation by a client that sent its last registration at
+    /// `registration_sent_at`.
     pub(super) fn check_outcome(
         &mut self,
         cluster: &mut Cluster<'_>,
         operation: &Operation,
         outcome: &Outcome,
+        registration_sent_at: Duration,
     ) {
         match (operation, outcome) {
             (Operation::Register(request), Ok(Some(version))) => {
                 self.bind(version.id, request.definition.as_ref());
                 let key = (request.subject.clone(), version.version, version.id);
                 let is_committed = self.committed.contains(&key);
-                self.require(Invariant::R3, is_committed, format_args!("{key:?} is not committed"));
+                self.checks.require(
+                    Invariant::R3,
+                    is_committed,
+                    format_args!("{key:?} is not committed"),
+                );
             }
             (Operation::Register(_), Err(reason)) => {
-                assert!(*reason == "INCOMPATIBLE_SCHEMA" || self.only.is_some(), "{reason}");
+                assert!(
+                    *reason == "INCOMPATIBLE_SCHEMA" || self.checks.is_restricted(),
+                    "{reason}"
+                );
                 cluster.count("registrations rejected");
             }
             (Operation::Resolve(id), Ok(Some(version))) => {
@@ -124,8 +124,10 @@ impl Oracle {
                 cluster.count("IDs resolved");
             }
             (Operation::Resolve(id), _) => {
-                let was_removed = self.removed.contains(id);
-                self.require(Invariant::R3, was_removed, format_args!("{id} was not found"));
+                // An earlier removal does not count, because the registration restored the ID.
+                let was_removed =
+                    self.removed_at.get(id).is_some_and(|at| *at >= registration_sent_at);
+                self.checks.require(Invariant::R3, was_removed, format_args!("{id} was not found"));
             }
             _ => {}
         }

@@ -112,9 +112,10 @@ impl BatchBuilder {
         self.check_record(key, value, headers)?;
         let base_timestamp_ms =
             if self.record_count == 0 { timestamp_ms } else { self.base_timestamp_ms };
-        let timestamp_delta = timestamp_ms
-            .checked_sub(base_timestamp_ms)
-            .ok_or(BatchError::TimestampOutOfRange { timestamp_ms, base_timestamp_ms })?;
+        // Not `ok_or`, which would build and drop an error for every record.
+        let Some(timestamp_delta) = timestamp_ms.checked_sub(base_timestamp_ms) else {
+            return Err(BatchError::TimestampOutOfRange { timestamp_ms, base_timestamp_ms });
+        };
         let offset_delta = i64::from(self.record_count);
         let body_bytes = 1
             + varint::encoded_len(timestamp_delta)
@@ -206,8 +207,11 @@ impl BatchBuilder {
     #[inline]
     fn write_varint(&mut self, value: i64) {
         let mut encoded = [0; 10];
-        let bytes = varint::write(value, &mut encoded);
-        self.buffer.extend_from_slice(&encoded[..bytes]);
+        match varint::write(value, &mut encoded) {
+            // The common case needs no call of `memcpy`.
+            1 => self.buffer.push(encoded[0]),
+            bytes => self.buffer.extend_from_slice(&encoded[..bytes]),
+        }
     }
 
     /// Returns the uncompressed size including the header, an upper bound on the built batch's

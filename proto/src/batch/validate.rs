@@ -236,10 +236,10 @@ fn check_records(
         if limits.keys_required && record.key.is_none() {
             return Err(malformed("it has no key, and the topic is compacted by key"));
         }
-        let timestamp_ms = header
-            .base_timestamp_ms
-            .checked_add(record.timestamp_delta)
-            .ok_or(malformed("its timestamp overflows"))?;
+        let Some(timestamp_ms) = header.base_timestamp_ms.checked_add(record.timestamp_delta)
+        else {
+            return Err(malformed("its timestamp overflows"));
+        };
         max_timestamp_ms = max_timestamp_ms.max(timestamp_ms);
         check_payload(index, record, limits.record_bytes_max, keys)?;
     }

@@ -59,7 +59,7 @@ async fn fill(secured: &SecuredBroker, events: usize) {
     let mut conn = kafka_as(secured, "ada").await;
     secured.local.producer("orders").build().send(value()).await.unwrap().await.unwrap();
     for _ in 1..events {
-        assert_eq!(conn.produce("orders", 1, batch(&[&value()])).await.0, 0);
+        assert_eq!(conn.produce("orders", -1, batch(&[&value()])).await.0, 0);
     }
 }
 
@@ -98,11 +98,11 @@ async fn throttled_publish_writes_nothing_until_the_quota_is_raised() {
     let (mut conn, clients) = (kafka_as(&secured, "shop").await, secured.broker.clients());
     set_quota(&secured, "shop", |quota| quota.publish_bytes_per_s = Some(1)).await;
     let response =
-        conn.send_request(ApiKey::Produce, 9, produce("orders", 1, batch(&[&value()]))).await;
+        conn.send_request(ApiKey::Produce, 9, produce("orders", -1, batch(&[&value()]))).await;
     assert!(matches!(response, ResponseKind::Produce(it) if it.throttle_time_ms == 1_000));
 
     let requests = vec![
-        named("Kafka", async { assert_eq!(conn.produce("orders", 1, batch(&["a"])).await.0, 0) }),
+        named("Kafka", async { assert_eq!(conn.produce("orders", -1, batch(&["a"])).await.0, 0) }),
         named("HTTP", async {
             assert_eq!(http(&secured, &key, "POST", EVENTS, "a").await.code, 201);
         }),
@@ -228,7 +228,7 @@ async fn batch_larger_than_the_quota_is_delivered_in_parts() {
     fill(&secured, 1).await;
     let sent: Vec<String> = (0..500).map(|number| format!("{number:01000}")).collect();
     let whole = batch(&sent.iter().map(String::as_str).collect::<Vec<_>>());
-    assert_eq!(kafka_as(&secured, "ada").await.produce("orders", 1, whole).await, (0, 1));
+    assert_eq!(kafka_as(&secured, "ada").await.produce("orders", -1, whole).await, (0, 1));
     set_quota(&secured, "shop", |quota| quota.consume_bytes_per_s = Some(RATE as u64)).await;
 
     let (mut conn, mut received) = (kafka_as(&secured, "shop").await, Vec::new());

@@ -325,11 +325,9 @@ async fn quota_throttles_only_the_user_that_exceeds_it() {
             metrics.lines().find(|line| line.starts_with("highwater_throttled_seconds_total"));
         line.unwrap().rsplit(' ').next().unwrap().parse::<f64>().unwrap()
     };
+    // One event exceeds the quota's burst, so the result does not depend on the machine's speed.
     let publish = async |client: &Client| {
-        let producer = client.producer("orders").build();
-        for _ in 0..3 {
-            producer.send(vec![b'x'; 40_000]).await.unwrap().await.unwrap();
-        }
+        client.producer("orders").build().send(vec![b'x'; 200_000]).await.unwrap().await.unwrap();
     };
     let mut quota = Quota::new("greedy");
     quota.publish_bytes_per_s = Some(100_000);
@@ -345,7 +343,7 @@ async fn quota_throttles_only_the_user_that_exceeds_it() {
     let publishing = throttled().await;
     assert!(publishing > 0.0);
     let events = greedy.consumer("orders").start(Start::Earliest).subscribe().await.unwrap();
-    assert_eq!(soon("all events", events.take(6).collect::<Vec<_>>()).await.len(), 6);
+    assert_eq!(soon("all events", events.take(2).collect::<Vec<_>>()).await.len(), 2);
     assert!(throttled().await > publishing);
 
     // A Kafka client receives the throttle time.

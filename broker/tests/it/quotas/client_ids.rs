@@ -66,7 +66,7 @@ async fn kafka_client(secured: &SecuredBroker, user: &str, id: &'static str) -> 
 
 /// Publishes one event. At one byte per second, that leaves the bucket in debt for hours.
 async fn publish(conn: &mut KafkaConnection) {
-    assert_eq!(conn.produce("orders", 1, batch(&[&value()])).await.0, 0);
+    assert_eq!(conn.produce("orders", -1, batch(&[&value()])).await.0, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

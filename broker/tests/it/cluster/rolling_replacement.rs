@@ -174,8 +174,14 @@ async fn rolling_upgrade_from_6229031_loses_no_event() {
     upgrade_under_load("6229031").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released binaries"]
+async fn rolling_upgrade_from_889f87c_loses_no_event() {
+    upgrade_under_load("889f87c").await;
+}
+
 /// Starts three nodes of `release`, and upgrades them one at a time while a client publishes.
-/// Transactions must fail while an old node remains, and work afterwards.
+/// Transactions must fail while a node without them remains, and work afterwards.
 async fn upgrade_under_load(release: &str) {
     let releases = std::env::var_os("HIGHWATER_RELEASES")
         .expect("set HIGHWATER_RELEASES to the directory that scripts/releases prints");
@@ -194,7 +200,7 @@ async fn upgrade_under_load(release: &str) {
             member.run(Path::new(BROKER));
             member.process.ready().await;
             healthy(&client).await;
-            if index == 1 {
+            if index == 1 && release != "889f87c" {
                 member.assert_rejects_transactions(&client).await;
             }
             if index == 0 {

@@ -21,7 +21,7 @@ use crate::join::join_all;
 
 /// The highest feature level that this version supports. A new cluster starts at the lowest level
 /// among its seeds.
-pub const FEATURE_LEVEL: u32 = 6;
+pub const FEATURE_LEVEL: u32 = 7;
 
 /// Maximum number of members to which a join request is sent, in turn.
 const JOIN_TARGETS_MAX: usize = 8;

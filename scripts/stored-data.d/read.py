@@ -14,10 +14,13 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from urllib.request import urlopen
 
 NOT_ALLOWED = 4
 # The longest retention allowed. With the default, the stored offsets would expire after a week.
 OFFSETS_RETENTION_MS = 3_153_600_000_000
+# The prefixes of the --listen flags, in the order of their ports.
+LISTENERS = ("", "internal-", "http-", "kafka-", "web-", "schema-")
 RECORD_FIELDS = ("offset", "timestamp_ms", "key", "value", "headers")
 
 Record = dict[str, Any]
@@ -139,8 +142,37 @@ def hashes_of_6229031(cli: Cli) -> Iterator[str]:
     yield f"{sha256(''.join(table))}  -"
 
 
+def hashes_of_889f87c(cli: Cli) -> Iterator[str]:
+    def digest(label: str, output: bytes) -> str:
+        return f"{label} {sha256(output.decode())[:32]} {len(output.splitlines())}"
+
+    uncommitted = cli.run("consume", "ledger", "--uncommitted", "-f", "%o %v\n")
+    yield digest("data uncommitted", uncommitted)
+    for source, prefix, queue in (("data", "", "work"), ("backup", "restored-", "restored-jobs.work")):
+        for topic in ("ledger", "jobs", "jobs.failed", "accounts"):
+            yield digest(f"{source} {topic}", cli.run("consume", prefix + topic, "-f", "%o %k %v\n"))
+        decoded = cli.run("consume", f"{prefix}typed", "--decode", "-f", "%v\n")
+        yield digest(f"{source} decoded", decoded.replace(b" ", b""))
+        jobs = cli.run("consume", "--queue", queue, "-n", "55", "--follow", "-f", "%v\n")
+        in_order = b"".join(sorted(jobs.splitlines(keepends=True), key=int))
+        yield digest(f"{source} unfinished jobs", in_order)
+
+
+def read_schemas_and_schedules(port: int) -> dict[str, Any]:
+    def get(listener: str, path: str) -> Any:
+        with urlopen(f"http://127.0.0.1:{port + LISTENERS.index(listener)}{path}") as response:
+            return json.load(response)
+
+    schedules = get("web-", "/v1/schedules")["schedules"]
+    return {
+        "schemas": get("schema-", "/schemas"),
+        "compatibility": get("schema-", "/config/gate")["compatibilityLevel"],
+        "schedules": sorted(as_array(it, "topic", "id", "at_ms", "state") for it in schedules),
+    }
+
+
 # Each release's `expected` hashes its records in another form.
-HASHES = {"6109f82": hashes_of_6109f82, "6229031": hashes_of_6229031}
+HASHES = {"6109f82": hashes_of_6109f82, "6229031": hashes_of_6229031, "889f87c": hashes_of_889f87c}
 
 
 def read(binaries: Path, stored: Path, port: int) -> dict[str, Any]:
@@ -156,6 +188,8 @@ def read(binaries: Path, stored: Path, port: int) -> dict[str, Any]:
         found["access"] = read_access(cli, billing, Cli(binaries, port))
     if (stored / "backup").exists():
         found["backup"] = read_backup(cli, stored / "backup")
+    if stored.name == "889f87c":
+        found |= read_schemas_and_schedules(port)
     (stored / "hashes").write_text("".join(f"{line}\n" for line in HASHES[stored.name](cli)))
     return found
 
@@ -171,7 +205,7 @@ def main() -> None:
     ]
     # Earlier releases have fewer listeners.
     supported = subprocess.check_output([command[0], "--help"], text=True)
-    flags = [f"--{it}listen" for it in ("", "internal-", "http-", "kafka-", "web-", "schema-")]
+    flags = [f"--{it}listen" for it in LISTENERS]
     command += [f"{it}=127.0.0.1:{port + n}" for n, it in enumerate(flags) if it in supported]
     with (stored / "broker.log").open("w") as log:
         broker = subprocess.Popen(command, stdout=log, stderr=log)

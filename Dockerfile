@@ -10,7 +10,11 @@ FROM ${BUILDER_IMAGE} AS builder
 ENV RUSTUP_TOOLCHAIN=1.95.0
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --bin broker --bin broker-cli --bin bench \
+# The commit that --version reports. By default Git reads it from the copied references, which it
+# accepts only beside an objects directory.
+ARG HIGHWATER_COMMIT
+RUN mkdir -p .git/objects .git/refs \
+    && cargo build --release --locked --bin broker --bin broker-cli --bin bench \
     && install -d /out/usr/local/bin /out/var/lib/highwater \
     && install -s target/release/broker target/release/broker-cli target/release/bench /out/usr/local/bin/
 

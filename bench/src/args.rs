@@ -11,7 +11,7 @@ use crate::storage::StorageArgs;
 
 /// Measures a running Highwater cluster.
 #[derive(Debug, Parser)]
-#[command(version, max_term_width = 100)]
+#[command(version = env!("HIGHWATER_BUILD"), max_term_width = 100)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,

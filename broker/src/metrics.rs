@@ -82,6 +82,7 @@ struct KindLabels {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct VersionLabels {
     version: &'static str,
+    commit: &'static str,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -285,8 +286,9 @@ impl Metrics {
     fn register_log_and_raft(&mut self) {
         let registry = &mut self.registry;
         let build = Family::<VersionLabels, Gauge>::default();
-        build.get_or_create(&VersionLabels { version: env!("CARGO_PKG_VERSION") }).set(1);
-        registry.register("build_info", "Version of the broker; always 1", build);
+        let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("HIGHWATER_COMMIT"));
+        build.get_or_create(&VersionLabels { version, commit }).set(1);
+        registry.register("build_info", "Version and commit of the broker; always 1", build);
         registry.register(
             "sync_seconds",
             "Time to make a group of replicas durable with one sync",
@@ -346,7 +348,7 @@ impl Metrics {
         );
         registry.register(
             "clock_doubted",
-            "1 while this machine's clock is ahead of the expected time, which pauses deletion by age",
+            "1 while this machine's clock disagrees with the cluster time",
             self.clock_untrusted.clone(),
         );
         registry.register(

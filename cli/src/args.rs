@@ -37,7 +37,8 @@ pub(crate) use transaction::{Transaction, TransactionFilterArgs};
 /// Exit codes: 0 success, 1 error, 2 usage error, 3 not found, 4 not allowed, 5 timed out, 6
 /// changes pending, 7 incompatible schema, 10 unhealthy.
 #[derive(Debug, Parser)]
-#[command(name = "broker-cli", version, propagate_version = false, max_term_width = 100)]
+#[command(name = "broker-cli", version = env!("HIGHWATER_BUILD"))]
+#[command(propagate_version = false, max_term_width = 100)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,

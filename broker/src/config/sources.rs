@@ -26,7 +26,7 @@ pub(super) struct Assignment {
 
 /// Highwater's broker: one node of an event streaming cluster.
 #[derive(Debug, clap::Parser)]
-#[command(name = "broker", version)]
+#[command(name = "broker", version = env!("HIGHWATER_BUILD"))]
 pub struct Invocation {
     /// The subcommand. Without one, the broker runs.
     #[command(subcommand)]
@@ -39,7 +39,7 @@ pub struct Invocation {
 /// The command line of the `broker` program: an [`Invocation`], and the flags that [`Flags`] does
 /// not have.
 #[derive(Debug, clap::Parser)]
-#[command(name = "broker", version, long_about = None)]
+#[command(name = "broker", version = env!("HIGHWATER_BUILD"), long_about = None)]
 #[command(about = "Highwater's broker: one node of an event streaming cluster")]
 #[non_exhaustive]
 pub struct CommandLine {

@@ -116,7 +116,7 @@ impl Web {
                         (main)
                     }
                     footer {
-                        span { "Node " (self.service.node_id()) " of cluster " (self.service.cluster_id()) ", version " (env!("CARGO_PKG_VERSION")) }
+                        span { "Node " (self.service.node_id()) " of cluster " (self.service.cluster_id()) ", version " (env!("HIGHWATER_BUILD")) }
                     }
                 }
             }

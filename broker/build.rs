@@ -1,0 +1,35 @@
+//! Sets `HIGHWATER_COMMIT` and `HIGHWATER_BUILD` (version and commit) for the shipped programs.
+
+use std::env;
+use std::path::Path;
+use std::process::Command;
+
+fn main() {
+    println!("cargo::rerun-if-env-changed=HIGHWATER_COMMIT");
+    let commit = match env::var("HIGHWATER_COMMIT") {
+        Ok(commit) if !commit.is_empty() => commit,
+        // Otherwise every commit would rebuild the broker and its tests.
+        _ if env::var("PROFILE").is_ok_and(|profile| profile == "debug") => "dev".to_owned(),
+        _ => checked_out_commit().unwrap_or_else(|| "unknown".to_owned()),
+    };
+    println!("cargo::rustc-env=HIGHWATER_COMMIT={commit}");
+    println!("cargo::rustc-env=HIGHWATER_BUILD={} ({commit})", env!("CARGO_PKG_VERSION"));
+}
+
+fn checked_out_commit() -> Option<String> {
+    for name in ["HEAD", "logs/HEAD"] {
+        let path = rev_parse(&["--git-path", name])?;
+        // Cargo would rerun the script in every build for a file that does not exist.
+        if Path::new(&path).exists() {
+            println!("cargo::rerun-if-changed={path}");
+        }
+    }
+    Some(rev_parse(&["HEAD"])?.chars().take(8).collect())
+}
+
+fn rev_parse(arguments: &[&str]) -> Option<String> {
+    // Only the workspace's own repository counts, not one into which the sources were copied.
+    let mut git = Command::new("git");
+    let output = git.args(["--git-dir=../.git", "rev-parse"]).args(arguments).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}

@@ -5,10 +5,11 @@
 use std::any::Any;
 use std::fmt::Debug;
 use std::future::Future;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::future::BoxFuture;
 use highwater_transport::tasks::RepollOnce;
+use nix::time::ClockId;
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 use tokio::task::JoinError;
@@ -30,14 +31,23 @@ pub trait Clock: Send + Sync + Debug {
 /// The machine's clocks.
 #[derive(Debug)]
 pub struct SystemClock {
-    start: Instant,
+    start: Duration,
 }
 
 impl SystemClock {
     /// Creates a clock whose monotonic time starts at zero.
     pub fn new() -> Self {
-        Self { start: Instant::now() }
+        Self { start: time_since_boot() }
     }
+}
+
+/// Unlike `Instant`, this includes suspensions of the machine, during which leases must expire.
+fn time_since_boot() -> Duration {
+    #[cfg(target_os = "linux")]
+    let clock = ClockId::CLOCK_BOOTTIME;
+    #[cfg(not(target_os = "linux"))]
+    let clock = ClockId::CLOCK_MONOTONIC;
+    clock.now().expect("every supported kernel has this clock").into()
 }
 
 impl Default for SystemClock {
@@ -48,7 +58,7 @@ impl Default for SystemClock {
 
 impl Clock for SystemClock {
     fn monotonic(&self) -> Duration {
-        self.start.elapsed()
+        time_since_boot().saturating_sub(self.start)
     }
 
     fn wall_ms(&self) -> i64 {
